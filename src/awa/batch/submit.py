@@ -5,8 +5,8 @@ millions of jobs. With a plan token, the statement that records the operation co
 in one snapshot, and is rolled back if they have grown or changed since the preview.
 """
 
-from dataclasses import dataclass
-from typing import Any, Unpack
+from dataclasses import dataclass, field, replace
+from typing import Any, Self, Unpack
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
@@ -60,20 +60,35 @@ async def submit(
     key. With a plan token it also raises `PlanDrifted`, `PlanExpired`, and `TooSlow` if counting
     the jobs takes longer than `plan_max_ms`.
     """
+    submission = await submission_of(
+        conn, op_kind, filter, spec, allow_all=allow_all, actor=actor, options=options
+    )
+    submission = submission.within(plan_limits, plan_max_ms)
+    submitted = await submission.record(conn, options.get("plan_token"))
+    return await read.get(conn, submitted or await existing(conn, submission.params))
+
+
+async def submission_of(
+    conn: Connection,
+    op_kind: str,
+    filter: Any,
+    spec: Any,
+    *,
+    allow_all: bool,
+    actor: str | None,
+    options: SubmitOptions,
+) -> "Submission":
+    """Check a request. Raises `ValidationError`."""
     operation = ParsedOperation.parse(op_kind, filter, spec)
     if operation.filter.is_empty() and not allow_all:
         raise empty_filter(operation.filter)
     if operation.filter.args_match is not None:
         await run.value(conn, "awa.json_predicate", {"text": operation.filter.args_match})
-    submission = Submission(
+    return Submission(
         operation.subject,
         candidates(operation, compile_filter(operation.filter)),
         submit_params(operation.subject, actor, options),
-        plan_limits or PlanLimits(),
-        plan_max_ms,
     )
-    submitted = await submission.record(conn, options.get("plan_token"))
-    return await read.get(conn, submitted or await existing(conn, submission.params))
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +98,17 @@ class Submission:
     subject: PlanSubject
     candidates: Candidates
     params: Row
-    plan_limits: PlanLimits
-    plan_max_ms: int
+    plan_limits: PlanLimits = field(default_factory=PlanLimits)
+    plan_max_ms: int = PREVIEW_MAX_MS
+
+    def within(self, plan_limits: PlanLimits | None, plan_max_ms: int) -> Self:
+        """Return the request with these limits for its plan."""
+        return replace(self, plan_limits=plan_limits or PlanLimits(), plan_max_ms=plan_max_ms)
+
+    async def count(self, conn: Connection) -> int:
+        """Return how many jobs match now."""
+        async with self.candidates.reading(conn, self.plan_max_ms, "nothing was submitted"):
+            return count_of(await self.candidates.read(conn, self.candidates.counts))[0].jobs
 
     async def record(self, conn: Connection, plan_token: str | None) -> UUID | None:
         """Record the operation and return its id, or None if its idempotency key was used
@@ -94,12 +118,13 @@ class Submission:
         if plan_token is None:
             submitted = await run.value(conn, "batch/submit", self.params)
         else:
-            submitted = await self._record_as_planned(conn, plan_token)
+            submitted = await self.record_as_planned(conn, plan_token)
         if submitted is not None:
             metrics.submitted(self.subject.op_kind)
         return submitted
 
-    async def _record_as_planned(self, conn: Connection, token: str) -> UUID | None:
+    async def record_as_planned(self, conn: Connection, token: str) -> UUID | None:
+        """Record the operation if the jobs still match the plan."""
         planned, now = await plan.unsealed(conn, token, self.subject)
         # A repeated request returns the first operation, however much has changed since.
         key = self.params["idempotency_key"]
@@ -123,6 +148,8 @@ def submit_params(
     rate, jobs = options.get("max_rows_per_second"), options.get("max_jobs")
     key, not_before = options.get("idempotency_key"), options.get("not_before")
     return {
+        "new_id": None,
+        "submitted_at": None,
         "op_kind": subject.op_kind,
         "filter": Jsonb(subject.filter.to_json()),
         "spec": Jsonb(subject.spec),

@@ -162,23 +162,24 @@ async def undo(
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
     async with conn.transaction():
-        operation = await hold(conn, as_uuid(operation_id))
-        key = options.get("idempotency_key")
-        # A repeated request returns the existing undo instead of conflicting with it.
-        repeated = key is not None and await read.submitted_with(conn, key)
-        target = await _target(conn, operation, check=not repeated)
-        submission = Submission(
-            target.subject,
-            target.candidates,
-            submit_params(target.subject, actor, options, undo_of=operation["id"]),
-            plan_limits or PlanLimits(),
-            plan_max_ms,
-        )
-        submitted = None
-        if not repeated:
-            submitted = await submission.record(conn, options.get("plan_token"))
+        submission = await undo_submission(conn, operation_id, actor, options)
+        submission = submission.within(plan_limits, plan_max_ms)
+        submitted = await submission.record(conn, options.get("plan_token"))
         undo_id = submitted or await existing(conn, submission.params)
     return await read.get(conn, undo_id)
+
+
+async def undo_submission(
+    conn: Connection, operation_id: UUID | str, actor: str | None, options: SubmitOptions
+) -> Submission:
+    """Check the request for an undo, and lock the operation until the transaction ends."""
+    operation = await hold(conn, as_uuid(operation_id))
+    key = options.get("idempotency_key")
+    # A repeated request returns the existing undo instead of conflicting with it.
+    repeated = key is not None and await read.submitted_with(conn, key)
+    target = await _target(conn, operation, check=not repeated)
+    params = submit_params(target.subject, actor, options, undo_of=operation["id"])
+    return Submission(target.subject, target.candidates, params)
 
 
 async def preview_undo(

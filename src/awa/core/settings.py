@@ -60,6 +60,13 @@ class Settings:
     pool_timeout_s: float = _setting(
         "AWA_POOL_TIMEOUT_S", 30.0, 0.1, 3600, about="how long to wait for a free connection"
     )
+    fleet_timeout_s: float = _setting(
+        "AWA_FLEET_TIMEOUT_S",
+        5.0,
+        0.1,
+        3600,
+        about="time without a response after which a database of a fleet counts as unreachable",
+    )
 
     heartbeat_interval_s: float = _setting(
         "AWA_HEARTBEAT_INTERVAL_S",

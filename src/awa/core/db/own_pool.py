@@ -11,7 +11,7 @@ from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import psycopg
-from psycopg_pool import AsyncConnectionPool
+from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 # The first argument of these messages is the pool's name or the connection.
 _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding closed connection")
@@ -39,6 +39,15 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
             raise
         self.problem = None
         return conn
+
+
+class FailFastPool(OwnPool):
+    """A pool whose callers get the error of a failed connection instead of waiting for a retry."""
+
+    async def reconnect_failed(self) -> None:
+        """Fail the waiting callers, unless a connection in use can serve them later."""
+        while self._waiting and not self._nconns:
+            await self._waiting.popleft().fail(PoolTimeout())
 
 
 def _is_needed(record: logging.LogRecord) -> bool:

@@ -22,7 +22,7 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors, translate
 from awa.core.db.loaders import register_loaders
-from awa.core.db.own_pool import OwnPool
+from awa.core.db.own_pool import FailFastPool, OwnPool
 from awa.core.errors import ValidationError
 
 CONNECT_TIMEOUT_S = 10.0
@@ -97,18 +97,20 @@ def make_pool(
     prepare: bool = False,
     application_name: str = "awa",
     private: bool = False,
+    fail_fast: bool = False,
 ) -> Pool:
     """Return a closed pool. Open it with `open_pool` or `pool.open()`.
 
     `prepare` lets the driver prepare statements. Don't use it behind a pooler in transaction mode.
     `private` means that only Awa's own statements use the pool, so it can have a safe search_path.
+    With `fail_fast`, callers don't wait for a server that refuses connections.
     """
-    return OwnPool(
+    return (FailFastPool if fail_fast else OwnPool)(
         connection_string(url, application_name=application_name),
         min_size=min_size,
         max_size=max_size,
         timeout=timeout_s,
-        reconnect_timeout=RECONNECT_TIMEOUT_S,
+        reconnect_timeout=0.0 if fail_fast else RECONNECT_TIMEOUT_S,
         open=False,
         kwargs={"autocommit": True, "prepare_threshold": 5 if prepare else None},
         configure=partial(_configure, private=private),

@@ -1,0 +1,156 @@
+"""Read and control the parts of an operation."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Annotated, Any, Final, NoReturn
+from uuid import UUID
+
+from pydantic import Field
+
+from awa.batch import control, read
+from awa.batch.fleet.totals import operation_of
+from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, NotFound
+from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.paging import BY_JOB, BY_TIME, Cursor
+from awa.core.query.secrets import mask_filters
+
+_BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
+    tuple[Annotated[int, Field(ge=1, le=JOB_ID_MAX)], str]
+)
+
+
+async def get(databases: Databases, operation_id: UUID | str) -> Row:
+    """Return an operation. `missing` lists the databases whose parts haven't been submitted."""
+    wanted = read.as_uuid(operation_id)
+    return whole(await gather(databases, lambda _, conn: read_part(conn, wanted)), wanted)
+
+
+async def read_part(conn: Connection, operation_id: UUID) -> Row | None:
+    """Return this database's part of an operation, or None."""
+    noted = await run.row(conn, "fleet/parts", {"ids": [operation_id]})
+    return noted and await read.get(conn, operation_id) | {"fleet": noted["fleet"]}
+
+
+def whole(found: Gathered[Row | None], operation_id: UUID) -> Row:
+    """Return the operation with these parts."""
+    parts = {name: part for name, part in found.check().results.items() if part is not None}
+    if not parts:
+        not_found(found, operation_id)
+    return operation_of(parts, found.unreachable, {*found.results, *found.errors})
+
+
+def not_found(found: Gathered[Any], operation_id: object) -> NoReturn:
+    """Raise NotFound, or the error of a database that may have the operation."""
+    found.check_all(f"operation {operation_id} may be there; try again later")
+    raise read.no_such_operation(operation_id)
+
+
+async def _control(
+    action: Callable[..., Awaitable[Row]],
+    databases: Databases,
+    operation_id: UUID | str,
+    *args: Mapping[str, Any],
+    **options: Any,
+) -> Row:
+    """Apply an action to each part that allows it. Raises Conflict if all parts refuse."""
+    wanted = read.as_uuid(operation_id)
+    refusals: dict[str, Conflict] = {}
+
+    async def apply(name: str, conn: Connection) -> Row | None:
+        try:
+            await action(conn, wanted, *args, **options)
+        except NotFound:
+            return None
+        except Conflict as refusal:
+            refusals[name] = refusal
+        return await read_part(conn, wanted)
+
+    found = await gather(databases, apply)
+    operation = whole(found, wanted)
+    parts = operation["databases"]
+    if refusals.keys() >= parts.keys():
+        if operation["unreachable"].keys() - operation["missing"]:
+            found.check_all("the other parts needed no change; try again when it is back")
+        raise next(refusals[name] for name in parts if parts[name]["state"] == operation["state"])
+    return operation
+
+
+cancel = partial(_control, control.cancel)
+pause = partial(_control, control.pause)
+resume = partial(_control, control.resume)
+change = partial(_control, control.change)
+
+
+async def operations_page(
+    databases: Databases,
+    *,
+    state: str | None = None,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> read.Page:
+    """Return operations, newest first. With `state`, a page may be short and have a next one.
+
+    All parts of an operation have the same `submitted_at`, so one cursor fits all databases.
+    """
+    listed = await gather(
+        databases,
+        lambda _, conn: read.operations_page(conn, state=state, limit=limit, cursor=cursor),
+    )
+    pages = listed.check().results
+    keys = {(row["submitted_at"], row["id"]) for rows, _ in pages.values() for row in rows}
+    shown = sorted(keys, reverse=True)[:limit]
+    parts: dict[UUID, dict[str, Row]] = {operation_id: {} for _, operation_id in shown}
+    found = await gather(
+        {name: databases[name] for name in pages},
+        lambda _, conn: run.rows(conn, "fleet/parts", {"ids": list(parts)}),
+    )
+    for name, rows in found.check().results.items():
+        for row in mask_filters(rows):
+            del row["chunks"]
+            parts[row["id"]][name] = row
+    unreachable = listed.unreachable | found.unreachable
+    operations = [operation_of(one, unreachable, set(databases)) for one in parts.values() if one]
+    has_more = len(keys) > limit or any(more for _, more in pages.values())
+    return (
+        [one for one in operations if state in (None, one["state"])],
+        BY_TIME.encode(shown[-1]) if has_more else None,
+    )
+
+
+async def items_page(
+    databases: Databases,
+    operation_id: UUID | str,
+    *,
+    outcome: str | None = None,
+    reason: str | None = None,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> read.Page:
+    """Return the items in the reachable databases by job id, each with its `database`."""
+    last_id, last_name = _BY_JOB_AND_DATABASE.decode(cursor) or (0, "")
+
+    async def page(name: str, conn: Connection) -> read.Page | None:
+        # Ids from before the databases joined the fleet can repeat.
+        after = last_id - (name > last_name)
+        own = BY_JOB.encode(after) if after > 0 else None
+        try:
+            return await read.items_page(
+                conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=own
+            )
+        except NotFound:
+            return None
+
+    found = (await gather(databases, page)).check()
+    pages = {name: one for name, one in found.results.items() if one is not None}
+    if not pages:
+        not_found(found, operation_id)
+    items = {(row["job_id"], name): row for name, (rows, _) in pages.items() for row in rows}
+    shown = sorted(items)[:limit]
+    has_more = len(items) > limit or any(more for _, more in pages.values())
+    return (
+        [items[key] | {"database": key[1]} for key in shown],
+        _BY_JOB_AND_DATABASE.encode(shown[-1]) if has_more else None,
+    )

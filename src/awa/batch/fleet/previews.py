@@ -1,0 +1,118 @@
+"""Preview an operation in all databases. Its plan token contains the token of each."""
+
+import base64
+import json
+import zlib
+from collections import Counter
+from contextlib import suppress
+from itertools import zip_longest
+from typing import Any, Final, TypeVar
+from uuid import UUID
+
+from awa.batch import preview as single
+from awa.batch import undo
+from awa.batch.fleet.operations import get
+from awa.batch.fleet.totals import total, values
+from awa.batch.operation import ACTIVE_OPERATION_STATES
+from awa.core.db.run import Row
+from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
+from awa.core.fleet.gather import Databases, Gathered, gather
+
+T = TypeVar("T")
+
+PREFIX: Final = "awaf1."
+TOKEN_MAX_BYTES: Final = 200_000
+
+
+async def preview(databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
+    """Count and sample the jobs that an operation would change."""
+    return _added_up(
+        await gather(
+            databases, lambda _, conn: single.preview(conn, op_kind, filter, spec, **limits)
+        )
+    )
+
+
+async def preview_undo(databases: Databases, operation_id: UUID | str, **limits: Any) -> Row:
+    """Count and sample the jobs that an undo would restore."""
+    found = await gather(
+        await with_parts(databases, operation_id),
+        lambda _, conn: undo.preview_undo(conn, operation_id, **limits),
+    )
+    return _added_up(undoable(found))
+
+
+async def with_parts(databases: Databases, operation_id: UUID | str) -> Databases:
+    """Return the databases that have a part of an operation, or may have one."""
+    found = await get(databases, operation_id)
+    names = {*found["databases"], *found["unreachable"]}.difference(found["missing"])
+    return {name: borrow for name, borrow in databases.items() if name in names}
+
+
+def undoable(found: Gathered[T]) -> Gathered[T]:
+    """Leave out the databases that have nothing to undo, unless that is true of all."""
+    errors = {name: why for name, why in found.errors.items() if not has_nothing_to_undo(why)}
+    if not errors and not found.results:
+        raise max(found.errors.values(), key=lambda why: "undo" in (why.details or {}))
+    return Gathered(found.results, errors)
+
+
+def has_nothing_to_undo(error: AwaError) -> bool:
+    """Return whether an undo was refused for a reason that waiting doesn't change."""
+    details = error.details or {}
+    states = {details[name] for name in ("state", "undo_state") if name in details}
+    ended = bool(states) and states.isdisjoint(ACTIVE_OPERATION_STATES)
+    return isinstance(error, NotFound) or (isinstance(error, Conflict) and ended)
+
+
+def _added_up(found: Gathered[Row]) -> Row:
+    parts = found.check().results
+    rows = list(parts.values())
+    tokens = {name: part.pop("plan_token") for name, part in parts.items()}
+    samples = [[job | {"database": name} for job in part["sample"]] for name, part in parts.items()]
+    in_turns = [job for jobs in zip_longest(*samples) for job in jobs if job]
+    estimates = values(rows, "estimate")
+    is_complete = len(values(rows, "ineligible")) == len(rows)
+    return rows[0] | {
+        "total_matched": total(rows, "total_matched"),
+        "noop": total(rows, "noop"),
+        "sample": sorted(in_turns[: single.SAMPLE_ROWS], key=lambda job: job["id"]),
+        "breakdown": {
+            dimension: dict(Counter(counts).most_common(single.BREAKDOWN_MAX_VALUES))
+            for dimension, counts in total(rows, "breakdown").items()
+        },
+        "ineligible": total(rows, "ineligible") if is_complete else None,
+        "estimate": {
+            "duration_s": max(values(estimates, "duration_s")),
+            "rate_per_s": total(estimates, "rate_per_s"),
+            "measured": all(values(estimates, "measured")),
+        },
+        "plan_token": _packed(tokens) if all(tokens.values()) else None,
+        "plan_expires_at": min(values(rows, "plan_expires_at"), default=None),
+        "databases": parts,
+        "unreachable": found.unreachable,
+    }
+
+
+def _packed(tokens: dict[str, str]) -> str:
+    return _encoded(zlib.compress(json.dumps(tokens).encode()))
+
+
+def _encoded(packed: bytes) -> str:
+    return PREFIX + base64.urlsafe_b64encode(packed).decode().rstrip("=")
+
+
+def tokens_in(token: object, databases: Databases) -> dict[str, str]:
+    """Return the token of each previewed database, which checks its signature itself."""
+    with suppress(ValueError, zlib.error, RecursionError):
+        text, reader = str(token).strip(), zlib.decompressobj()
+        packed = base64.urlsafe_b64decode(text.removeprefix(PREFIX) + "==")
+        tokens = json.loads(reader.decompress(packed, TOKEN_MAX_BYTES))
+        is_whole = reader.eof and not reader.unused_data and _encoded(packed) == text
+        if is_whole and isinstance(tokens, dict) and set() < set(tokens) <= set(databases):
+            return {name: str(own) for name, own in tokens.items()}
+    raise invalid_field(
+        "plan_token",
+        "is not a plan token of this fleet; nothing was submitted",
+        hint="copy the whole token, or preview again",
+    )

@@ -1,0 +1,248 @@
+"""Submit the parts of an operation under one id, in two rounds.
+
+First each database checks the request and its plan, so one refusal means that nothing is submitted.
+Then each stores its part, with the names of the others. So any part shows which ones are missing,
+even if the submitting process died in between.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
+from itertools import accumulate, pairwise
+from typing import Any, Final, TypeAlias, Unpack
+from uuid import UUID, uuid4, uuid5
+
+from awa.batch import read
+from awa.batch.fleet.operations import get, read_part, whole
+from awa.batch.fleet.previews import has_nothing_to_undo, tokens_in, undoable, with_parts
+from awa.batch.operation import SubmitOptions
+from awa.batch.preview import PREVIEW_MAX_MS
+from awa.batch.submit import Submission, existing, submission_of
+from awa.batch.undo import undo_submission
+from awa.core.checks import check_idempotency_key
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, invalid_field
+from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.settings import PlanLimits
+
+Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
+
+# The id is derived from the idempotency key, so that it is the same whichever databases respond.
+_KEY_NAMESPACE: Final = UUID("6f1d0c0e-53c1-4b5e-9a57-7d0a3f1b2c46")
+_COPIED: Final = ("reason", "priority", "max_rows_per_second", "not_before", "idempotency_key")
+
+
+async def submit(
+    databases: Databases,
+    op_kind: str,
+    filter: Any,
+    spec: Any,
+    *,
+    actor: str | None = None,
+    allow_all: bool = False,
+    plan_limits: PlanLimits | None = None,
+    plan_max_ms: int = PREVIEW_MAX_MS,
+    **options: Unpack[SubmitOptions],
+) -> Row:
+    """Submit an operation to the reachable databases. A plan covers only the previewed ones."""
+    prepare = partial(
+        submission_of,
+        op_kind=op_kind,
+        filter=filter,
+        spec=spec,
+        allow_all=allow_all,
+        actor=actor,
+        options=options,
+    )
+    request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
+    return await request.submit(databases, options)
+
+
+async def undo(
+    databases: Databases,
+    operation_id: UUID | str,
+    *,
+    actor: str | None = None,
+    plan_limits: PlanLimits | None = None,
+    plan_max_ms: int = PREVIEW_MAX_MS,
+    **options: Unpack[SubmitOptions],
+) -> Row:
+    """Submit an undo to the databases in which the operation has changed jobs."""
+    prepare = partial(undo_submission, operation_id=operation_id, actor=actor, options=options)
+    request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
+    return await request.submit(await with_parts(databases, operation_id), options)
+
+
+async def submit_missing(
+    databases: Databases,
+    operation_id: UUID | str,
+    *,
+    actor: str | None = None,
+    plan_token: str | None = None,
+    plan_limits: PlanLimits | None = None,
+    plan_max_ms: int = PREVIEW_MAX_MS,
+) -> Row:
+    """Submit the missing parts of an operation, and return it. They cover the jobs that match now.
+
+    Raises Conflict if it was paused, cancelled or undone, and DatabaseError if no database with a
+    missing part responds.
+    """
+    operation = await get(databases, operation_id)
+    if not operation["missing"]:
+        return operation
+    if (why := _stopped(operation)) is not None:
+        raise Conflict(
+            f"operation {operation['id']} was {why}, so its missing parts can't be submitted",
+            hint="resume it first" if why == "paused" else "submit a new operation",
+            details={"state": operation["state"]},
+        )
+    # `get` may have masked values of the filter.
+    async with databases[next(iter(operation["databases"]))]() as conn:
+        (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
+    options: Any = {name: operation[name] for name in (*_COPIED, "max_jobs")}
+    if operation["undo_of"] is None:
+        subject = {name: stored[name] for name in ("op_kind", "filter", "spec")}
+        of_kind = partial(submission_of, **subject, allow_all=True)
+    else:
+        of_kind = partial(undo_submission, operation_id=operation["undo_of"])
+    prepare = partial(of_kind, actor=actor, options=options)
+    request = _Request(databases, operation["id"], prepare, plan_limits, plan_max_ms)
+    checked = await request.check(request.only(operation["missing"]), plan_token)
+    if len(checked.unreachable) == len(operation["missing"]):
+        checked.check_all()
+    return await request.complete(operation, checked)
+
+
+def _new_id(options: SubmitOptions) -> UUID:
+    key = options.get("idempotency_key")
+    return uuid4() if key is None else uuid5(_KEY_NAMESPACE, check_idempotency_key(key))
+
+
+def _stopped(operation: Row) -> str | None:
+    states = {part["state"] for part in operation["databases"].values()}
+    if operation["undos"]:
+        return "undone"
+    if states & {"cancelling", "cancelled"}:
+        return "cancelled"
+    return "paused" if "paused" in states else None
+
+
+@dataclass(frozen=True, slots=True)
+class _Checked:
+    """The result of the first round in one database. `jobs` is counted only if it is needed."""
+
+    now: datetime
+    exists: bool = False
+    is_planned: bool = True
+    jobs: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    databases: Databases
+    id: UUID
+    prepare: Prepare
+    plan_limits: PlanLimits | None
+    plan_max_ms: int
+
+    def only(self, names: Any) -> Databases:
+        return {name: borrow for name, borrow in self.databases.items() if name in names}
+
+    async def submit(self, targets: Databases, options: SubmitOptions) -> Row:
+        """Submit a new operation. Repeating an idempotency key submits the missing parts."""
+        checked = undoable(await self.check(targets, options.get("plan_token"))).check()
+        if any(one.exists for one in checked.results.values()):
+            operation = await get(self.databases, self.id)
+            is_done = _stopped(operation) or not operation["missing"]
+            return operation if is_done else await self.complete(operation, checked)
+        ready = {name: one.jobs for name, one in checked.results.items() if one.is_planned}
+        if not ready:
+            checked.check_all()
+            raise invalid_field("plan_token", "covers other databases", hint="preview again")
+        shares = _shares(options.get("max_jobs"), ready)
+        left_out = sorted({*checked.results, *checked.errors} - ready.keys())
+        note = {
+            "databases": [*shares, *left_out],
+            "left_out": left_out,
+            "max_jobs": options.get("max_jobs"),
+        }
+        now = min(one.now for one in checked.results.values())
+        stored = await gather(self.only(checked.results), partial(self._store, shares, note, now))
+        return whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
+
+    async def complete(self, operation: Row, checked: Gathered[_Checked]) -> Row:
+        """Store the missing parts that have passed the first round."""
+        missing = set(operation["missing"])
+        for name, error in checked.errors.items():
+            if has_nothing_to_undo(error):
+                missing.discard(name)
+            elif name not in checked.unreachable:
+                raise error
+        ready = {n: c.jobs for n, c in checked.results.items() if c.is_planned and n in missing}
+        unknown = operation["unreachable"].keys() - operation["missing"]
+        left = operation["max_jobs"]
+        if left is not None:
+            if unknown:
+                raise Conflict(
+                    f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
+                    hint="try again when all databases with a part are reachable",
+                )
+            for part in operation["databases"].values():
+                left -= part["total_matched" if part["finalized_at"] else "max_jobs"] or 0
+        shares, left_out = _shares(left, ready), sorted(missing - ready.keys())
+        note = {
+            "databases": [*operation["databases"], *unknown, *shares, *left_out],
+            "left_out": left_out,
+            "max_jobs": operation["max_jobs"],
+        }
+        store = partial(self._store, shares, note, operation["submitted_at"])
+        return whole(await gather(self.databases, store), self.id)
+
+    async def check(self, targets: Databases, plan_token: str | None) -> Gathered[_Checked]:
+        """Run the first round, which changes nothing."""
+        tokens = {} if plan_token is None else tokens_in(plan_token, self.databases)
+
+        async def check_one(name: str, conn: Connection) -> _Checked:
+            async with conn.transaction(force_rollback=True):
+                submission = (await self.prepare(conn)).within(self.plan_limits, self.plan_max_ms)
+                checked = _Checked(await run.value(conn, "db/now"))
+                key = submission.params["idempotency_key"]
+                if key is not None and await read.submitted_with(conn, key):
+                    if await existing(conn, submission.params) != self.id:
+                        raise Conflict(
+                            f"idempotency key {key!r} belongs to an operation of one database",
+                            hint="use a new key for a new request",
+                        )
+                    return replace(checked, exists=True)
+                if name in tokens:
+                    await submission.record_as_planned(conn, tokens[name])
+                elif tokens:
+                    return replace(checked, is_planned=False)
+                if submission.params["max_jobs"] is not None:
+                    checked = replace(checked, jobs=await submission.count(conn))
+            return checked
+
+        return await gather(targets, check_one)
+
+    async def _store(
+        self, shares: Mapping[str, int | None], note: Row, at: datetime, name: str, conn: Connection
+    ) -> Row | None:
+        async with conn.transaction():
+            if name in shares:
+                submission = await self.prepare(conn)
+                submission.params.update(new_id=self.id, submitted_at=at, max_jobs=shares[name])
+                if not await submission.record(conn, None) and submission.params["idempotency_key"]:
+                    await existing(conn, submission.params)
+            await run.count(conn, "fleet/note_parts", {"id": self.id, **note})
+        return await read_part(conn, self.id)
+
+
+def _shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | None]:
+    """Divide a limit in proportion to the matching jobs. Databases without a share get no part."""
+    if max_jobs is None:
+        return dict.fromkeys(jobs)
+    weights = list(jobs.values()) if any(jobs.values()) else [1] * len(jobs)
+    ends = [0, *(max_jobs * upto // sum(weights) for upto in accumulate(weights))]
+    return {name: b - a for name, (a, b) in zip(jobs, pairwise(ends), strict=True) if b > a}

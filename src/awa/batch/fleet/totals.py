@@ -1,0 +1,80 @@
+"""Add up the parts of an operation."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.core.db.run import Row
+
+# An operation has the first of these states that one of its parts has.
+STATE_ORDER: Final = (
+    *("cancelling", "running", "scanning", "pending", "paused"),
+    *("failed", "cancelled", "completed"),
+)
+_COUNTS: Final = ("total_matched", "pending", "processed", "skipped", "errored", "totals")
+
+
+def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names: set[str]) -> Row:
+    """Return the whole operation. Each part has its row of awa.fleet_operations as `fleet`.
+
+    `names` are the databases of the fleet. An operation doesn't wait for one that was removed.
+    """
+    notes = [note for part in parts.values() if (note := part.pop("fleet"))]
+    absent = (_in_all(notes, "databases") & names) - parts.keys()
+    # These databases may be running their parts.
+    unknown = (absent & unreachable.keys()) - _in_all(notes, "left_out")
+    rows = list(parts.values())
+    whole = _combined(rows)
+    if unknown and whole["state"] in FINAL_OPERATION_STATES:
+        whole["state"] = "cancelling" if whole["state"] == "cancelled" else "running"
+    ended = whole["state"] in FINAL_OPERATION_STATES
+    for column in ("finalized_at", "retention_until"):
+        whole[column] = max(values(rows, column), default=None) if ended else None
+    if "undos" in whole:
+        undos = [undo for row in rows for undo in row["undos"]]
+        whole["undos"] = [_combined(same) for same in grouped(undos, "id")]
+        points = [point for row in rows for point in row["chunk_times"]]
+        whole["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
+    errors = [f"{name}: {row['last_error']}" for name, row in parts.items() if row["last_error"]]
+    return whole | {
+        "submitted_at": min(values(rows, "submitted_at")),
+        "started_at": min(values(rows, "started_at"), default=None),
+        "updated_at": max(values(rows, "updated_at")),
+        "last_error": "; ".join(errors) or None,
+        "throttle": next(iter(values(rows, "throttle")), None),
+        "max_jobs": (notes[0] if notes else whole)["max_jobs"],
+        "databases": dict(parts),
+        "unreachable": {name: why for name, why in unreachable.items() if name in absent},
+        "missing": sorted(absent - unknown),
+    }
+
+
+def _in_all(notes: list[Row], column: str) -> set[str]:
+    """Return the names that all notes list. The lists only shrink, and a note may be outdated."""
+    return set.intersection(*(set(note[column]) for note in notes)) if notes else set()
+
+
+def _combined(rows: list[Row]) -> Row:
+    first = min(rows, key=lambda row: STATE_ORDER.index(row["state"]))
+    return first | {column: total(rows, column) for column in _COUNTS if column in first}
+
+
+def values(rows: Iterable[Row], column: str) -> list[Any]:
+    """Return the values of a column, without nulls."""
+    return [row[column] for row in rows if row.get(column) is not None]
+
+
+def total(rows: Iterable[Row], column: str) -> Any:
+    """Return the sum of a column, or None if it has only nulls. Mappings are added by key."""
+    found = values(rows, column)
+    if found and isinstance(found[0], dict):
+        return {key: total(found, key) for key in {key: None for one in found for key in one}}
+    return sum(found) if found else None
+
+
+def grouped(rows: Iterable[Row], column: str) -> list[list[Row]]:
+    """Return the rows in groups that have the same value in a column."""
+    groups: dict[Any, list[Row]] = {}
+    for row in rows:
+        groups.setdefault(row[column], []).append(row)
+    return list(groups.values())

@@ -1,0 +1,121 @@
+"""Read the databases of a fleet from the environment or the context file.
+
+Errors never repeat a value, because a misplaced URL may contain a password.
+"""
+
+import json
+import os
+import re
+import tomllib
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from awa.core.db.pool import connection_string
+from awa.core.errors import ValidationError, invalid_field, suggestion
+
+T = TypeVar("T")
+
+DATABASES_VARIABLE: Final = "AWA_DATABASES"
+CONTEXT_VARIABLE: Final = "AWA_CONTEXT"
+PROJECT_CONTEXT: Final = Path(".awa/context.toml")
+USER_CONTEXT: Final = Path("~/.config/awa/context.toml")
+FLEET_MAX_DATABASES: Final = 32
+
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+# A URL with several hosts contains commas too.
+_SEPARATOR: Final = re.compile(r"[\s,;]+(?=[^\s,;=]+=\w+://)|[,;]*\s+")
+_EXAMPLE: Final = 'expected AWA_DATABASES="eu=postgresql://… us=postgresql://…"'
+
+
+def configured_databases() -> dict[str, str] | None:
+    """Return the URL of each database by name, or None if no fleet is configured."""
+    return from_environment() or from_context_file()
+
+
+def from_environment() -> dict[str, str] | None:
+    """Return the databases of AWA_DATABASES: `name=URL` pairs, or a JSON object."""
+    text = os.environ.get(DATABASES_VARIABLE, "").strip(" \t\r\n,;")
+    if not text:
+        return None
+    pairs: list[Any]
+    if text.startswith("{"):
+        try:
+            pairs = json.loads(text, object_pairs_hook=list)
+        except ValueError:
+            raise invalid_field(DATABASES_VARIABLE, "is not valid JSON", hint=_EXAMPLE) from None
+    else:
+        pairs = [entry.partition("=")[::2] for entry in _SEPARATOR.split(text)]
+        if not all("://" in url for _, url in pairs):
+            raise invalid_field(DATABASES_VARIABLE, "an entry isn't name=URL", hint=_EXAMPLE)
+    return check_databases(pairs, DATABASES_VARIABLE)
+
+
+def from_context_file() -> dict[str, str] | None:
+    """Return the table `[databases]` of the context file."""
+    databases = read_context().get("databases")
+    if databases is None:
+        return None
+    field = f"databases in {context_file()}"
+    if not isinstance(databases, dict):
+        raise invalid_field(field, 'expected a table with lines such as eu = "postgresql://…"')
+    return check_databases(databases.items(), field)
+
+
+def read_context() -> dict[str, Any]:
+    """Return the contents of the context file, if there is one."""
+    path = context_file()
+    try:
+        return {} if path is None else tomllib.loads(path.read_text())
+    except (OSError, ValueError) as error:
+        raise ValidationError(
+            f"can't read the context file {path}: {error}",
+            hint='it must contain TOML: database_url = "postgresql://…", or a table [databases]',
+        ) from error
+
+
+def context_file() -> Path | None:
+    """Return the file of AWA_CONTEXT, the nearest .awa/context.toml, or that of the user."""
+    named = os.environ.get(CONTEXT_VARIABLE)
+    if named:
+        return Path(named)
+    here = Path.cwd()
+    places = [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
+    return next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
+
+
+def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[str, str]:
+    """Return the URLs by name. Raises ValidationError."""
+    urls: dict[str, str] = {}
+    for name, url in pairs:
+        if not isinstance(name, str) or not _NAME.fullmatch(name):
+            raise invalid_field(
+                field,
+                f"the name of database {len(urls) + 1} is invalid",
+                hint="use up to 63 letters, digits, dots, hyphens and underscores",
+            )
+        if name in urls:
+            raise invalid_field(field, f"{name} is given more than once")
+        if not isinstance(url, str) or not url.strip():
+            raise invalid_field(field, f"{name} needs a URL such as postgresql://host/database")
+        try:
+            connection_string(url)
+        except ValidationError as error:
+            raise invalid_field(field, f"the URL of {name} is invalid", hint=error.hint) from None
+        urls[name] = url
+    if not 1 <= len(urls) <= FLEET_MAX_DATABASES:
+        raise invalid_field(
+            field, f"expected 1 to {FLEET_MAX_DATABASES} databases, got {len(urls)}"
+        )
+    return urls
+
+
+def choose(databases: Mapping[str, T], name: object) -> T:
+    """Return the entry of a database. Raises ValidationError for an unknown name."""
+    if not isinstance(name, str) or not _NAME.fullmatch(name):
+        raise invalid_field("database", f"expected one of the names {', '.join(databases)}")
+    if name not in databases:
+        raise invalid_field(
+            "database", f"{name!r} isn't in the fleet; {suggestion(name, databases)}"
+        )
+    return databases[name]

@@ -1,0 +1,120 @@
+"""Node numbers, which make job ids unique across a fleet (docs/adr/0046-fleet.md)."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from awa.core.db import migrate, run
+from awa.core.db.catalog import Storage
+from awa.core.db.run import Connection
+from awa.core.engine.change import check_job_id, get_job
+from awa.core.errors import AwaError, Conflict, NotFound
+from awa.core.fleet.config import FLEET_MAX_DATABASES
+from awa.core.fleet.gather import Databases, gather, named_errors, responsive
+from awa.core.job import Job
+
+NODE_SHIFT_BITS: Final = 48
+FIRST_FLEET_ID: Final = 1 << 47
+
+Numbers = Mapping[str, int | None]
+
+
+def node_of(job_id: int) -> int | None:
+    """Return the node number in an id, or None if its database hadn't joined a fleet yet."""
+    return None if job_id < FIRST_FLEET_ID else job_id >> NODE_SHIFT_BITS
+
+
+async def node_number(conn: Connection) -> int | None:
+    """Return the node number of a database, or None if it hasn't joined a fleet."""
+    number: int | None = await run.value(conn, "awa.node_number")
+    return number
+
+
+async def migrate_all(
+    databases: Databases,
+    storage: Storage | None = None,
+    on_migrated: Callable[[str, list[str]], object] | None = None,
+) -> dict[str, dict[str, Any]]:
+    """Migrate one database after the other, and return `applied` and `node` for each.
+
+    The first error ends the migration. New members get their numbers last, because a database that
+    hasn't responded yet may have any number. Raises Conflict if two have the same.
+    """
+    applied: dict[str, list[str]] = {}
+    numbers: dict[str, int | None] = {}
+    for name, borrow in databases.items():
+        try:
+            async with responsive(borrow) as conn:
+                applied[name] = await migrate.migrate(conn, storage)
+                numbers[name] = await node_number(conn)
+        except AwaError as error:
+            error.message = f"database {name}: {error.message.removeprefix(f'database {name}: ')}"
+            error.details = {**(error.details or {}), "database": name, "migrated": list(numbers)}
+            raise
+        if on_migrated is not None:
+            on_migrated(name, applied[name])
+    # Sorted, so that programs that migrate at the same time choose the same numbers.
+    for name in sorted(name for name in numbers if numbers[name] is None):
+        free = min(set(range(FLEET_MAX_DATABASES)) - set(numbers.values()))
+        with named_errors(name):
+            async with responsive(databases[name]) as conn:
+                numbers[name] = await run.value(conn, "fleet/join", {"node": free})
+    if (error_found := duplicate(numbers)) is not None:
+        raise error_found
+    return {name: {"applied": applied[name], "node": numbers[name]} for name in databases}
+
+
+def duplicate(numbers: Numbers) -> Conflict | None:
+    """Return the error for two databases with the same node number, or None."""
+    owners: dict[int, str] = {}
+    for name, number in numbers.items():
+        if number is not None and owners.setdefault(number, name) != name:
+            free = min(set(range(number, FLEET_MAX_DATABASES + 1)) - set(numbers.values()))
+            return Conflict(
+                f"the databases {owners[number]} and {name} have the same node number {number}, "
+                "so their job ids collide",
+                hint="if both URLs lead to one database, remove one; if one is a copy or comes "
+                f"from another fleet, run there: SELECT awa.set_node_number({free})",
+            )
+    return None
+
+
+def problems(numbers: Numbers) -> list[str]:
+    """Describe why job ids may not be unique across these databases."""
+    found = [
+        f"The database {name} hasn't joined the fleet, so its job ids aren't unique. "
+        "Run: awa migrate"
+        for name, number in numbers.items()
+        if number is None and len(numbers) > 1
+    ]
+    text = str(duplicate(numbers) or "")
+    return [*found, f"{text[0].upper()}{text[1:]}."] if text else found
+
+
+async def locate(databases: Databases, job: Job[Any] | int) -> str:
+    """Search all databases for a job, and return the name of its own.
+
+    Raises NotFound, Conflict if several have the id, and DatabaseError if an unreachable one may.
+    """
+    job_id = job.id if isinstance(job, Job) else check_job_id(job)
+
+    async def has_it(_: str, conn: Connection) -> bool:
+        try:
+            stored = await get_job(conn, job_id)
+        except NotFound:
+            return False
+        return not isinstance(job, Job) or stored.created_at == job.created_at
+
+    found = (await gather(databases, has_it)).check()
+    names = [name for name, has in found.results.items() if has]
+    hint = "name the job's database with database= or --database"
+    if len(names) > 1:
+        raise Conflict(
+            f"the databases {', '.join(names)} each have a job {job_id}",
+            hint=hint,
+            details={"databases": names},
+        )
+    if not names or (node_of(job_id) is None and not isinstance(job, Job)):
+        found.check_all(f"job {job_id} may be there; try again later, or {hint}")
+    if not names:
+        raise NotFound(f"there is no job {job_id} in any database")
+    return names[0]

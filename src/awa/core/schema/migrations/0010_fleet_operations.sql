@@ -1,0 +1,7 @@
+-- Marks a batch operation as one part of an operation that spans the databases of a fleet.
+CREATE TABLE awa.fleet_operations (
+    operation_id uuid PRIMARY KEY REFERENCES awa.batch_operations ON DELETE CASCADE,
+    databases    text[] NOT NULL,  -- all that should have a part
+    left_out     text[] NOT NULL,  -- those whose part is known not to be submitted
+    max_jobs     bigint            -- of all parts together
+);
