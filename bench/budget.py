@@ -198,8 +198,14 @@ LINES: tuple[Line, ...] = (
         (at_least(2_000, "rows/s"),),
         of="local",
     ),
-    Line("wait-set_priority", "wait", "reprioritise 100,000 jobs", (at_most(3, "s"),)),
-    Line("wait-cancel", "wait", "cancel 100,000 jobs", (at_most(3, "s"),)),
+    Line(
+        "wait-set_priority",
+        "wait",
+        "reprioritise 100,000 jobs",
+        (at_most(3, "s"),),
+        "Oban's cancel",
+    ),
+    Line("wait-cancel", "wait", "cancel 100,000 jobs", (at_most(3, "s"),), "Oban's cancel"),
     Line("scan-1000", "wait", "scan 1,000 queues", (at_most(2, "s"),)),
     Line("scan-10000", "wait", "scan 10,000 queues", (at_most(10, "s"),)),
     Line(

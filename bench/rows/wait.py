@@ -6,7 +6,7 @@ from typing import Any
 import awa
 from bench.arena import Arena
 from bench.figures import median
-from bench.peers import AWA, BenchError, running
+from bench.peers import AWA, OBAN, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.wanted import Figure
 
@@ -17,14 +17,25 @@ def measure(arena: Arena) -> dict[str, Figure]:
     """Measure from submission to end in one queue, and the scan over many queues."""
     figures, jobs = {}, arena.scaled(100_000, 100)
     with arena.with_defaults() as plain:
+        peer_s = None if arena.quick else _peer_s(plain, jobs)
         for kind, spec in (("set_priority", {"priority": 1}), ("cancel", {})):
             waits = [_operate(plain, kind, spec, 1, jobs)[0] for _ in range(arena.rounds)]
-            figures[f"wait-{kind}"] = Figure(median(waits), "s")
+            figures[f"wait-{kind}"] = Figure(median(waits), "s", peer_s)
         for queues in (1_000, 10_000):
             size = arena.scaled(queues, 10)
             whole_s, scan_s = _operate(plain, "set_priority", {"priority": 1}, size, 5)
             figures[f"scan-{queues}"] = Figure(scan_s, "s", note=f"{whole_s:.1f} s to the end")
     return figures
+
+
+def _peer_s(arena: Arena, jobs: int) -> float | None:
+    """Return how long Oban takes to cancel as many jobs. The limits don't depend on it."""
+    try:
+        with arena.fresh(OBAN) as url:
+            return float(run(OBAN, "cancel", url, count=jobs, batch=1_000)["seconds"])
+    except BenchError as problem:
+        arena.say(f"no comparison: {problem}")
+        return None
 
 
 def _operate(

@@ -63,10 +63,22 @@ async def attend(order: words.Order) -> dict[str, Any]:
     return {}
 
 
+async def cancel(order: words.Order) -> dict[str, Any]:
+    """Enqueue jobs, and measure the one call that cancels them by id."""
+    async with _pool(order) as pool:
+        oban, ids = Oban(pool=pool), []
+        for batch in words.batches(words.arguments(order), order.batch):
+            jobs = [Stamped.new(args) for args in batch]  # type: ignore[attr-defined]
+            ids += [job.id for job in await oban.enqueue_many(jobs)]
+        watch = words.Stopwatch()
+        assert await oban.cancel_many_jobs(ids) == order.count
+        return watch.read()
+
+
 def _pool(order: words.Order) -> AsyncConnectionPool[Any]:
     return AsyncConnectionPool(order.url, min_size=1, max_size=POOL_SIZE, open=False)
 
 
 if __name__ == "__main__":
     uvloop.install()
-    words.run({"install": install, "listen": listen, "produce": produce, "attend": attend})
+    words.run({f.__name__: f for f in (install, listen, produce, attend, cancel)})

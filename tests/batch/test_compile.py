@@ -122,7 +122,7 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
     )
     params: dict[str, Any] = {
         "id": submitted["id"],
-        "after": 0,
+        "spread_s": None,
         "cursor": "{}",
         "pause_s": None,
         "runner": None,

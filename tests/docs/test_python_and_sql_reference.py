@@ -107,7 +107,7 @@ def test_all_item_reasons_are_documented() -> None:
             "batch/runner/queries.sql",
         )
     )
-    reasons = set(re.findall(r"THEN '(\w+)'|ELSE '(\w+)' END|'skipped', '(\w+)'", sources))
+    reasons = set(re.findall(r"THEN '(\w+)'|ELSE '(\w+)' END|id, '(\w+)', NULL", sources))
     outcomes = {"locked", "processed", "skipped", "errored"}
     given = {name for names in reasons for name in names if name} - outcomes
     assert given
@@ -138,13 +138,17 @@ async def test_sql_functions_are_documented(conn: Any) -> None:
         "cancellation",
         "change_jobs",
         "is_as_ended",
-        "lock_jobs_set",
         "why_not_as_left",
         "notify_if_idle",
         "enqueue_and_wake",
         "args_contain",
         "lane_for",
-        "note_chunk",
+        "pick_chunk",
+        "picked_chunk",
+        "account_chunk",
+        "progress_of",
+        "outside_lanes",
+        "without_jobs",
         "cancel_many",
         "ranges_of",
         "completed_kept",

@@ -62,6 +62,9 @@ LANGUAGE sql VOLATILE AS $$
       FROM (SELECT u.id, u.lane_id, u.lane_seq, u.slot, i.before,
                    CASE WHEN i.before IS NULL THEN 'forgotten'
                         WHEN i.before ->> 'state' = 'running' THEN 'was_running'
+                        -- The usual case of awa.is_as_ended, which is too slow to call for each job
+                        WHEN f.state = 'cancelled' AND f.finalized_at <= i.processed_at
+                             AND i.lane_id IS NULL AND NOT i.before ?| '{dlq,callback_id}' THEN NULL
                         WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i, f.finalized_at) THEN NULL
                         WHEN f.state = 'cancelled' THEN 'cancelled'
                         WHEN f.job_id IS NOT NULL THEN 'finished'
@@ -78,10 +81,11 @@ LANGUAGE sql VOLATILE AS $$
               LEFT JOIN LATERAL (SELECT x.* FROM awa.batch_operation_items x
                                   WHERE x.operation_id = p_operation AND x.job_id = u.id
                                     AND x.state = 'processed' OFFSET 0) i ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = i.lane_id OFFSET 0) l
-                ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = u.lane_id OFFSET 0) n
-                ON true
+              -- A job with the same position is in the same lane.
+              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = i.lane_id
+                                    AND (i.lane_seq = u.lane_seq) IS NOT TRUE OFFSET 0) l ON true
+              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = u.lane_id
+                                    AND l.lane_id IS NOT NULL OFFSET 0) n ON true
               LEFT JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id
                                     AND u.lane_id IS NULL OFFSET 0) d ON true
               LEFT JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id

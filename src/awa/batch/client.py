@@ -170,7 +170,7 @@ class BatchMethods(ClientBase):
         Raises NotFound, and TimeoutError after `timeout` seconds.
         """
         until_s = inf if timeout is None else monotonic() + timeout
-        pause = Backoff(WAIT_FIRST_S, WAIT_LONGEST_S, 1.05)
+        pause = Backoff(WAIT_FIRST_S, WAIT_LONGEST_S, 1.02)
         while True:
             row = await self.get_batch_operation(operation_id)
             if row["state"] in FINAL:

@@ -181,6 +181,7 @@ OPERATION_COLUMNS: Final = (
     "idempotency_key",
     "wait_until",
     "paced_until",
+    "spread_from",
     "not_before",
     "max_jobs",
     "paused_from",

@@ -11,7 +11,7 @@ LOCK = "\n   FOR NO KEY UPDATE"
 SHARED = "pg_advisory_xact_lock_shared(4719, 0)"
 PACE = "greatest(o.wait_until, o.paced_until,"
 PACED = (
-    "paced_until = transaction_timestamp() + make_interval(secs => p.taken::float8 / "
+    "paced_until = transaction_timestamp() + make_interval(secs => p_taken::float8 / "
     "b.max_rows_per_second)"
 )
 
@@ -64,7 +64,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a chunk stores when the rate limit allows the next one",
-        (Rewrite("runner/change", PACED, "paced_until = NULL"),),
+        (Rewrite("475_chunks", PACED, "paced_until = NULL"),),
         proofs.test_chunk_waits_until_its_rate_limit_allows_it,
     ),
     Mutation(

@@ -74,7 +74,7 @@ MUTATIONS = (
     ),
     Mutation(
         "jobs of several lanes keep their order when they are moved",
-        (Rewrite("405_leave_lane", "ORDER BY r.lane_seq OFFSET 0) k", "OFFSET 0) k"),),
+        (Rewrite("405_leave_lane", "ORDER BY first_seq OFFSET", "ORDER BY lane_id OFFSET"),),
         _alone(test_relocate.test_jobs_moved_from_several_lanes_keep_their_order),
     ),
     Mutation(

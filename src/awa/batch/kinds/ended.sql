@@ -34,7 +34,7 @@ SELECT r.*
   FROM (SELECT array_agg(k.id) AS ids,
                array_agg(CASE WHEN NOT k.eligible THEN jsonb_build_object('skip', 'filter_drift')
                    ELSE awa.letter_retry(%(to_queue)s::text, %(to_priority)s::int,
-                       coalesce(%(to_run_at)s::timestamptz, p.started_at)
+                       greatest(coalesce(%(to_run_at)s::timestamptz, p.started_at), p.spread_from)
                        + awa.spread(%(spread_s)s::float8, p.done + k.nth - 1, p.total))
                    END) AS changes
           FROM ({still_ended}) k CROSS JOIN progress p) a

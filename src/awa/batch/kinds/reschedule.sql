@@ -5,9 +5,11 @@
 SELECT r.*
   FROM chosen s
  CROSS JOIN progress p
- CROSS JOIN LATERAL awa.reschedule_jobs(s.ids, s.lanes, s.seqs, s.slots,
-                                        %(to_run_at)s::timestamptz, %(shift_s)s::float8,
-                                        %(spread_s)s::float8, p.done, p.total, p.started_at) r
+ CROSS JOIN LATERAL awa.reschedule_jobs(
+       s.ids, s.lanes, s.seqs, s.slots,
+       CASE WHEN %(to_run_at)s::timestamptz < p.spread_from THEN p.spread_from
+            ELSE %(to_run_at)s::timestamptz END,
+       %(shift_s)s::float8, %(spread_s)s::float8, p.done, p.total, p.started_at) r
 
 
 -- name: unchanged_reschedule

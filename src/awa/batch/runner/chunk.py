@@ -105,7 +105,7 @@ async def run_chunk(
     params = {"id": operation.id, "runner": guard.holder, "ended": parsed.spec.jobs.ended}
     statements = [_pick(operation, rows, params), _change(parsed, params), *then]
     _, (row,), *_ = await run.together(conn, statements)
-    by_reason = [tuple(sums) for sums in row["by_reason"] or ()]
+    by_reason = [(sums["state"], sums["reason"], sums["items"]) for sums in row["sums"]]
     return ChunkDone(
         operation_from_row(row), row["taken"], by_reason, row["locked_s"], row["awaited_s"]
     )
@@ -138,7 +138,6 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
     passes = operation.cursor.get("pass", 1)
     return run.statement("runner/pick"), params | {
         "cursor": Jsonb(operation.cursor),
-        "after": operation.cursor.get("after", 0),
         "rows": rows,
         "walk": rows if passes == 1 else max(rows, PASS_WALK_ROWS),
         "pause_s": min(PASS_WAIT_S * 2 ** min(passes - 1, 10), PASS_WAIT_MAX_S),
@@ -156,4 +155,4 @@ def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
             filter=predicate.sql, still_ended=run.statement("kinds/still_ended")
         ),
     )
-    return statement, {**params, **parsed.spec.params(), **predicate.params}
+    return statement, {"spread_s": None, **params, **parsed.spec.params(), **predicate.params}

@@ -28,7 +28,8 @@ RETURNING o.*
 -- Makes the statements of this transaction read rows in the order of an index.
 -- Statistics lag behind bulk changes. The planner then expects few rows, and would read and sort all
 -- of them for each page.
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_memoize', 'off', true), set_config('jit', 'off', true)
 
 
 -- name: change
@@ -36,108 +37,59 @@ SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 -- moves: what the kind moves; items pending -> processed | skipped | errored
 -- index: ready_entries (lane_id, lane_seq), deferred_jobs primary key
 -- bound: the chunk that runner/pick has stored
--- params: id, runner, ended (whether ended jobs were locked, too), those of the kind and the filter
+-- params: id, runner, ended (whether ended jobs were locked, too), spread_s (null: none), those of
+--         the kind and the filter
 -- A separate statement after the locks, so that the filter sees the current rows. The counters come
 -- from the rows that this statement changes, so each item is counted once, however often a chunk is
 -- repeated. Items store the old values and the new position, which an undo needs.
 WITH picked AS MATERIALIZED (
-    SELECT * FROM json_to_record(current_setting('awa.chunk')::json)
-        AS (taken int, items bigint[], addresses tid[], ids bigint[], lanes int[], seqs bigint[],
-            slots smallint[], rest bigint[], cursor jsonb, pause_s float8, began_at timestamptz)
-), given AS MATERIALIZED (
-    SELECT unnest(ids) AS job_id, unnest(lanes) AS lane_id, unnest(seqs) AS lane_seq,
-           unnest(slots) AS slot
-      FROM picked
-), matching AS MATERIALIZED (
-    SELECT j.id, j.lane_id, j.lane_seq, j.slot
-      FROM ({rows}) j
-     WHERE {filter}
+    SELECT * FROM awa.picked_chunk()
+), given AS NOT MATERIALIZED (  -- the jobs outside the lanes
+    SELECT unnest(awa.outside_lanes(ids, lanes)) AS job_id FROM picked
+), drifted AS MATERIALIZED (
+    SELECT j.id FROM ({rows}) j WHERE ({filter}) IS NOT TRUE
 ), chosen AS MATERIALIZED (
-    SELECT array_agg(m.id) AS ids, array_agg(m.lane_id) AS lanes, array_agg(m.lane_seq) AS seqs,
-           array_agg(m.slot) AS slots
-      FROM matching m
-), progress AS (
-    SELECT least(o.started_at, now()) AS started_at, o.total_matched AS total,
-           o.processed + o.skipped + o.errored AS done
-      FROM awa.batch_operations o WHERE o.id = %(id)s
+    SELECT c.* FROM picked p,
+           awa.without_jobs(p.ids, p.lanes, p.seqs, p.slots, ARRAY(SELECT id FROM drifted)) c
+), progress AS MATERIALIZED (
+    SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
 ), changed AS MATERIALIZED (
     {apply}
-), outcomes AS (
-    SELECT c.job_id, CASE c.outcome WHEN 'moved' THEN 'processed'
-                          WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
-                          ELSE 'skipped' END AS state,
-           CASE c.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
-               ELSE c.outcome END AS reason,
-           c.detail AS error, c.before, c.lane_id, c.lane_seq, c.slot, c.attempt
-      FROM changed c
-     -- An open transaction holds the job or its unique key, so the item stays pending for a later
-     -- pass.
-     WHERE c.outcome <> 'locked'
-    UNION ALL
-    SELECT g.job_id, 'skipped', 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL
-      FROM given g
-     WHERE (SELECT cardinality(ids) FROM picked) > (SELECT count(*) FROM matching)
-       AND g.job_id NOT IN (SELECT m.id FROM matching m)
-    UNION ALL
-    SELECT e.job_id, 'skipped', e.reason, NULL, NULL, NULL, NULL, NULL, NULL
-      FROM (SELECT rest AS ids FROM picked) r
-     CROSS JOIN LATERAL awa.explain_not_waiting(r.ids) e
-     WHERE cardinality(r.ids) > 0 AND e.reason <> 'locked'
-       AND e.job_id NOT IN (SELECT c.job_id FROM changed c)
-       -- An ended job that could not be locked is being changed by others.
-       AND NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f WHERE f.job_id = e.job_id))
 ), noted AS (
     UPDATE awa.batch_operation_items i
-       SET state = o.state, reason = o.reason, error = o.error, before = o.before,
-           processed_at = clock_timestamp(),
+       SET state = CASE o.outcome WHEN 'moved' THEN 'processed'
+                        WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
+                        ELSE 'skipped' END,
+           reason = CASE o.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
+                         ELSE o.outcome END,
+           error = o.detail, before = o.before, processed_at = clock_timestamp(),
            lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt
-      FROM outcomes o
+      FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
+            UNION ALL
+            SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
+            UNION ALL
+            SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
+              FROM picked p, awa.explain_not_waiting(p.rest) e
+             WHERE cardinality(p.rest) > 0 AND e.job_id NOT IN (SELECT c.job_id FROM changed c)
+               -- An ended job that could not be locked is being changed by others.
+               AND NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
+                                               WHERE f.job_id = e.job_id))) o
      -- By row address, found by a binary search. The planner has no statistics about a new
      -- operation, and may make a join by key quadratic.
      WHERE i.ctid = (SELECT addresses FROM picked)[width_bucket(o.job_id,
                                                                 (SELECT items FROM picked))]
        AND i.job_id IS NOT DISTINCT FROM o.job_id AND i.state = 'pending'
-    RETURNING i.job_id, i.state, i.reason, i.error
-), sums AS MATERIALIZED (
-    SELECT n.state, coalesce(n.reason, 'changed') AS reason, count(*) AS items,
-           max(n.job_id) FILTER (WHERE n.state = 'errored') AS errored_id
-      FROM noted n GROUP BY 1, 2
-), totals AS (
-    INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
-    SELECT %(id)s, s.state, s.reason, s.items FROM sums s
-    ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + excluded.items
-), counted AS (
-    SELECT coalesce(sum(items) FILTER (WHERE state = 'processed'), 0)::bigint AS processed,
-           coalesce(sum(items) FILTER (WHERE state = 'skipped'), 0)::bigint AS skipped,
-           coalesce(sum(items) FILTER (WHERE state = 'errored'), 0)::bigint AS errored,
-           jsonb_agg(jsonb_build_array(state, reason, items)) AS by_reason
-      FROM sums
+       -- An open transaction holds the job or its unique key, so the item waits for a later pass.
+       AND o.outcome <> 'locked'
+    RETURNING i.job_id, i.state, i.reason
 )
-UPDATE awa.batch_operations b
-   SET processed = b.processed + c.processed,
-       skipped = b.skipped + c.skipped,
-       errored = b.errored + c.errored,
-       last_error = coalesce((SELECT format('job %%s: %%s', s.errored_id, s.reason) FROM sums s
-                               WHERE s.errored_id IS NOT NULL ORDER BY s.errored_id DESC
-                               LIMIT 1), b.last_error),
-       cursor = p.cursor,
-       runner_instance = %(runner)s,
-       chunks = CASE WHEN p.taken = 0 THEN b.chunks ELSE awa.note_chunk(
-           b.chunks,
-           (100 * extract(epoch FROM c.at - coalesce(b.started_at, b.submitted_at)))::bigint,
-           c.processed + c.skipped + c.errored,
-           (1000 * extract(epoch FROM c.at - p.began_at))::bigint) END,
-       wait_until = c.at + make_interval(secs => p.pause_s),
-       -- Counted from the start of the chunk, so that its duration is part of the wait. Uses the
-       -- current rate, because the row is locked.
-       paced_until = transaction_timestamp()
-           + make_interval(secs => p.taken::float8 / b.max_rows_per_second),
-       updated_at = c.at
-  FROM (SELECT n.*, clock_timestamp() AS at FROM counted n OFFSET 0) c, picked p
- WHERE b.id = %(id)s
-RETURNING b.*, c.by_reason, p.taken, extract(epoch FROM c.at - p.began_at)::float8 AS locked_s,
-          (SELECT coalesce(extract(epoch FROM c.at - min(l.waitstart)), 0)::float8 FROM pg_locks l
-            WHERE l.transactionid = pg_current_xact_id()::xid AND NOT l.granted) AS awaited_s
+SELECT (a.operation).*, a.locked_s, a.awaited_s, s.sums, p.taken
+  FROM (SELECT coalesce(jsonb_agg(k), '[]') AS sums
+          FROM (SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items,
+                       max(job_id) AS last_id
+                  FROM noted GROUP BY state, noted.reason) k) s,
+       picked p, progress g,
+       awa.account_chunk(%(id)s, %(runner)s, s.sums, p.taken, p.cursor, p.pause_s, g.spread_from) a
 
 
 -- name: error_item
@@ -325,46 +277,10 @@ RETURNING id
 
 
 -- name: pick
--- Takes the next pending items of an operation and locks their jobs.
--- index: batch_operation_items primary key; those of awa.lock_jobs_set
--- bound: reads up to `walk` items, and takes up to `rows` of them
--- params: id, cursor, after (job id), walk, rows, ended (whether to lock ended jobs, too), pause_s
---         (the wait if this chunk ends a pass)
--- Stores the chunk in a setting of the transaction, so that runner/change can follow without a round
--- trip: the locked jobs (null positions: not in a lane), the rest, and the next cursor. A new pass
--- begins at the first item that couldn't be locked. The commit doesn't wait for the disk: a crash
--- undoes the whole chunk.
-WITH walked AS MATERIALIZED (
-    SELECT i.job_id, i.lane_id, i.lane_seq, i.slot, i.state, i.ctid AS address
-      FROM awa.batch_operation_items i
-     WHERE i.operation_id = %(id)s AND i.job_id > %(after)s
-     ORDER BY i.job_id
-     LIMIT %(walk)s
-), taken AS (
-    SELECT w.* FROM walked w WHERE w.state = 'pending' ORDER BY w.job_id LIMIT %(rows)s
-), sets AS MATERIALIZED (
-    SELECT count(*) AS rows, max(t.job_id) AS last_id, array_agg(t.job_id) AS ids,
-           array_agg(t.address) AS addresses, array_agg(t.lane_id) AS lanes,
-           array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots
-      FROM taken t
-)
-SELECT set_config('synchronous_commit', 'off', true), set_config('awa.chunk', json_build_object(
-           'taken', s.rows, 'items', s.ids::text, 'addresses', s.addresses::text,
-           'ids', k.ids::text, 'lanes', k.lanes::text, 'seqs', k.seqs::text, 'slots', k.slots::text,
-           'rest', k.rest::text, 'began_at', statement_timestamp(),
-           'pause_s', CASE WHEN n.upto IS NULL THEN %(pause_s)s::float8 END,
-           'cursor', jsonb_strip_nulls(CASE WHEN n.upto IS NULL
-               THEN jsonb_build_object('after', coalesce(n.again, 1) - 1,
-                                       'pass', coalesce(c.pass, 1) + 1)
-               ELSE jsonb_build_object('after', n.upto, 'pass', c.pass, 'again', n.again) END)
-       )::text, true) IS NOT NULL AS stored
-  FROM sets s
- CROSS JOIN jsonb_to_record(%(cursor)s) c(pass int, again bigint)
- CROSS JOIN LATERAL awa.lock_jobs_set(coalesce(s.ids, '{}'), s.lanes, s.seqs, s.slots, %(ended)s) k
- CROSS JOIN LATERAL (
-       SELECT least(c.again, k.rest[1]) AS again,
-              CASE WHEN s.rows = %(rows)s THEN s.last_id
-                   ELSE (SELECT max(w.job_id) FROM walked w HAVING count(*) = %(walk)s) END AS upto) n
+-- Locks the jobs of the next chunk: see awa.pick_chunk.
+-- The commit doesn't wait for the disk: a crash undoes the whole chunk.
+SELECT set_config('synchronous_commit', 'off', true),
+       awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
 
 
 -- name: switch_shared

@@ -1,11 +1,10 @@
 -- name: recheck_ended_places
 -- As recheck_places, for the ended jobs of a chunk.
 -- index: finished_jobs primary key
-SELECT g.job_id AS id, f.queue, f.state, f.priority, NULL::int, NULL::bigint, NULL::smallint
+SELECT g.job_id AS id, f.queue, f.state, f.priority
   FROM given g
  CROSS JOIN LATERAL (SELECT k.queue, k.state, k.priority FROM awa.finished_jobs k
                       WHERE k.job_id = g.job_id OFFSET 0) f
- WHERE g.lane_id IS NULL
 
 
 -- name: recheck_ended_rows
@@ -13,26 +12,24 @@ SELECT g.job_id AS id, f.queue, f.state, f.priority, NULL::int, NULL::bigint, NU
 -- index: finished_jobs primary key
 SELECT f.job_id, f.kind, f.queue, f.state, f.priority, f.attempt, f.created_at,
        coalesce(f.run_at, f.created_at), f.args, coalesce(f.tags, ARRAY[]::text[]),
-       coalesce(f.errors, jsonb_build_array()), f.finalized_at, NULL::int, NULL::bigint,
-       NULL::smallint
+       coalesce(f.errors, jsonb_build_array()), f.finalized_at
   FROM given g
  CROSS JOIN LATERAL (SELECT k.* FROM awa.finished_jobs k WHERE k.job_id = g.job_id OFFSET 0) f
- WHERE g.lane_id IS NULL
 
 
 -- name: recheck_places
 -- Returns the locked jobs of a chunk, for filters that depend only on queue, priority and state.
 -- index: lanes and deferred_jobs primary keys
-SELECT g.job_id AS id, l.queue, 'available'::text AS state, l.priority, g.lane_id, g.lane_seq,
-       g.slot
-  FROM given g
-  JOIN awa.lanes l ON l.lane_id = g.lane_id
+SELECT g.job_id AS id, l.queue, 'available'::text AS state, l.priority
+  FROM picked p
+ CROSS JOIN LATERAL (SELECT DISTINCT unnest(p.lanes) AS id) u
+ CROSS JOIN LATERAL (SELECT k.* FROM awa.lanes k WHERE k.lane_id = u.id OFFSET 0) l
+ CROSS JOIN LATERAL (SELECT p.ids[n] FROM unnest(array_positions(p.lanes, l.lane_id)) n) g(job_id)
 UNION ALL
-SELECT g.job_id, d.queue, d.state, d.priority, NULL::int, NULL::bigint, NULL::smallint
+SELECT g.job_id, d.queue, d.state, d.priority
   FROM given g
  CROSS JOIN LATERAL (SELECT k.queue, k.state, k.priority FROM awa.deferred_jobs k
                       WHERE k.job_id = g.job_id OFFSET 0) d
- WHERE g.lane_id IS NULL
 
 
 -- name: recheck_rows
@@ -42,8 +39,7 @@ SELECT r.job_id AS id, r.kind, l.queue, 'available'::text AS state, l.priority, 
        r.created_at,
        coalesce(r.run_at, r.created_at) AS run_at, r.args,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
-       coalesce(r.errors, jsonb_build_array()) AS errors, NULL::timestamptz AS finalized_at,
-       r.lane_id, r.lane_seq, r.slot
+       coalesce(r.errors, jsonb_build_array()) AS errors, NULL::timestamptz AS finalized_at
   FROM (SELECT g.*, k.queue, k.priority
           FROM picked p, awa.ranges_of(p.lanes, p.seqs, p.slots) g JOIN awa.lanes k USING (lane_id)
         OFFSET 0) l
@@ -54,8 +50,6 @@ SELECT r.job_id AS id, r.kind, l.queue, 'available'::text AS state, l.priority, 
 UNION ALL
 SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at, d.run_at, d.args,
        coalesce(d.tags, ARRAY[]::text[]), coalesce(d.errors, jsonb_build_array()),
-       NULL::timestamptz,
-       NULL::int, NULL::bigint, NULL::smallint
+       NULL::timestamptz
   FROM given g
  CROSS JOIN LATERAL (SELECT k.* FROM awa.deferred_jobs k WHERE k.job_id = g.job_id OFFSET 0) d
- WHERE g.lane_id IS NULL

@@ -170,7 +170,7 @@ class Scan:
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
         if walk is not None:
             holes["walk"] = run.statement(walk)
-        statement = run.statement(name).format(**holes)
+        statement = run.statement(name).format(**holes, unlisted=run.statement("runner/unlisted"))
         common = {
             "id": self._operation.id,
             "bound": self._operation.scan_bound,

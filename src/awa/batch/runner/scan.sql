@@ -22,11 +22,8 @@ WITH page AS MATERIALIZED (
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
     SELECT %(id)s, p.id FROM page p
-     WHERE p.matches AND (%(left)s::bigint IS NULL OR NOT EXISTS (
-           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
-           OFFSET 0))
+     WHERE p.matches AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
-    ON CONFLICT (operation_id, job_id) DO NOTHING
     RETURNING 1
 )
 SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed FROM page p
@@ -62,9 +59,8 @@ SELECT count(*) AS listed FROM listed
 -- params: id (operation); lane, after_txid and after (where the page begins); queues and priority
 --         (null: any); bound (greatest job id); left (items that may still be listed; null: any
 --         number); those of the walk, and those of the filter
--- Tombstones are read once per lane, and existing items only if they may be among the jobs, because
--- a probe per row would cost more than the row. Only the runner adds items, and it has locked the
--- operation. The lateral joins keep the order of the lanes, and end when the page is full.
+-- Tombstones are read once per lane, because a probe per row would cost more than the row. The
+-- lateral joins keep the order of the lanes, and end when the page is full.
 WITH lanes AS MATERIALIZED (
     SELECT lane_id
       FROM awa.lanes
@@ -99,17 +95,11 @@ WITH lanes AS MATERIALIZED (
                         FROM seen e) AS dead
              FROM seen s) k
      LIMIT %(rows)s
-), known AS MATERIALIZED (
-    SELECT i.job_id FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s
-     ORDER BY i.job_id DESC LIMIT 1
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
       FROM page p
-     WHERE p.matches AND p.dead IS NOT TRUE
-       AND (p.id > coalesce((SELECT job_id FROM known), 0) OR NOT EXISTS (
-            SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s
-               AND i.job_id = p.id OFFSET 0))
+     WHERE p.matches AND p.dead IS NOT TRUE AND {unlisted}
      ORDER BY p.id
      LIMIT %(left)s
     RETURNING 1
@@ -138,11 +128,8 @@ WITH page AS MATERIALIZED (
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
     SELECT %(id)s, p.id FROM page p
-     WHERE p.matches AND (%(left)s::bigint IS NULL OR NOT EXISTS (
-           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
-           OFFSET 0))
+     WHERE p.matches AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
-    ON CONFLICT (operation_id, job_id) DO NOTHING
     RETURNING 1
 )
 SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed FROM page p
@@ -156,29 +143,37 @@ SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) A
 -- The operation has ended, so its items don't change, and the statement runner/expire keeps them while the
 -- undo is active.
 WITH page AS MATERIALIZED (
-    SELECT i.job_id, i.lane_id, i.lane_seq, i.slot,
+    SELECT i.job_id AS id, i.lane_id, i.lane_seq, i.slot,
            i.state = 'processed' AND NOT EXISTS (
-               SELECT FROM awa.batch_operations u
-                 JOIN awa.batch_operation_items k ON k.operation_id = u.id AND k.job_id = i.job_id
-                  AND k.state = 'processed'
-                WHERE u.undo_of = %(undo_of)s AND u.id <> %(id)s OFFSET 0) AS matches
+               SELECT FROM awa.batch_operation_items k
+                WHERE k.operation_id = ANY (ARRAY(SELECT u.id FROM awa.batch_operations u
+                                                   WHERE u.undo_of = %(undo_of)s AND u.id <> %(id)s))
+                  AND k.job_id = i.job_id AND k.state = 'processed' OFFSET 0) AS matches
       FROM (SELECT x.* FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
              ORDER BY x.job_id LIMIT %(rows)s) i
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.job_id, p.lane_id, p.lane_seq, p.slot FROM page p WHERE p.matches
-     ORDER BY p.job_id LIMIT %(left)s
-    ON CONFLICT (operation_id, job_id) DO NOTHING
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM page p WHERE p.matches AND {unlisted}
+     ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
-SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM listed) AS listed
+SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed
   FROM page p
 
 
 -- name: snapshot
 -- Returns the current snapshot as text.
 SELECT pg_current_snapshot()::text AS snapshot
+
+
+-- name: unlisted
+-- Selects jobs `p` that aren't items of the operation yet. Most have a higher id than all items.
+-- Faster than ON CONFLICT. Only the runner adds items, and it has locked the operation.
+(p.id > coalesce((SELECT i.job_id FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s
+                   ORDER BY i.job_id DESC LIMIT 1), 0)
+ OR NOT EXISTS (SELECT FROM awa.batch_operation_items i
+                 WHERE i.operation_id = %(id)s AND i.job_id = p.id OFFSET 0))
 
 
 -- name: walk_late

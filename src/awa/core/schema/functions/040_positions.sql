@@ -4,7 +4,7 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT coalesce(sum(upper(g) - lower(g)), 0)::bigint FROM unnest(p_ranges) g;
 $$;
 
--- Returns positions as ranges to read: one if they are consecutive, otherwise one per position.
+-- Returns positions as ranges to read, one for each run of consecutive positions.
 -- params: arrays of equal length: lane (null: left out), position, slot
 -- Use it instead of `lane_seq = ANY (...)`. With outdated statistics, PostgreSQL 15 reads the whole
 -- lane for that condition. Sorting each range by position makes the planner choose the right index.
@@ -19,8 +19,32 @@ BEGIN
         RETURN QUERY SELECT p_slots[1], p_lanes[1], p_seqs[1], last;
     ELSE
         RETURN QUERY
-        SELECT DISTINCT u.slot, u.lane_id, u.seq, u.seq
-          FROM (SELECT unnest(p_lanes), unnest(p_seqs), unnest(p_slots)) u(lane_id, seq, slot)
-         WHERE u.lane_id IS NOT NULL ORDER BY 1, 2, 3;
+        SELECT k.slot, k.lane_id, lower(k.run), upper(k.run) - 1
+          FROM (SELECT u.slot, u.lane_id, unnest(range_agg(int8range(u.seq, u.seq + 1))) AS run
+                  FROM (SELECT unnest(p_lanes), unnest(p_seqs), unnest(p_slots)) u(lane_id, seq, slot)
+                 WHERE u.lane_id IS NOT NULL AND u.seq IS NOT NULL GROUP BY 1, 2 ORDER BY 1, 2) k;
+    END IF;
+END $$;
+
+-- Returns the jobs whose lane is null.
+CREATE OR REPLACE FUNCTION awa.outside_lanes(p_ids bigint[], p_lanes int[]) RETURNS bigint[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF p_lanes IS NOT NULL AND array_position(p_lanes, NULL) IS NULL THEN RETURN '{}'; END IF;
+    RETURN ARRAY(SELECT u.id FROM unnest(p_ids, p_lanes) u(id, lane_id) WHERE u.lane_id IS NULL);
+END $$;
+
+-- Removes the jobs p_omit from arrays of equal length: job, lane, position and slot.
+CREATE OR REPLACE FUNCTION awa.without_jobs(
+    INOUT ids bigint[], INOUT lanes int[], INOUT seqs bigint[], INOUT slots smallint[],
+    p_omit bigint[])
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF cardinality(p_omit) > 0 THEN
+        SELECT coalesce(array_agg(u.id), '{}'), coalesce(array_agg(u.lane), '{}'),
+               coalesce(array_agg(u.seq), '{}'), coalesce(array_agg(u.slot), '{}')
+          INTO ids, lanes, seqs, slots
+          FROM (SELECT unnest(ids), unnest(lanes), unnest(seqs), unnest(slots)) u(id, lane, seq, slot)
+         WHERE u.id NOT IN (SELECT unnest(p_omit));
     END IF;
 END $$;

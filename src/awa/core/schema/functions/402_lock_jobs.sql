@@ -17,12 +17,8 @@ BEGIN
           FROM (SELECT f.job_id FROM awa.finished_jobs f WHERE f.job_id = ANY (p_ids)
                  ORDER BY f.job_id FOR UPDATE SKIP LOCKED) k;
         PERFORM awa.pause_point('change.after_ended');
-    END IF;
-    IF ended IS NOT NULL THEN
-        SELECT coalesce(array_agg(u.id), '{}'), array_agg(u.lane_id), array_agg(u.lane_seq),
-               array_agg(u.slot) INTO p_ids, p_lanes, p_seqs, p_slots
-          FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-         WHERE u.id NOT IN (SELECT unnest(ended));
+        SELECT * INTO p_ids, p_lanes, p_seqs, p_slots
+          FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, ended);
     END IF;
     SELECT k.* INTO ids, lanes, seqs, slots, rest
       FROM awa.lock_waiting_set(p_ids, p_lanes, p_seqs, p_slots) k;

@@ -37,19 +37,16 @@ BEGIN
                    NULL::jsonb, k.holder,
                    NULL::int, NULL::bigint, NULL::smallint, NULL::smallint
               FROM unnest(kept.ids, kept.holders) k(id, holder);
-            SELECT coalesce(array_agg(u.id), '{}'), coalesce(array_agg(u.lane_id), '{}'),
-                   coalesce(array_agg(u.lane_seq), '{}'),
-                   coalesce(array_agg(u.slot), '{}') INTO p_ids, p_lanes, p_seqs, p_slots
-              FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-             WHERE u.id <> ALL (kept.ids);
+            SELECT * INTO p_ids, p_lanes, p_seqs, p_slots
+              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, kept.ids);
         END IF;
     END IF;
     RETURN QUERY SELECT d.job_id, d.outcome, NULL::text, d.before, NULL::bigint, d.lane_id,
                         NULL::bigint, NULL::smallint, d.attempt
-      FROM awa.relocate_deferred(
-        ARRAY(SELECT u.id FROM unnest(p_ids, p_lanes) u(id, lane_id) WHERE u.lane_id IS NULL),
-        p_queue, p_priority, p_before) d;
-    SELECT * INTO way FROM awa.ways_out(p_lanes, p_queue, p_priority);
+      FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes), p_queue, p_priority, p_before) d
+     WHERE cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0;
+    SELECT * INTO way FROM awa.ways_out(
+        CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END, p_queue, p_priority);
     -- Read before the jobs move. If each position equals the job's id, no job was moved before, and
     -- this costs one comparison.
     SELECT k.ids, k.stamps INTO had FROM awa.stamps_of(p_ids, p_lanes, p_seqs, p_slots) k
@@ -62,9 +59,8 @@ BEGIN
     IF had.ids IS NULL AND placed.routed IS NULL AND cardinality(way.lanes) = 1 THEN
         -- Usually all moved jobs had the same values, and nothing has to be looked up per job.
         RETURN QUERY
-        SELECT n.id, 'moved', NULL::text, way.befores[1], NULL::bigint, n.lane_id, n.lane_seq,
-               placed.slot, NULL::smallint
-          FROM unnest(placed.ids, placed.lanes, placed.seqs) n(id, lane_id, lane_seq);
+        SELECT unnest(placed.ids), 'moved', NULL::text, way.befores[1], NULL::bigint,
+               unnest(placed.lanes), unnest(placed.seqs), placed.slot, NULL::smallint;
         RETURN QUERY
         SELECT u.id, 'noop', NULL::text, NULL::jsonb, NULL::bigint, NULL::int, NULL::bigint,
                NULL::smallint, NULL::smallint

@@ -38,10 +38,7 @@ BEGIN
     IF cardinality(plain) < cardinality(p_ids) THEN
         RETURN QUERY
         SELECT c.*
-          FROM (SELECT array_agg(u.id) AS ids, array_agg(u.lane_id) AS lanes,
-                       array_agg(u.lane_seq) AS seqs, array_agg(u.slot) AS slots
-                  FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-                 WHERE u.id NOT IN (SELECT unnest(plain))) k,
+          FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, plain) k,
                awa.change_jobs(k.ids, k.lanes, k.seqs, k.slots, ARRAY[changes]) c;
         SELECT array_agg(u.lane_id), array_agg(u.lane_seq), array_agg(u.slot)
           INTO p_lanes, p_seqs, p_slots

@@ -59,9 +59,9 @@ LANGUAGE sql VOLATILE AS $$
                            EXISTS (SELECT FROM awa.finished_jobs f
                                     WHERE f.job_id = u.id AND f.state IN ('failed', 'cancelled')
                                       AND NOT EXISTS (SELECT FROM awa.dlq_entries q
-                                                       WHERE q.job_id = u.id))
+                                                       WHERE q.job_id = u.id) OFFSET 0)
                            OR EXISTS (SELECT FROM awa.deferred_jobs d
-                                       WHERE d.job_id = u.id AND d.state = 'retryable')
+                                       WHERE d.job_id = u.id AND d.state = 'retryable' OFFSET 0)
                                AS eligible
                       FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot))
                    k

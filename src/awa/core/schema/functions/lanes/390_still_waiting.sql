@@ -10,8 +10,16 @@
 CREATE OR REPLACE FUNCTION awa.still_waiting(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_txids xid8[],
     OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[])
-LANGUAGE sql VOLATILE
+LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_hashjoin = on AS $$
+BEGIN
+    -- Usually all jobs are in one lane, past its cursor and its tombstones.
+    IF p_lanes[1] = ALL (p_lanes) AND (SELECT greatest(h.cursor, h.last_dead + 1)
+                                         FROM awa.lane_heads h
+                                        WHERE h.lane_id = p_lanes[1]) <= ALL (p_seqs) THEN
+        ids := p_ids; lanes := p_lanes; seqs := p_seqs; slots := p_slots;
+        RETURN;
+    END IF;
     WITH heads AS MATERIALIZED (
         SELECT h.*, g.trusted_from
           FROM (SELECT DISTINCT unnest(p_lanes) AS lane_id) d
@@ -21,6 +29,7 @@ SET plan_cache_mode = force_generic_plan SET enable_hashjoin = on AS $$
     SELECT coalesce(array_agg(r.job_id), '{}'), coalesce(array_agg(r.lane_id), '{}'),
            coalesce(array_agg(r.lane_seq), '{}'),
            coalesce(array_agg(r.slot), '{}')
+      INTO ids, lanes, seqs, slots
       FROM unnest(p_ids, p_lanes, p_seqs, p_slots, p_txids) r(job_id, lane_id, lane_seq, slot, txid)
       JOIN heads h ON h.lane_id = r.lane_id
      WHERE (r.lane_seq >= h.cursor OR r.lane_seq <@ h.owed
@@ -30,4 +39,4 @@ SET plan_cache_mode = force_generic_plan SET enable_hashjoin = on AS $$
                           WHERE t.slot = r.slot AND t.lane_id = r.lane_id
                             AND t.first_seq <= r.lane_seq
                           ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq);
-$$;
+END $$;

@@ -4,14 +4,11 @@
 
 CREATE OR REPLACE FUNCTION awa.leave_lanes(p_lanes int[], p_seqs bigint[], p_slots smallint[],
                                            p_reason text) RETURNS void
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
     INSERT INTO awa.ready_tombstones (slot, lane_id, first_seq, last_seq, reason)
-    SELECT k.slot, k.lane_id, min(k.first_seq), max(k.last_seq), p_reason
-      -- Position minus rank is constant within a run of consecutive positions.
-      FROM (SELECT g.*, first_seq - row_number() OVER (ORDER BY slot, lane_id, first_seq) AS run
-              FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g) k
-     GROUP BY k.slot, k.lane_id, k.run;
-$$;
+    SELECT g.*, p_reason FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g;
+END $$;
 
 -- Moves locked waiting jobs to the end of another lane: inserts new rows and tombstones for the old
 -- ones.
@@ -48,14 +45,15 @@ BEGIN
                        CASE WHEN r.route_shard IS NOT NULL
                            THEN coalesce(shard_before, r.route_shard) % m.width
                             ELSE awa.shard_for(m.width, NULL) END AS shard
-                  FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
-                  JOIN unnest(p_left, p_widths, p_firsts, p_stamps) m(lane_id, width, first, stamp)
-                    ON m.lane_id = g.lane_id
+                  -- The lateral join keeps this order, so the jobs themselves needn't be sorted.
+                  FROM (SELECT * FROM awa.ranges_of(p_lanes, p_seqs, p_slots)
+                          JOIN unnest(p_left, p_widths, p_firsts, p_stamps)
+                               w(lane_id, width, first, stamp) USING (lane_id)
+                         ORDER BY first_seq OFFSET 0) m
                  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                                      WHERE e.slot = g.slot AND e.lane_id = g.lane_id
-                                        AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
-                                      ORDER BY e.lane_seq OFFSET 0) r
-                 ORDER BY r.lane_seq OFFSET 0) k
+                                      WHERE e.slot = m.slot AND e.lane_id = m.lane_id
+                                        AND e.lane_seq BETWEEN m.first_seq AND m.last_seq
+                                      ORDER BY e.lane_seq OFFSET 0) r OFFSET 0) k
         RETURNING job_id, lane_id, lane_seq, slot, route_shard
     )
     SELECT array_agg(p.job_id), array_agg(p.lane_id), array_agg(p.lane_seq), max(p.slot),

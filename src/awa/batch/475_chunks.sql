@@ -1,0 +1,118 @@
+-- Takes the next pending items of an operation and locks their jobs.
+-- index: batch_operation_items primary key; those of awa.lock_jobs_set
+-- bound: reads up to p_walk items, and takes up to p_rows of them
+-- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
+--         ends a pass
+-- Leaves the chunk in an SQL cursor of the transaction, so that the next statement gets it without
+-- a round trip or a conversion to text. A new pass begins at the first item that couldn't be locked.
+CREATE OR REPLACE FUNCTION awa.pick_chunk(
+    p_id uuid, p_cursor jsonb, p_walk int, p_rows int, p_ended boolean, p_pause_s float8)
+RETURNS void
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    after constant bigint := coalesce(p_cursor ->> 'after', '0');
+    pass constant int := p_cursor ->> 'pass';
+    again bigint := p_cursor ->> 'again';
+    chunk refcursor := 'awa_chunk';
+    upto bigint;
+    s record;
+    k record;
+BEGIN
+    SELECT coalesce(array_agg(t.job_id), '{}') AS ids, array_agg(t.ctid) AS addresses,
+           array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots
+      INTO s
+      FROM (SELECT * FROM (SELECT i.job_id, i.lane_id, i.lane_seq, i.slot, i.state, i.ctid
+                             FROM awa.batch_operation_items i
+                            WHERE i.operation_id = p_id AND i.job_id > after
+                            ORDER BY i.job_id LIMIT p_walk) w
+             WHERE w.state = 'pending' ORDER BY w.job_id LIMIT p_rows) t;
+    upto := coalesce(s.ids[p_rows], (SELECT i.job_id FROM awa.batch_operation_items i
+                                      WHERE i.operation_id = p_id AND i.job_id > after
+                                      ORDER BY i.job_id OFFSET p_walk - 1 LIMIT 1));
+    k := awa.lock_jobs_set(s.ids, s.lanes, s.seqs, s.slots, p_ended);
+    again := least(again, k.rest[1]);
+    OPEN chunk NO SCROLL FOR
+    SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots, k.rest,
+           jsonb_strip_nulls(CASE WHEN upto IS NULL
+               THEN jsonb_build_object('after', coalesce(again, 1) - 1, 'pass', coalesce(pass, 1) + 1)
+               ELSE jsonb_build_object('after', upto, 'pass', pass, 'again', again) END),
+           CASE WHEN upto IS NULL THEN p_pause_s END;
+END $$;
+
+-- Returns the chunk of awa.pick_chunk, once: its items and their row addresses, the result of
+-- awa.lock_jobs_set, the operation's next cursor, and the wait before the next chunk.
+CREATE OR REPLACE FUNCTION awa.picked_chunk(
+    OUT taken int, OUT items bigint[], OUT addresses tid[], OUT ids bigint[], OUT lanes int[],
+    OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[], OUT cursor jsonb, OUT pause_s float8)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    chunk refcursor := 'awa_chunk';
+BEGIN
+    FETCH chunk INTO taken, items, addresses, ids, lanes, seqs, slots, rest, cursor, pause_s;
+    CLOSE chunk;
+END $$;
+
+-- Returns how far an operation is, and the time from which it computes due times.
+-- params: the operation, and the seconds over which it spreads its jobs (null: it doesn't)
+-- A spread begins with the first chunk. If the operation falls behind it, for example during a
+-- pause, the rest is postponed, because overdue jobs would all start at once.
+CREATE OR REPLACE FUNCTION awa.progress_of(
+    p_id uuid, p_spread_s float8,
+    OUT done bigint, OUT total bigint, OUT started_at timestamptz, OUT spread_from timestamptz)
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    SELECT o.processed + o.skipped + o.errored, o.total_matched, o.started_at, o.spread_from
+      INTO done, total, started_at, spread_from FROM awa.batch_operations o WHERE o.id = p_id;
+    IF p_spread_s > 0 THEN
+        spread_from := greatest(spread_from, now() - awa.spread(p_spread_s, done, total));
+    END IF;
+    started_at := least(coalesce(spread_from, started_at), now());
+END $$;
+
+-- Adds the results of a chunk to its operation, which the caller has locked. Returns for how long
+-- the jobs were locked, and the longest time that another session has waited for them.
+-- params: p_sums has one object for each state and reason of the items; see also awa.picked_chunk
+CREATE OR REPLACE FUNCTION awa.account_chunk(
+    p_id uuid, p_runner uuid, p_sums jsonb, p_taken int, p_cursor jsonb, p_pause_s float8,
+    p_spread_from timestamptz,
+    OUT operation awa.batch_operations, OUT locked_s float8, OUT awaited_s float8)
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    now_ constant timestamptz := clock_timestamp();
+BEGIN
+    locked_s := extract(epoch FROM now_ - statement_timestamp());
+    SELECT coalesce(extract(epoch FROM now_ - min(l.waitstart)), 0) INTO awaited_s FROM pg_locks l
+     WHERE l.transactionid = pg_current_xact_id()::xid AND NOT l.granted;
+    WITH sums AS (
+        SELECT * FROM jsonb_to_recordset(p_sums) s(state text, reason text, items int, last_id bigint)
+    ), totals AS (
+        INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
+        SELECT p_id, s.state, s.reason, s.items FROM sums s
+        ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + excluded.items
+    )
+    UPDATE awa.batch_operations b
+       SET processed = b.processed + c.processed,
+           skipped = b.skipped + c.skipped,
+           errored = b.errored + c.errored,
+           last_error = coalesce((SELECT format('job %s: %s', s.last_id, s.reason) FROM sums s
+                                   WHERE s.state = 'errored' ORDER BY s.last_id DESC LIMIT 1),
+                                 b.last_error),
+           cursor = p_cursor,
+           runner_instance = p_runner,
+           spread_from = p_spread_from,
+           chunks = CASE WHEN p_taken = 0 THEN b.chunks ELSE awa.note_chunk(
+               b.chunks,
+               (100 * extract(epoch FROM now_ - coalesce(b.started_at, b.submitted_at)))::bigint,
+               c.processed + c.skipped + c.errored, (1000 * locked_s)::bigint) END,
+           wait_until = now_ + make_interval(secs => p_pause_s),
+           -- Counted from the start of the chunk, so that its duration is part of the wait.
+           paced_until = transaction_timestamp()
+               + make_interval(secs => p_taken::float8 / b.max_rows_per_second),
+           updated_at = now_
+      FROM (SELECT coalesce(sum(items) FILTER (WHERE state = 'processed'), 0) AS processed,
+                   coalesce(sum(items) FILTER (WHERE state = 'skipped'), 0) AS skipped,
+                   coalesce(sum(items) FILTER (WHERE state = 'errored'), 0) AS errored
+              FROM sums) c
+     WHERE b.id = p_id
+    RETURNING b.* INTO operation;
+END $$;
