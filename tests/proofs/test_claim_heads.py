@@ -3,7 +3,7 @@
 import pytest
 
 from awa.queues import service as queues
-from tests.proofs.scenes import cursor_of
+from tests.proofs.scenes import cursor_of, make_pending
 from tests.proofs.stage import Stage
 
 pytestmark = pytest.mark.lanes
@@ -100,4 +100,22 @@ async def test_pause_does_not_affect_a_claim_that_has_begun(stage: Stage) -> Non
     assert await claimer.claim_ids() == []
     await queues.resume(operator.conn, "default")
     assert await claimer.claim_ids() == [next_job]
+    await stage.audit()
+
+
+async def test_claim_returns_the_jobs_of_two_slots(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    jobs = await worker.enqueue()
+    await worker.rotate()
+    jobs += await worker.enqueue()
+    assert await worker.claim_ids() == jobs
+    await stage.audit()
+
+
+async def test_claim_returns_a_pending_job_and_a_new_one_of_another_slot(stage: Stage) -> None:
+    worker, mover = await stage.actors(2)
+    jobs = await make_pending(worker, mover)
+    await worker.rotate()
+    jobs += await worker.enqueue()
+    assert await worker.claim_ids() == jobs
     await stage.audit()

@@ -102,6 +102,11 @@ MUTATIONS = (
         proofs.test_job_handed_back_at_shutdown_keeps_its_place,
     ),
     Mutation(
+        "a claim notices new jobs with keys",
+        (Rewrite("200_claim_lane", "AND NOT bool_or(q.keyed)", ""),),
+        proofs.test_completed_job_hands_its_place_to_the_next,
+    ),
+    Mutation(
         "a claim records jobs with a concurrency key",
         (Rewrite("200_claim_lane", " OR e.concurrency_key IS NOT NULL AS keyed", " AS keyed"),),
         proofs.test_completed_job_hands_its_place_to_the_next,

@@ -19,6 +19,16 @@ HEAD_INTO = "ids_until, open_slot, snap\n      FROM awa.ring g\n"
 
 MUTATIONS = (
     Mutation(
+        "a claim writes a row for each slot of its new jobs",
+        (Rewrite("200_claim_lane", "min(q.slot) = max(q.slot) AND", ""),),
+        test_claim_heads.test_claim_returns_the_jobs_of_two_slots,
+    ),
+    Mutation(
+        "a claim writes a row for each slot of its pending jobs",
+        (Rewrite("200_claim_lane", "o_jobs = 0 AND found.plain", "found.plain"),),
+        test_claim_heads.test_claim_returns_a_pending_job_and_a_new_one_of_another_slot,
+    ),
+    Mutation(
         "a claim reads tombstones after locking new rows",
         (
             Rewrite(

@@ -20,6 +20,8 @@ J = TypeVar("J")
 
 CHUNK_JOBS = 10_000
 CHUNK_BYTES = 16 * 1024 * 1024
+# Small jobs reuse a cursor, which keeps their arguments in memory until the next insert.
+SMALL_JOB_BYTES = 16 * 1024
 
 
 class Inserted(NamedTuple):
@@ -103,7 +105,10 @@ async def enqueue_alike(
     inserted: list[InsertedAlike] = []
     for chunk in _chunks(args_json, len):
         params = {"args": json_array(chunk), "options": json.dumps(options).decode()}
-        rows = await run.tuples(conn, statement, params, binary=True)
+        if alone and len(chunk) == 1 and len(chunk[0]) <= SMALL_JOB_BYTES:
+            rows = await run.frequent_tuples(conn, statement, params)
+        else:
+            rows = await run.tuples(conn, statement, params, binary=True)
         inserted += [InsertedAlike(*row) for row in rows]
     return inserted
 

@@ -1,8 +1,12 @@
 -- Returns the number of positions in a multirange.
 CREATE OR REPLACE FUNCTION awa.positions_in(p_ranges int8multirange) RETURNS bigint
-LANGUAGE sql IMMUTABLE AS $$
-    SELECT coalesce(sum(upper(g) - lower(g)), 0)::bigint FROM unnest(p_ranges) g;
-$$;
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF p_ranges @> range_merge(p_ranges) THEN  -- a single range needs no query
+        RETURN coalesce(upper(p_ranges) - lower(p_ranges), 0);
+    END IF;
+    RETURN (SELECT coalesce(sum(upper(g) - lower(g)), 0) FROM unnest(p_ranges) g);
+END $$;
 
 -- Returns positions as ranges to read, one for each run of consecutive positions.
 -- params: arrays of equal length: lane (null: left out), position, slot

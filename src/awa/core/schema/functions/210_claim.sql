@@ -31,9 +31,11 @@ DECLARE
     nos bigint[] := '{}';
     priorities smallint[] := '{}';
     seqs int8multirange[] := '{}';
+    -- The claimed jobs are within these slots. Opening only their partitions is faster.
+    first_slot int;
+    last_slot int;
 BEGIN
-    PERFORM awa.require_read_committed();
-    PERFORM awa.require_alive(p_runtime);
+    PERFORM awa.require_read_committed(), awa.require_alive(p_runtime);
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
     IF meta.paused THEN RETURN; END IF;
@@ -56,14 +58,16 @@ BEGIN
     LOOP
         EXIT WHEN served >= p_limit;
         CONTINUE WHEN lane.aged_turn AND served >= aged_share;
-        SELECT * INTO one FROM awa.claim_lane(
-            lane.lane_id, CASE WHEN lane.aged_turn THEN aged_share
-                ELSE p_limit END - served, p_runtime, claimed_at_, deadline);
+        one := awa.claim_lane(
+            p_runtime, lane.lane_id, CASE WHEN lane.aged_turn THEN aged_share
+                ELSE p_limit END - served, claimed_at_, deadline);
         more := more OR one.o_more;
         IF one.o_jobs > 0 THEN
             served := served + one.o_jobs;
             lanes := lanes || lane.lane_id; nos := nos || one.o_claim_no;
             priorities := priorities || lane.priority; seqs := seqs || one.o_seqs;
+            first_slot := least(first_slot, coalesce(one.o_slot, 0));
+            last_slot := greatest(last_slot, coalesce(one.o_slot, 32767));
         END IF;
     END LOOP;
     IF served = 0 THEN
@@ -91,11 +95,13 @@ BEGIN
      CROSS JOIN LATERAL unnest(c.seqs) g
      CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                           WHERE e.lane_id = c.lane_id AND e.lane_seq >= lower(g)
-                            AND e.lane_seq < upper(g)
+                            AND e.lane_seq < upper(g) AND e.slot BETWEEN first_slot AND last_slot
                           ORDER BY e.lane_seq OFFSET 0) r;
     IF served < p_limit THEN note.kind := CASE WHEN more IS NULL THEN 'locked' END; END IF;
     IF note.kind IS NOT NULL THEN RETURN NEXT note; END IF;
 END $$;
+
+DROP FUNCTION IF EXISTS awa.claim_lane(int, int, uuid, timestamptz, timestamptz);
 
 -- Raises an error unless the runtime is registered and alive.
 CREATE OR REPLACE FUNCTION awa.require_alive(p_runtime uuid) RETURNS void

@@ -2,14 +2,16 @@
 -- moves: available -> running
 -- index: ready_entries_waiting
 -- bound: p_limit rows, and the locked ones among them
--- params: lane, limit, runtime, claimed_at, deadline_at. Returns the claim's number, the positions,
+-- params: runtime, lane, limit, claimed_at, deadline_at. Returns the claim's number, the positions,
 --         their number, and whether another call may find more at once (null: once other sessions
 --         release jobs). Call it only through awa.claim, which sets the planner's options.
+--         o_slot is always null, because this storage has no partitions.
 -- SKIP LOCKED checks the newest version of a row, so rows that were claimed, moved or cancelled
 -- since this statement's snapshot are skipped.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
-    p_lane int, p_limit int, p_runtime uuid, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean)
+    p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
+    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
+    OUT o_slot smallint)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     number bigint;

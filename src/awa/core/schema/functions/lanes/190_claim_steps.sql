@@ -11,18 +11,27 @@ CREATE OR REPLACE FUNCTION awa.late_positions(
     p_trusted bigint) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
+    after_seen constant xid8 := pg_snapshot_xmax(p_seen);
+    after_snap constant xid8 := pg_snapshot_xmax(p_snap);
     ended xid8[];
     late int8multirange := '{}';
     ranges int;
 BEGIN
+    -- If neither snapshot lists a running transaction, one index range holds all late rows.
+    IF pg_snapshot_xmin(p_seen) = after_seen AND pg_snapshot_xmin(p_snap) = after_snap THEN
+        IF after_seen = after_snap THEN RETURN late; END IF;
+        PERFORM FROM awa.ready_entries k
+          WHERE k.lane_id = p_lane AND k.txid >= after_seen AND k.txid < after_snap
+            AND k.lane_seq < p_cursor ORDER BY k.txid LIMIT 1;
+        IF NOT FOUND THEN RETURN late; END IF;
+    END IF;
     SELECT coalesce(array_agg(x), '{}') INTO ended
       FROM pg_snapshot_xip(p_seen) x WHERE pg_visible_in_snapshot(x, p_snap);
-    IF ended = '{}' AND pg_snapshot_xmax(p_seen) = pg_snapshot_xmax(p_snap) THEN RETURN late;
-        END IF;
+    IF ended = '{}' AND after_seen = after_snap THEN RETURN late; END IF;
     WITH running AS (
-        SELECT (pg_snapshot_xmax(p_seen)::text::bigint - 1)::text::xid8 AS x
-        UNION SELECT x FROM pg_snapshot_xip(p_snap) x WHERE x >= pg_snapshot_xmax(p_seen)
-        UNION SELECT pg_snapshot_xmax(p_snap)
+        SELECT (after_seen::text::bigint - 1)::text::xid8 AS x
+        UNION SELECT x FROM pg_snapshot_xip(p_snap) x WHERE x >= after_seen
+        UNION SELECT after_snap
     ), gaps AS (
         SELECT x AS after, lead(x) OVER (ORDER BY x) AS before FROM running
     ), rows AS (
@@ -113,6 +122,7 @@ DECLARE
     shown int8multirange;
     shown_count bigint;
 BEGIN
+    IF p_to - p_from = p_taken_count THEN RETURN '{}'; END IF;
     SELECT count(*) INTO shown_count FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
        AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap));

@@ -4,13 +4,14 @@
 -- index: lane_claims (lane_id, claim_no); ready_entries (lane_id, lane_seq) and
 --        (lane_id, txid, lane_seq); ready_tombstones (lane_id, first_seq)
 -- bound: p_limit claimed positions, 5,000 skipped ones, and late ones once
--- params: lane, limit, runtime, claimed_at, deadline_at. Returns the claim's number, the positions,
+-- params: runtime, lane, limit, claimed_at, deadline_at. Returns the claim's number, the positions,
 --         their number, and whether another call may find more at once (null: once other sessions
 --         release the lane or its jobs). Call it only through awa.claim, which sets the planner's
---         options.
+--         options. o_slot is set only if all claimed jobs are in that slot and have no keys.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
-    p_lane int, p_limit int, p_runtime uuid, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean)
+    p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
+    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
+    OUT o_slot smallint)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     walk_limit constant int := 5000;  -- rows skipped in one call if there are tombstones among them
@@ -33,6 +34,7 @@ DECLARE
     window_end bigint;
     has_tombstones boolean;
     at_limit boolean := false;
+    last_slot smallint := -1;  -- of the tombstones to read; -1 saves opening their partitions
     keyed_ int8multirange;
 BEGIN
     o_jobs := 0; o_seqs := '{}';
@@ -77,6 +79,7 @@ BEGIN
                            INTO has_tombstones;
         window_end := 9223372036854775807;
         IF has_tombstones THEN
+            last_slot := 32767;
             cursor_ := awa.pass_tombstones(p_lane, cursor_);
             SELECT coalesce(min(w.lane_seq), window_end) INTO window_end
               FROM (SELECT r.lane_seq FROM awa.ready_entries r
@@ -84,17 +87,20 @@ BEGIN
                     OFFSET walk_limit LIMIT 1) w;
         END IF;
         SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}') AS seqs,
-               count(*)::int AS n,
-               max(q.lane_seq) AS last INTO found
-          FROM (SELECT r.lane_seq FROM awa.ready_entries r
+               count(*)::int AS n, max(q.lane_seq) AS last, min(q.slot) AS slot,
+               min(q.slot) = max(q.slot) AND NOT bool_or(q.keyed) AS plain INTO found
+          FROM (SELECT r.lane_seq, r.slot,
+                       r.unique_key IS NOT NULL OR r.concurrency_key IS NOT NULL AS keyed
+                  FROM awa.ready_entries r
                  WHERE r.lane_id = p_lane AND r.lane_seq >= cursor_ AND r.lane_seq < window_end
                    AND (r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))
                    AND (NOT has_tombstones
                         OR coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
                                       WHERE t.slot = r.slot AND t.lane_id = p_lane
-                                        AND t.first_seq <= r.lane_seq
+                                        AND t.first_seq <= r.lane_seq AND t.slot <= last_slot
                                    ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq)
                  ORDER BY r.lane_seq LIMIT p_limit - o_jobs FOR UPDATE SKIP LOCKED) q;
+        IF o_jobs = 0 AND found.plain THEN o_slot := found.slot; END IF;
         o_jobs := o_jobs + found.n;
         taken := taken + found.seqs;
         IF o_jobs >= p_limit THEN
@@ -132,6 +138,11 @@ BEGIN
                                      seen, owed)
         VALUES (o_claim_no, cursor_, p_claimed_at, head_total, p_lane, 0, open_slot, '{}', snap,
                 owed);
+    ELSIF o_slot IS NOT NULL THEN
+        INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, deadline_at, total, runtime_id,
+                                     lane_id, jobs, slot, seqs, seen, owed)
+        VALUES (o_claim_no, cursor_, p_claimed_at, p_deadline_at, head_total + o_jobs, p_runtime,
+                p_lane, o_jobs, o_slot, taken, snap, owed);
     ELSE
         -- Keyed jobs need more than a closure when they end. The claim records them, so that
         -- awa.complete doesn't have to read job rows.
