@@ -6,10 +6,8 @@ database (`JobRow`), `args` contains plain JSON values.
 
 from __future__ import annotations
 
-import gc
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field, fields
 from datetime import datetime
@@ -21,6 +19,7 @@ from typing_extensions import TypeVar
 
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.errors import AwaError, Conflict
+from awa.core.objects import create_all
 from awa.core.options import JobOptions
 from awa.core.states import JobState
 
@@ -253,20 +252,7 @@ def inserted_jobs(ids: Sequence[int], args: Sequence[Any], like: Job[Any]) -> li
     """
     if len(ids) != len(args):
         raise ValueError(f"{len(args)} jobs were inserted, and {len(ids)} ids came back")
-    with _collector_paused():
-        jobs: list[Any] = list(map(_new, repeat(InsertedJob, len(ids))))
-        for set_slot, values in zip(_SLOTS, (ids, args, repeat(like)), strict=True):
-            deque(map(set_slot, jobs, values), maxlen=0)
+    jobs: list[Any] = create_all(map(_new, repeat(InsertedJob, len(ids))))
+    for set_slot, values in zip(_SLOTS, (ids, args, repeat(like)), strict=True):
+        deque(map(set_slot, jobs, values), maxlen=0)
     return jobs
-
-
-@contextmanager
-def _collector_paused() -> Iterator[None]:
-    """Disable garbage collection while thousands of objects are created that are all in use."""
-    was_on = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_on:
-            gc.enable()

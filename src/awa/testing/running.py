@@ -177,7 +177,7 @@ async def run_job(
     row = _row_of_job(client, given) if isinstance(given, Job) else _row(client, given, options)
     client.tasks.need(row.kind)
     if attempt is not None:
-        row = row._replace(attempt=attempt)
+        row.attempt = attempt
     attempt_ = Attempt(
         row, HeldAttempts(uuid4(), datetime.now(UTC), _keep, _Callbacks()), monotonic()
     )

@@ -1,5 +1,6 @@
 """Finish: each outcome changes the job once, and only for the runtime that owns the attempt."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -76,10 +77,10 @@ async def test_finish_of_an_unknown_attempt_changes_nothing(world: World) -> Non
     job = await run_one(world)
     (waiting,) = await world.enqueue()
     for wrong in (
-        job._replace(lane_seq=waiting),
-        job._replace(lane_seq=999_999),
-        job._replace(claim_no=999),
-        job._replace(lane_id=999),
+        replace(job, lane_seq=waiting),
+        replace(job, lane_seq=999_999),
+        replace(job, claim_no=999),
+        replace(job, lane_id=999),
     ):
         assert await world.finish([wrong]) == {}
         assert await world.finish([wrong], "failed") == {}

@@ -114,13 +114,14 @@ class Attempt:
 
     def read_args(self, task: Task[A]) -> A:
         """Return the job's arguments. Raises ValueError for a job that can't be read."""
-        if type(self.row.args) is not str and isinstance(self.row.args, Inexact):
+        args = self.row.args
+        if type(args) is not str and isinstance(args, Inexact):
             raise ValueError("the arguments aren't valid UTF-8")
         if self.row.metadata is not None and isinstance(self.row.metadata, Inexact):
             raise ValueError(
                 "the metadata has an integer that is too long, or text that is invalid"
             )
-        return task.decode(self.row.args)
+        return task.decode(args)
 
     def metadata(self) -> dict[str, Any]:
         """Return the job's metadata with the handler's changes."""
@@ -266,14 +267,15 @@ class HeldAttempts:
         """Forget claims without a response that began up to `since`. Their jobs are known now."""
         self._unanswered = [mark for mark in self._unanswered if mark > since]
 
-    def close(self, attempt: Attempt) -> None:
-        """Forget an ended attempt.
+    def close(self, *attempts: Attempt) -> None:
+        """Forget ended attempts.
 
         If the database crashes, it may forget a claim, and this process may claim the position
         again. The end of the first attempt must not hide the second one.
         """
-        if self.open.get(attempt.row.lane_seq) is attempt:
-            del self.open[attempt.row.lane_seq]
+        for attempt in attempts:
+            if self.open.get(seq := attempt.row.lane_seq) is attempt:
+                del self.open[seq]
 
     def beat_begins(self, recorded: Iterable[Attempt]) -> datetime:
         """Return the `open_since` to send. `recorded` are the attempts that have a row in

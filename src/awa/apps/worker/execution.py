@@ -82,12 +82,13 @@ async def run_attempt(
         # The garbage collector closes an abandoned attempt in another context.
         if current is not None and CURRENT_JOB.get(None) is job:
             CURRENT_JOB.reset(current)
-    if task is None and isinstance(result, UnknownJobKind):
-        return return_job(attempt.row, result), monotonic() - began_s
-    if task is not None and not task.is_async and attempt.why is StopReason.SHUTDOWN:
+    if task is None:
+        if isinstance(result, UnknownJobKind):
+            return return_job(attempt.row, result), monotonic() - began_s
+    elif not task.is_async and attempt.why is StopReason.SHUTDOWN:
         # The handler may have returned early, because `job.is_cancelled()` was true.
         return RETURNED, monotonic() - began_s
-    if result is None and task is not None and task.on_completed is None:
+    elif result is None and task.on_completed is None:
         return COMPLETED, monotonic() - began_s
     return _ended(attempt, task, job, result), monotonic() - began_s
 

@@ -14,9 +14,11 @@ from bisect import bisect
 from collections import defaultdict, deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import nullcontext
-from itertools import accumulate, islice
+from dataclasses import dataclass
+from itertools import accumulate, groupby, islice
+from operator import attrgetter
 from time import monotonic
-from typing import Final, NamedTuple
+from typing import Final
 from uuid import UUID
 
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
@@ -41,12 +43,14 @@ WAITING_MAX_ENDINGS: Final = 10_000
 # Limits on the total size of the results.
 BATCH_MAX_BYTES: Final = 16 * 1024 * 1024
 WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
+_QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
 _UNSTORABLE: Final = "Unstorable"
 
 log = logging.getLogger("awa.worker")
 
 
-class _Ended(NamedTuple):
+@dataclass(slots=True)
+class _Ended:
     attempt: Attempt
     ending: AttemptResult
     busy_s: float
@@ -126,7 +130,8 @@ class Finisher:
             sizes = [*accumulate(len(e.ending.value or b"") for e in islice(self._waiting, some))]
             some = max(bisect(sizes, BATCH_MAX_BYTES), 1)
             self._waiting_bytes -= sizes[some - 1]
-        self._batch = [self._waiting.popleft() for _ in range(some)]
+        take = self._waiting.popleft
+        self._batch = [take() for _ in range(some)]
         for endings in _split_into_calls(self._batch):
             await self._send(endings)
         self._batch = []
@@ -173,10 +178,11 @@ class Finisher:
                     _failures(endings, lost if not sent_before else (), states)
                 )
             if self._hooks is not None:
-                for attempt, ending, busy_s in endings:
-                    seq = attempt.row.lane_seq
+                for one in endings:
+                    seq = one.attempt.row.lane_seq
                     if seq not in lost:
-                        self._hooks.ended(attempt, ending, states.get(seq, "completed"), busy_s)
+                        state = states.get(seq, "completed")
+                        self._hooks.ended(one.attempt, one.ending, state, one.busy_s)
             return
         self._log_unrecorded(endings, "this worker was declared dead")
 
@@ -186,19 +192,19 @@ class Finisher:
         """Process the response. `lost` are the positions that no longer belonged to this
         runtime.
         """
+        ledger.close(*[ended.attempt for ended in endings])
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
-        for attempt, ending, seconds in endings:
-            row = attempt.row
-            ledger.close(attempt)
-            busy_s[row.queue] += seconds
-            if (
-                row.lane_seq not in lost or sent_before
-            ):  # or ended by an earlier call without a response
-                counts[row.queue, ending.outcome] += 1
-            else:
-                not_owned += 1
+        for (queue, outcome), group in groupby(endings, _QUEUE_AND_OUTCOME):
+            alike = list(group)
+            busy_s[queue] += sum([ended.busy_s for ended in alike])
+            gone = 0
+            if lost and not sent_before:  # an earlier call without a response may have ended them
+                gone = sum(ended.attempt.row.lane_seq in lost for ended in alike)
+            not_owned += gone
+            if gone < len(alike):
+                counts[queue, outcome] += len(alike) - gone
         metrics.ended(counts, busy_s, not_owned)
         self._on_ended(busy_s)
         if not_owned:
@@ -211,7 +217,7 @@ class Finisher:
             await self._send(endings[:middle])
             await self._send(endings[middle:])
             return
-        attempt, ending, busy_s = endings[0]
+        attempt, ending = endings[0].attempt, endings[0].ending
         log.error("the result of job %d could not be stored: %s", attempt.row.job_id, problem)
         error = ending.error
         if attempt.followers is not None or attempt.if_failed is not None:
@@ -227,7 +233,7 @@ class Finisher:
         if error is not None:
             sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
             ending = ending._replace(error={"error": sentence, "kind": _UNSTORABLE})
-        await self._send([_Ended(attempt, ending, busy_s)])
+        await self._send([_Ended(attempt, ending, endings[0].busy_s)])
 
 
 def _failures(
@@ -236,7 +242,8 @@ def _failures(
     """Yield the failed attempts. The job's state is unknown if an earlier call recorded the failure
     but its response was lost.
     """
-    for attempt, ending, _ in endings:
+    for ended in endings:
+        attempt, ending = ended.attempt, ended.ending
         seq = attempt.row.lane_seq
         if seq in lost or (ending.error is None and ending.outcome != "waiting"):
             continue
@@ -257,6 +264,10 @@ def _without_followers(attempt: Attempt, ending: AttemptResult, problem: AwaErro
 
 def _split_into_calls(batch: list[_Ended]) -> list[list[_Ended]]:
     """Split a batch into one call per runtime id. Plain completions get their own, faster call."""
+    ledger = batch[0].attempt.ledger
+    plain = [ended for ended in batch if ended.attempt.ledger is ledger and _is_plain(ended)]
+    if len(plain) == len(batch):
+        return [batch]
     sets: dict[tuple[int, bool], list[_Ended]] = {}
     for ended in batch:
         sets.setdefault((id(ended.attempt.ledger), _is_plain(ended)), []).append(ended)
@@ -322,7 +333,8 @@ async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[_Ended])
         owned = await finish(conn, ledger.runtime_id, results)
         wanted: list[NewJob] = []
         kept: dict[UUID, tuple[list[NewJob], list[NewJob]]] = {}
-        for attempt, ending, _ in endings:
+        for ended in endings:
+            attempt, ending = ended.attempt, ended.ending
             completed, failed = attempt.followers or [], attempt.if_failed or []
             match owned.get(attempt.row.lane_seq):
                 case "completed":
@@ -338,7 +350,7 @@ async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[_Ended])
 
 
 def _ending_of(ended: _Ended) -> Ending:
-    attempt, ending, _ = ended
+    attempt, ending = ended.attempt, ended.ending
     row = attempt.row
     return Ending(
         row.lane_id,

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 
 A = TypeVar("A")
-_set = object.__setattr__
 
 
 def _from_row(column: str) -> Any:
@@ -40,8 +39,8 @@ class RunningJob(Job[A]):
     _args: A
 
     def __init__(self, attempt: Attempt, args: A) -> None:
-        _set(self, "_attempt", attempt)
-        _set(self, "_args", args)
+        _set_attempt(self, attempt)
+        _set_args(self, args)
 
     id = _from_row("job_id")
     kind = _from_row("kind")
@@ -109,3 +108,8 @@ class RunningJob(Job[A]):
 
     def __eq__(self, other: object) -> bool:
         return self is other
+
+
+# The fastest way to set the slots of a frozen class.
+_set_attempt = vars(RunningJob)["_attempt"].__set__
+_set_args = vars(RunningJob)["_args"].__set__

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import repeat
 from time import monotonic
 from typing import Final
 
@@ -22,6 +23,7 @@ from awa.core.engine.claim import Claimed, claim
 from awa.core.engine.idle import Rhythm, Sleeper
 from awa.core.engine.locks import LockCheck
 from awa.core.errors import AwaError
+from awa.core.objects import create_all
 
 # Jobs that were claimed in advance are handed back if they haven't started after this time.
 CLAIMED_AHEAD_MAX_S: Final = 2.0
@@ -167,12 +169,13 @@ class QueueLoop:
         self.slots.goes_ahead = (
             self._may_go_ahead
             and claimed.held is None
-            and all(job.attempt < job.max_attempts for job in claimed.jobs)
+            and not [job for job in claimed.jobs if job.attempt >= job.max_attempts]
         )
         if not claimed.jobs:
             ledger.claim_ends(number, ())
             return claimed
-        self._take([Attempt(job, ledger, now_s) for job in claimed.jobs], ledger, number)
+        attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
+        self._take(attempts, ledger, number)
         metrics.claimed(self.queue, len(claimed.jobs), now_s - began_s)
         return claimed
 
@@ -232,9 +235,9 @@ class QueueLoop:
         doesn't count.
         """
         if (
-            ending.outcome == "retried"
+            ending.error is not None
+            and ending.outcome == "retried"
             and attempt.why is StopReason.SHUTDOWN
-            and ending.error is not None
         ):
             ending = RETURNED
         self.slots.free()

@@ -107,32 +107,30 @@ class Runners:
                 rested_s = monotonic()
                 continue
             attempt = self._buffer.popleft()
-            if self._buffer:
+            if not self._waking:
                 self._wake_one()
             if attempt.ended:  # lost while it was buffered
                 self._on_end(attempt, RETURNED, 0.0)
                 continue
-            await self._run(attempt, me)
-            del attempt  # so that a sleeping runner doesn't keep the last job in memory
-            if me.cancelling() or not _same(untouched, contextvars.copy_context()):
+            self.running[attempt] = me
+            try:
+                ending, busy_s = await run_attempt(
+                    attempt, self._tasks, self._threads, me, self._on_start
+                )
+                if attempt.ledger.thread_calls:
+                    await _wait_for_threads(attempt)
+            finally:
+                del self.running[attempt]
+            self._on_end(attempt, ending, busy_s)
+            del attempt, ending  # so that a sleeping runner doesn't keep the last job in memory
+            try:
+                if me.cancelling() or untouched != contextvars.copy_context():
+                    return
+            except Exception:  # a handler stored values that can't be compared
                 return
             if monotonic() - rested_s > YIELD_AFTER_S:
                 await asyncio.sleep(0)
                 rested_s = monotonic()
-
-    async def _run(self, attempt: Attempt, me: asyncio.Task[None]) -> None:
-        self.running[attempt] = me
-        try:
-            ending, busy_s = await run_attempt(
-                attempt, self._tasks, self._threads, me, self._on_start
-            )
-            # The slot stays taken while a thread still works for a stopped attempt.
-            while attempt.ended and (thread_id := attempt.calling_thread()) is not None:
-                attempt.thread_id = thread_id
-                await asyncio.sleep(THREAD_CHECK_S)
-        finally:
-            del self.running[attempt]
-        self._on_end(attempt, ending, busy_s)
 
     async def _park(self) -> None:
         """Sleep until there are attempts, or until `close`."""
@@ -144,8 +142,8 @@ class Runners:
             self._waking = False
 
 
-def _same(one: contextvars.Context, other: contextvars.Context) -> bool:
-    try:
-        return one == other
-    except Exception:  # a handler stored values that can't be compared
-        return False
+async def _wait_for_threads(attempt: Attempt) -> None:
+    """Keep the slot taken while a thread still works for a stopped attempt."""
+    while attempt.ended and (thread_id := attempt.calling_thread()) is not None:
+        attempt.thread_id = thread_id
+        await asyncio.sleep(THREAD_CHECK_S)

@@ -158,6 +158,7 @@ class Slots:
         if self._shared is not None:
             self._shared.changed(-attempts)
         elif self.limit + self.ahead - self.held >= self._wanted:
+            self._wanted = _NO_WAITER
             self._freed.set()
 
     def wake_if_free(self) -> None:

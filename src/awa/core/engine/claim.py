@@ -1,14 +1,18 @@
 """Claim jobs of a queue for a runtime."""
 
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import starmap
 from typing import Any, NamedTuple
 from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.objects import create_all
 
 
-class ClaimedJob(NamedTuple):
+@dataclass(slots=True)  # not frozen, which would make creating it slower
+class ClaimedJob:
     """A claimed job. (lane_id, claim_no, lane_seq) identifies the attempt.
 
     `args` is JSON text, and times are seconds since 1970. They are converted only on access,
@@ -94,11 +98,11 @@ async def claim(
         {"queue": queue, "max_jobs": limit, "runtime_id": runtime_id, "deadline_s": deadline_s},
     )
     if not rows or rows[-1][0] is not None:
-        return Claimed(list(map(ClaimedJob._make, rows)), more=False)
-    last = dict(zip(ClaimedJob._fields, rows[-1], strict=True))
+        return Claimed(create_all(starmap(ClaimedJob, rows)), more=False)
+    last = dict(zip(ClaimedJob.__match_args__, rows[-1], strict=True))
     if last["kind"] is None:
         return Claimed([], more=True)
-    jobs = list(map(ClaimedJob._make, rows[:-1]))
+    jobs = create_all(starmap(ClaimedJob, rows[:-1]))
     if last["kind"] == "locked":
         return Claimed(jobs, more=False, locked=True)
     until_s = last["run_at_s"]
