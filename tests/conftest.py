@@ -118,6 +118,7 @@ def _no_database_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """Remove the database settings of the developer's shell."""
     for name in ("AWA_DATABASE_URL", "DATABASE_URL", "PGHOST", "PGDATABASE", "PGUSER", "PGPORT"):
         monkeypatch.delenv(name, raising=False)
+    monkeypatch.delenv("AWA_DATABASES", raising=False)
 
 
 @pytest.fixture(scope="session")

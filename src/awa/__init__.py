@@ -13,6 +13,7 @@ from awa import bridge
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import FunctionTask
+from awa.apps.fleet.fleet import Fleet
 from awa.apps.node import Node
 from awa.batch.drift import PlanDrifted
 from awa.batch.operation import OperationState
@@ -33,6 +34,7 @@ from awa.core.errors import (
     UnknownJobKind,
     ValidationError,
 )
+from awa.core.fleet.placement import KeyMoved
 from awa.core.job import Job, JobFailed, current_job
 from awa.core.metrics import registry as metrics_registry
 from awa.core.options import JobOptions, UniqueOpts
@@ -60,6 +62,7 @@ __all__ = [
     "DatabaseError",
     "Draft",
     "FieldProblem",
+    "Fleet",
     "FollowUp",
     "Forbidden",
     "FunctionTask",
@@ -69,6 +72,7 @@ __all__ = [
     "JobFilter",
     "JobOptions",
     "JobState",
+    "KeyMoved",
     "Node",
     "NotConfirmed",
     "NotFound",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from time import monotonic
 from typing import Any
 from uuid import UUID
@@ -39,6 +39,7 @@ class Node:
         queues: Iterable[Any],
         roles: frozenset[str] | None,
         max_workers: int | None = None,
+        new_worker: Callable[..., Worker] = Worker,
     ) -> None:
         """Raises ValidationError for invalid queues or roles."""
         options = queue_options(queues, max_workers)
@@ -51,7 +52,7 @@ class Node:
         _warn_about_unused(options, client.tasks)
         self._sleeper = leader_sleeper()
         self._runner = runner_sleeper()
-        self.worker = Worker(
+        self.worker = new_worker(
             client.pool,
             client.tasks,
             options,

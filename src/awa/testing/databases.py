@@ -7,13 +7,14 @@ import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from itertools import count
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 import psycopg
 from psycopg import sql
 
 from awa.apps.client.client import AsyncClient
+from awa.apps.fleet.fleet import Fleet
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import Pool
@@ -85,7 +86,12 @@ async def use_database(client: AsyncClient, url: str) -> AsyncIterator[AsyncClie
     """Connect the application's own client to another database for the duration of the block."""
     kept = {name: getattr(client, name) for name in ("tasks", "hooks", "schedules", "_portal")}
     before = client.__dict__
-    client.__dict__ = vars(AsyncClient(url, settings=client.settings, app=client.app)) | kept
+    options: dict[str, Any] = {"settings": client.settings, "app": client.app}
+    other = AsyncClient(url, **options)
+    if isinstance(client, Fleet):
+        other = Fleet({"test": url}, **options)
+        other._test_database = "test"
+    client.__dict__ = vars(other) | kept
     try:
         yield client
     finally:

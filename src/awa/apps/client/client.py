@@ -80,10 +80,8 @@ class RunMethods(CronMethods):
         """
         if self._node is not None:
             raise Conflict("this client has already been started", hint="shut it down first")
-        if RunMethods.node_factory is None:
-            raise Conflict("no job runner is installed", hint="import awa")
         wanted = None if roles is None else _roles(roles)
-        node = RunMethods.node_factory(self, list(queues), wanted, max_workers)
+        node = self._make_node(list(queues), wanted, max_workers)
         await self.open()
         self._node = node
         try:
@@ -114,6 +112,13 @@ class RunMethods(CronMethods):
         """Shut down the worker, then close the pool."""
         await self.shutdown()
         await super().close()
+
+    def _make_node(
+        self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
+    ) -> Node:
+        if RunMethods.node_factory is None:
+            raise Conflict("no job runner is installed", hint="import awa")
+        return RunMethods.node_factory(self, queues, roles, max_workers)
 
 
 def _roles(roles: Iterable[str]) -> frozenset[str]:

@@ -7,7 +7,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from copy import copy
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, update_wrapper
+from functools import cached_property, partial, update_wrapper
 from typing import (
     Any,
     Concatenate,
@@ -26,6 +26,7 @@ from awa import bridge
 from awa.apps.client.portal import Portal
 from awa.core.db.pool import pool_like
 from awa.core.errors import ValidationError, invalid_field
+from awa.core.fleet.placement import Key
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
 from awa.core.payload import check_args_type
@@ -59,6 +60,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         self._options: JobOptions = {}
         self._delay: timedelta | None = None
         self._connection: Any = None
+        self._place: dict[str, Any] = {}
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         result: R = self._signature.function(*args, **kwargs)
@@ -72,19 +74,26 @@ class FunctionTask(Draftable, Generic[P, R]):
         *,
         connection: object = None,
         delay: float | timedelta | None = None,
+        key: Key | None = None,
+        database: str | None = None,
         **options: Unpack[JobOptions],
     ) -> Self:
         """Return a copy of the task that enqueues with these options of `insert`.
 
         With `connection`, jobs become part of its transaction. It is an `awa.Transaction`, or a
         connection or session that `awa.bridge` accepts. `delay` sets `run_at` to that many seconds
-        after each enqueue. Raises ValidationError.
+        after each enqueue. In a fleet, `key` or `database` places jobs that have no `connection`.
+        Raises ValidationError.
         """
         changed = copy(self)
         checked: Any = check_options(options)
         changed._options = self._options | checked
         if connection is not None:
             changed._connection = connection
+        if key is not None or database is not None:
+            if not self._client._places_jobs:
+                raise invalid_field("database" if key is None else "key", "requires an awa.Fleet")
+            changed._place = {"key": key, "database": database}
         if delay is not None and "run_at" in checked:
             raise invalid_field("delay", "can't be combined with run_at")
         if delay is not None or "run_at" in checked:
@@ -99,6 +108,8 @@ class FunctionTask(Draftable, Generic[P, R]):
     def draft(self, /, *args: P.args, **kwargs: P.kwargs) -> Draft[Arguments]: ...
     def draft(self, /, *args: Any, **kwargs: Any) -> Draft[Arguments]:
         """Return a call without enqueueing it, for schedules, follow-ups and `insert_many`."""
+        if self._place:
+            raise invalid_field("key", "can't be part of a draft", hint="pass it to insert_many")
         return self._call(args, kwargs, self._options_now())
 
     @overload
@@ -173,15 +184,20 @@ class FunctionTask(Draftable, Generic[P, R]):
         if given is not None:
             return await bridged(given.connection if type(given) is Transaction else given, jobs)
         if client._portal is None:
-            return await method(client, jobs)
+            return await self._send(client, method, jobs)
         return await client._portal.wait(method(client, jobs))  # type: ignore[arg-type]
+
+    def _send(self, client: JobMethods, method: Callable[..., A], jobs: Any) -> A:
+        if isinstance(client, TaskMethods) and client._places_jobs:
+            method = partial(getattr(type(client), method.__name__), **self._place)
+        return method(client, jobs)
 
     def _insert_sync(self, jobs: Any, method: Callable[..., Any], bridged: Callable[..., A]) -> A:
         given = self._connection
         result: A
         if given is None:
             portal, client = self._client._producer()._blocking()
-            result = portal.run(method(client, jobs))
+            result = portal.run(self._send(client, method, jobs))
         elif isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
             result = getattr(given, method.__name__)(jobs)
         else:
@@ -216,6 +232,7 @@ class TaskMethods(JobMethods):
 
     _portal: Portal | None = None  # runs this client if it is behind a blocking one
     _test_copy: TaskMethods | None = None
+    _places_jobs = False  # true for a fleet
 
     @overload
     def task(
@@ -295,8 +312,11 @@ class TaskMethods(JobMethods):
         if self._portal is not None and self._portal.can_block():
             return self._portal, self
         if os.getpid() not in self._twins:
-            twin = JobMethods(settings=self.settings)
-            twin.pool = pool_like(self.pool, self.pool.max_size)
-            twin.pool.timeout = self.pool.timeout
-            self._twins.setdefault(os.getpid(), (Portal(), twin))
+            self._twins.setdefault(os.getpid(), (Portal(), self._twin()))
         return self._twins[os.getpid()]
+
+    def _twin(self) -> JobMethods:
+        twin = JobMethods(settings=self.settings)
+        twin.pool = pool_like(self.pool, self.pool.max_size)
+        twin.pool.timeout = self.pool.timeout
+        return twin

@@ -97,15 +97,14 @@ class Worker:
         self.watchdog = Watchdog(self)
         self.hooks = Hooks(hooks) if hooks and any(hooks.values()) else None
         self.finisher = Finisher(self.pool, self.heartbeat.soon, self._ended, self.hooks)
-        shared = None if max_workers is None else SharedSlots(max_workers)
-        self.queues = {options.queue: QueueLoop(self, options, shared) for options in queues}
+        self._max_workers = max_workers
+        self.queues = self._make_queues(queues)
         self._sleepers = {
             one.name: one for one in (*sleepers, *(q.wake for q in self.queues.values()))
         }
         self.ledger: HeldAttempts
         self.stopping = False
         self.end_s = math.inf  # monotonic clock, when a shutdown must be over
-        self._max_workers = max_workers
         self._connect = connect
         self._declares = app, schedules
         self._services: list[asyncio.Task[None]] = []
@@ -199,8 +198,7 @@ class Worker:
         await self._unregister(self.end_s - monotonic())
         await end_tasks(self._services, 0.0)
         await self.pool.close(max(self.end_s - monotonic(), 0.0))
-        self.threads.stop()
-        await self.processes.close(self.end_s - monotonic())
+        await self._stop_executors()
         self.report_held()
         metrics.stopped(self.runtime_id, returned)
         return returned
@@ -251,6 +249,14 @@ class Worker:
         ending = past_deadline(attempt, self.tasks)
         stop(attempt, StopReason.DEADLINE, 0.0)
         self.finisher.end(attempt, ending, 0.0)
+
+    def _make_queues(self, queues: Sequence[QueueOptions]) -> dict[str, QueueLoop]:
+        shared = None if self._max_workers is None else SharedSlots(self._max_workers)
+        return {options.queue: QueueLoop(self, options, shared) for options in queues}
+
+    async def _stop_executors(self) -> None:
+        self.threads.stop()
+        await self.processes.close(self.end_s - monotonic())
 
     async def _register(self) -> HeldAttempts:
         runtime_id = uuid4()

@@ -9,7 +9,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from awa.core.db.errors import is_lost_connection
-from awa.core.engine.outage import Outage
+from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.formatting import quantity
 from awa.core.metrics import Counter, Duration, Gauge
 
@@ -146,7 +146,7 @@ def _level_of(problem: BaseException) -> int:
     if not isinstance(problem, TimeoutError) and not is_lost_connection(problem):
         return logging.WARNING
     if monotonic() >= _Late.until_s:
-        _outage.failed(_reason(problem))
+        MEMBER_OUTAGE.get(_outage).failed(_reason(problem))
     return logging.DEBUG
 
 
@@ -194,7 +194,7 @@ def trouble(call: str, problem: BaseException, retry_in_s: float) -> None:
 
 def recovered() -> None:
     """A database call succeeded after it had failed."""
-    _outage.ended()
+    MEMBER_OUTAGE.get(_outage).ended()
 
 
 def listening(connected: bool) -> None:

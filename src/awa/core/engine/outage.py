@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+from contextvars import ContextVar
 from threading import Lock
 from time import monotonic
 from typing import Final
@@ -24,7 +25,8 @@ log = logging.getLogger("awa")
 class Outage:
     """The current outage as this process sees it. Event loops in several threads may use it."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str | None = None) -> None:
+        self._prefix = "" if name is None else f"{name}: "
         self._lock = Lock()
         self._since_s = self._failed_s = -math.inf
         self._next_line_s = -math.inf
@@ -41,11 +43,15 @@ class Outage:
                 return
             self._next_line_s = now_s + REMIND_S
             is_first, self._is_logged = not self._is_logged, True
+        reason = reason.removeprefix(f"database {self._prefix}") if self._prefix else reason
         if is_first:
-            log.warning("database calls fail and are retried: %s", reason)
+            log.warning("%sdatabase calls fail and are retried: %s", self._prefix, reason)
         else:
             log.warning(
-                "database calls have failed for %s: %s", format_span(now_s - self._since_s), reason
+                "%sdatabase calls have failed for %s: %s",
+                self._prefix,
+                format_span(now_s - self._since_s),
+                reason,
             )
 
     def ended(self) -> None:
@@ -58,4 +64,12 @@ class Outage:
             if not self._is_logged:
                 return
             self._next_line_s = now_s + SETTLE_S
-        log.warning("the database responds again after %s", format_span(now_s - self._since_s))
+        log.warning(
+            "%sthe database responds again after %s",
+            self._prefix,
+            format_span(now_s - self._since_s),
+        )
+
+
+# Set in the tasks that serve one database of a fleet.
+MEMBER_OUTAGE: Final[ContextVar[Outage]] = ContextVar("awa_member_outage")

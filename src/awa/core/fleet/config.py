@@ -94,6 +94,8 @@ def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[
                 f"the name of database {len(urls) + 1} is invalid",
                 hint="use up to 63 letters, digits, dots, hyphens and underscores",
             )
+        if name == "all":
+            raise invalid_field(field, "the name all is reserved for the whole fleet")
         if name in urls:
             raise invalid_field(field, f"{name} is given more than once")
         if not isinstance(url, str) or not url.strip():

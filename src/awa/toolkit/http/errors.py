@@ -65,6 +65,7 @@ STATUS_OF_CODE: Mapping[str, int] = {
     "unique_conflict": 409,
     "plan_drifted": 409,
     "plan_expired": 409,
+    "key_moved": 409,
     "too_many": 429,
     "too_slow": 503,
     "database": 503,

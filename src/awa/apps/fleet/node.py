@@ -1,0 +1,142 @@
+"""Run a worker and maintenance for each database of a fleet, in one process."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from awa.apps.fleet.jobs import FleetJobs
+from awa.apps.fleet.members import first_successes, log
+from awa.apps.fleet.sharing import MemberWorker, Shared
+from awa.apps.node import Node
+from awa.apps.worker.lifetime import Lifetime
+from awa.apps.worker.runtime import FINAL_REPORT_S, Worker, end_tasks
+from awa.apps.worker.status import WorkerStatus
+from awa.core.db.migrate import check_schema
+from awa.core.engine.outage import MEMBER_OUTAGE, Outage
+from awa.core.errors import AwaError
+from awa.core.fleet import nodes
+from awa.core.fleet.gather import responsive
+from awa.core.waiting import Backoff
+
+RETRY_FIRST_S: Final = 0.2
+RETRY_LONGEST_S: Final = 3.0
+
+
+class FleetNode:
+    """The roles that a fleet has started. `workers` are those whose database has responded."""
+
+    def __init__(
+        self,
+        fleet: FleetJobs,
+        queues: list[Any],
+        roles: frozenset[str] | None,
+        max_workers: int | None,
+    ) -> None:
+        """Raises ValidationError for invalid queues or roles."""
+        self._fleet = fleet
+        self._shared = Shared(fleet.tasks, fleet.settings, len(fleet.databases), max_workers)
+        self._new_node = partial(
+            Node,
+            queues=queues,
+            roles=roles,
+            max_workers=max_workers,
+            new_worker=partial(MemberWorker, self._shared),
+        )
+        self._nodes = {name: self._new_node(member) for name, member in fleet.databases.items()}
+        self._numbers: dict[str, int | None] = {}
+        self._outages = {name: Outage(name) for name in fleet.databases}
+        self._joining: list[asyncio.Task[None]] = []
+        self.processes = self._shared.processes
+        self.workers: dict[str, Worker] = {}
+
+    async def start(self) -> None:
+        """Start in the databases that respond, and keep trying the others."""
+        attempts = {name: asyncio.create_task(self._start(name)) for name in self._nodes}
+        self._joining += attempts.values()
+        try:
+            await first_successes(attempts)
+        except BaseException:
+            await self.shutdown(0.0)
+            raise
+        self._joining += [asyncio.create_task(self._retry(*pair)) for pair in attempts.items()]
+        self._shared.may_claim.set()
+
+    async def shutdown(self, timeout_s: float) -> int:
+        """Stop in all databases at once, and return how many attempts were handed back."""
+        self.stop_claiming()
+        await end_tasks(self._joining, 0.0)
+        returned = await asyncio.gather(*(self._nodes[n].shutdown(timeout_s) for n in self.workers))
+        self._shared.threads.stop()
+        await self.processes.close(FINAL_REPORT_S)
+        return sum(returned)
+
+    def hurry(self) -> None:
+        """End the time that a shutdown gives to running handlers."""
+        for node in self._nodes.values():
+            node.hurry()
+
+    def stop_claiming(self) -> None:
+        """Claim no more jobs, not even in a database that returns later."""
+        for task in self._joining:
+            task.cancel()
+        for node in self._nodes.values():
+            node.worker.stop_claiming()
+        self._shared.may_claim.set()
+
+    def set_lifetime(self, lifetime: Lifetime) -> None:
+        """Apply the limits of this process to the claims in all databases."""
+        for node in self._nodes.values():
+            node.worker.lifetime = lifetime
+
+    def status(self) -> WorkerStatus:
+        """Return the state of all workers together. May be called from any thread."""
+        each = [worker.status() for worker in self.workers.values()]
+        queues = tuple(
+            replace(
+                same[0],
+                busy=sum(one.busy for one in same),
+                lost=sum(one.lost for one in same),
+                claims_fail=all(one.claims_fail for one in same),
+            )
+            for same in zip(*(status.queues for status in each), strict=True)
+        )
+        return replace(
+            each[0],
+            busy=sum(one.busy for one in each),
+            lost=sum(one.lost for one in each),
+            loop_blocked_s=max(one.loop_blocked_s for one in each),
+            queues=queues,
+        )
+
+    async def _start(self, name: str) -> None:
+        MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit it
+        async with responsive(self._fleet._connections[name]) as conn:
+            await check_schema(conn)
+            number = await nodes.node_number(conn)
+        if (error := nodes.duplicate(self._numbers | {name: number})) is not None:
+            raise error
+        self._numbers[name] = self._fleet._numbers[name] = number
+        node = self._nodes[name]
+        try:
+            await node.start()
+        except BaseException:
+            await node.worker.pool.close(0.0)
+            self._nodes[name] = self._new_node(self._fleet[name])  # a worker starts only once
+            self._nodes[name].worker.lifetime = node.worker.lifetime
+            raise
+        self.workers = self.workers | {name: node.worker}  # other threads iterate over it
+        if number is None and len(self._nodes) > 1:
+            log.warning("database %s hasn't joined the fleet; run: awa migrate", name)
+
+    async def _retry(self, name: str, first: asyncio.Task[None]) -> None:
+        pause, attempt = Backoff(RETRY_FIRST_S, RETRY_LONGEST_S), [first]
+        while name not in self.workers:
+            try:
+                await (attempt.pop() if attempt else self._start(name))
+            except AwaError as error:
+                self._outages[name].failed(str(error))
+                await asyncio.sleep(pause.advance())
+        self._outages[name].ended()

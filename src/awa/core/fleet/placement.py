@@ -1,0 +1,162 @@
+"""Find the database of a key: the Citus node with its rows, or by rendezvous hashing."""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from hashlib import blake2b
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
+from uuid import UUID
+
+from awa.core.db import run
+from awa.core.db.errors import is_unstorable
+from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError, Conflict, invalid_field
+from awa.core.fleet.config import choose
+from awa.core.fleet.gather import Databases, Gathered, gather
+
+Key: TypeAlias = str | int | UUID
+
+CACHE_MAX_KEYS: Final = 100_000
+_NAME_TABLE: Final = 'name the table that is distributed by the key: Fleet(…, citus_table="orders")'
+
+
+class KeyMoved(Conflict):
+    """Citus has moved the key's rows during a transaction, which was rolled back. Repeat it."""
+
+    code: ClassVar[str] = "key_moved"
+
+
+class Place(NamedTuple):
+    """The database of a key, and its shard if Citus decides."""
+
+    database: str
+    shard: int | None = None
+
+
+def check_key(key: object) -> str:
+    """Return the text of a key, so that 42 and "42" are the same."""
+    if isinstance(key, bool) or not isinstance(key, Key) or key == "":
+        raise invalid_field("key", f"expected a non-empty string, integer or UUID, got {key!r}")
+    return str(key)
+
+
+def rendezvous(names: Iterable[str], key: str) -> str:
+    """Return the name with the highest hash for the key. Users' rows depend on this function."""
+    text = key.encode(errors="surrogatepass")
+    return max(names, key=lambda name: blake2b(b"%b\0%b" % (name.encode(), text)).digest())
+
+
+class Placement:
+    """The cached places of keys. `rule` is the user's function from a key to a name."""
+
+    def __init__(
+        self, databases: Databases, citus_table: str | None, rule: Callable[[Any], str] | None
+    ) -> None:
+        self._databases = databases
+        self._table = citus_table
+        self._rule = rule
+        self._places: OrderedDict[str, Place] = OrderedDict()
+        self._groups: dict[str, int | None] = {}  # None without Citus
+        self._probes: dict[str, asyncio.Task[Gathered[None]]] = {}
+
+    async def of(self, key: Key) -> Place:
+        """Return the last known place of a key."""
+        text = check_key(key)
+        if self._rule is not None:
+            name = self._rule(key)
+            choose(self._databases, name)
+            return Place(name)
+        place = self._places.get(text)
+        if place is None:
+            if not await self._uses_citus():
+                place = Place(rendezvous(self._databases, text))
+            elif (place := await self._ask_citus(text)) is None:
+                return Place(rendezvous(self._databases, text))  # until the key has a shard
+            if len(self._places) >= CACHE_MAX_KEYS:
+                self._places.popitem(last=False)
+            self._places[text] = place
+        return place
+
+    async def holds(self, conn: Connection, key: Key, place: Place) -> bool:
+        """Return whether the place is still right. `conn` is a connection to its database."""
+        shard = place.shard
+        if shard is None or await run.value(conn, "fleet/citus_is_local", {"shard": shard}):
+            return True
+        self.forget(key)
+        return False
+
+    def forget(self, key: Key) -> None:
+        """Look up the key again when it is used next."""
+        self._places.pop(str(key), None)
+
+    async def close(self) -> None:
+        """End the probes of databases that haven't responded."""
+        for probe in self._probes.values():
+            probe.cancel()
+        await asyncio.gather(*self._probes.values(), return_exceptions=True)
+
+    async def _uses_citus(self) -> bool:
+        if len(self._databases) == 1 and self._table is None:
+            return False
+        await self._probe(until=lambda: bool(self._groups))
+        found = any(group is not None for group in self._groups.values())
+        if self._table is not None and not found:
+            raise invalid_field("citus_table", "the databases don't have the extension citus")
+        return found
+
+    async def _probe(self, until: Callable[[], bool]) -> None:
+        """Read the Citus groups of the databases, but wait only for those that are needed."""
+        if until():
+            return
+        unknown = [name for name in self._databases if name not in self._groups]
+        for name in unknown:
+            if name not in self._probes or self._probes[name].done():
+                asking = gather({name: self._databases[name]}, self._read_group)
+                self._probes[name] = asyncio.create_task(asking)
+        running = {self._probes[name] for name in unknown}
+        errors: dict[str, AwaError] = {}
+        while running and not until():
+            done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            for probe in done:
+                errors |= probe.result().errors
+        if not until():
+            Gathered({}, errors).check_all()
+
+    async def _read_group(self, name: str, conn: Connection) -> None:
+        has_citus = await run.value(conn, "fleet/has_citus")
+        self._groups[name] = await run.value(conn, "fleet/citus_group") if has_citus else None
+
+    async def _ask_citus(self, key: str) -> Place | None:
+        shards = await self._shards(key)
+        if not shards:
+            return None
+        if len(shards) > 1:
+            tables = ", ".join(shard["name"] for shard in shards[:5])
+            raise invalid_field("key", f"the tables {tables} aren't co-located", hint=_NAME_TABLE)
+        group = shards[0]["node"]
+        await self._probe(until=lambda: group in self._groups.values())
+        for name, own in self._groups.items():
+            if own == group:
+                return Place(name, shards[0]["shard"])
+        raise Conflict(
+            f"the rows of key {key!r} are on a Citus node that isn't in the fleet",
+            hint=f"add the node with groupid {group} in pg_dist_node, and run: awa migrate",
+        )
+
+    async def _shards(self, key: str) -> list[Row]:
+        """Ask one node after the other until one responds. All of them know every shard."""
+        params = {"key": key, "table": self._table}
+        errors: dict[str, AwaError] = {}
+        for name in dict.fromkeys([*self._groups, *self._databases]):
+            found = await gather(
+                {name: self._databases[name]},
+                lambda _, conn: run.rows(conn, "fleet/citus_shards", params),
+            )
+            if found.results:
+                return found.results[name]
+            if is_unstorable(error := found.errors[name]):
+                raise invalid_field("key", error.message, hint=None if self._table else _NAME_TABLE)
+            errors[name] = error
+            if name in self._groups:
+                self._groups[name] = self._groups.pop(name)  # ask it last from now on
+        raise next(iter(errors.values()))

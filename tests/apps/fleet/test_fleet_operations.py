@@ -1,0 +1,146 @@
+"""Batch operations that span databases."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+import awa
+from awa.batch.fleet import submissions
+from tests.apps.fleet.conftest import Line, fill
+
+MAIL = {"queue": "mail"}
+
+
+def by_database(row: dict[str, Any], column: str) -> dict[str, Any]:
+    return {name: part[column] for name, part in row["databases"].items()}
+
+
+async def test_one_plan_one_operation_and_one_undo(fleet: awa.Fleet) -> None:
+    await fill(fleet, eu=20, us=30)
+    plan = await fleet.preview_move_queue("slow", filter=MAIL)
+    assert by_database(plan, "total_matched") == {"eu": 20, "us": 30}
+    assert plan["breakdown"]["queue"] == {"mail": 50}
+    assert {job["database"] for job in plan["sample"]} == {"eu", "us"}
+    moved = (await fleet.move_queue("slow", filter=MAIL, plan_token=plan["plan_token"]))["id"]
+
+    await fleet["us"].pause_batch_operation(moved)
+    await fleet.start()
+    await fleet["eu"].wait_batch_operation(moved)
+    assert await fleet.list_batch_operations(state="completed") == []
+    for refused in (fleet.undo_batch_operation, fleet.pause_batch_operation):
+        with pytest.raises(awa.Conflict, match="paused"):
+            await refused(moved)
+    await fleet.resume_batch_operation(moved)
+    done = await fleet.wait_batch_operation(moved)
+    assert (done["state"], done["processed"], done["pending"]) == ("completed", 50, 0)
+    assert done.keys() > done["databases"]["eu"].keys()
+
+    plan = await fleet.preview_undo_batch_operation(moved)
+    undo = (await fleet.undo_batch_operation(moved, plan_token=plan["plan_token"]))["id"]
+    assert by_database(await fleet.wait_batch_operation(undo), "processed") == {"eu": 20, "us": 30}
+    assert [one["processed"] for one in (await fleet.get_batch_operation(moved))["undos"]] == [50]
+    with pytest.raises(awa.Conflict, match="already been undone"):
+        await fleet.undo_batch_operation(moved)
+    first, cursor = await fleet.batch_operations_page(limit=1)
+    second, end = await fleet.batch_operations_page(limit=1, cursor=cursor)
+    assert ([one["id"] for one in first + second], end) == ([undo, moved], None)
+
+
+async def test_refusal_of_one_database_submits_nothing(fleet: awa.Fleet) -> None:
+    await fill(fleet, eu=5, us=5)
+    token = (await fleet.preview_move_queue("slow", filter=MAIL))["plan_token"]
+    single = (await fleet["eu"].preview_move_queue("slow", filter=MAIL))["plan_token"]
+    for wrong in (token[:-4], token + "AAAA", single, ""):
+        with pytest.raises(awa.ValidationError, match="plan_token"):
+            await fleet.move_queue("slow", filter=MAIL, plan_token=wrong)
+    await fill(fleet, us=50)
+    with pytest.raises(awa.PlanDrifted, match="database us"):
+        await fleet.move_queue("slow", filter=MAIL, plan_token=token)
+    await fleet["us"].move_queue("slow", filter=MAIL, idempotency_key="k")
+    with pytest.raises(awa.Conflict, match="one database"):
+        await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
+    assert await fleet["eu"].list_batch_operations() == []
+
+
+async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    async def complete_later(operation: dict[str, Any]) -> None:
+        assert operation["missing"] == list(operation["unreachable"]) == ["us"]
+        assert (await fleet.wait_batch_operation(operation["id"]))["processed"] == 2
+        with pytest.raises(awa.DatabaseError, match="database us"):
+            await fleet.submit_missing_parts(operation["id"])
+        line.repair()
+        assert (await fleet.submit_missing_parts(operation["id"]))["missing"] == []
+        await fleet["us"].start()
+        assert (await fleet.wait_batch_operation(operation["id"]))["processed"] == 5
+        await fleet["us"].shutdown()
+        line.cut()
+        assert (await fleet.get_batch_operation(operation["id"]))["state"] == "running"
+
+    await fill(fleet, eu=2, us=3)
+    await fleet["eu"].start()
+    line.cut()
+    await complete_later(moved := await fleet.move_queue("slow", filter=MAIL))
+    await complete_later(await fleet.undo_batch_operation(moved["id"]))
+
+
+async def test_plan_leaves_out_a_database_that_was_not_previewed(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    line.cut()
+    plan = await fleet.preview_move_queue("slow", filter=MAIL)
+    assert list(plan["unreachable"]) == ["us"]
+    line.repair()
+    operation = await fleet.move_queue("slow", filter=MAIL, plan_token=plan["plan_token"])
+    assert operation["missing"] == ["us"]
+    for stop in (fleet.pause_batch_operation, fleet.cancel_batch_operation):
+        state = (await stop(operation["id"]))["state"]
+        with pytest.raises(awa.Conflict, match=state):
+            await fleet.submit_missing_parts(operation["id"])
+
+
+async def test_repeated_request_completes_an_interrupted_submission(
+    fleet: awa.Fleet, line: Line, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cut_between_the_rounds(_: object, jobs: dict[str, int]) -> dict[str, None]:
+        line.cut()
+        return dict.fromkeys(jobs)
+
+    async def submit() -> dict[str, Any]:
+        return await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(submissions, "_shares", cut_between_the_rounds)
+        first = await submit()
+    assert (list(first["unreachable"]), first["missing"]) == (["us"], [])
+    line.repair()
+    assert (await fleet.get_batch_operation(first["id"]))["missing"] == ["us"]
+    for again in await asyncio.gather(submit(), submit()):
+        assert by_database(again, "id") == {"eu": first["id"], "us": first["id"]}
+    with pytest.raises(awa.Conflict, match="another request"):
+        await fleet.move_queue("other", filter=MAIL, idempotency_key="k")
+
+
+async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    async def changed(operation: dict[str, Any]) -> dict[str, int]:
+        done = await fleet.wait_batch_operation(operation["id"])
+        assert done["missing"] == []
+        return by_database(done, "processed")
+
+    await fill(fleet, eu=10, us=30)
+    await fleet["eu"].start()
+    line.cut()
+    late = await fleet.set_priority(1, MAIL, max_jobs=14)
+    await fleet.wait_batch_operation(late["id"])
+    line.repair()
+    await fleet["us"].start()
+    assert await changed(await fleet.submit_missing_parts(late["id"])) == {"eu": 10, "us": 4}
+    assert await changed(await fleet.set_priority(3, MAIL, max_jobs=8)) == {"eu": 2, "us": 6}
+    assert await changed(await fleet.set_priority(4, MAIL, max_jobs=1)) == {"us": 1}
+    operation = await fleet.bulk.cancel({"priority": 4})
+    assert await changed(operation) == {"eu": 0, "us": 1}
+    assert await changed(await fleet.undo_batch_operation(operation["id"])) == {"us": 1}

@@ -1,0 +1,129 @@
+"""One process that runs the jobs of several databases."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+import awa
+from awa.apps.fleet import members, sharing
+from awa.apps.fleet.node import FleetNode
+from tests.apps.fleet.conftest import Line, Mail, fill, until
+from tests.conftest import Connect
+
+
+class Handler:
+    """Records the node numbers of started jobs. Each job needs a permit to end."""
+
+    def __init__(self, fleet: awa.Fleet, permits: int) -> None:
+        self.permits = asyncio.Semaphore(permits)
+        self.nodes: list[int] = []
+        self.running = self.most = 0
+        fleet.task(Mail)(self.run)
+
+    async def run(self, job: awa.Job[Mail]) -> None:
+        self.nodes.append(job.id >> 48)
+        self.running += 1
+        self.most = max(self.most, self.running)
+        await asyncio.sleep(0)
+        await self.permits.acquire()
+        self.running -= 1
+
+    async def started(self, jobs: int) -> None:
+        await until(lambda: len(self.nodes) >= jobs)
+
+
+def node_of(fleet: awa.Fleet) -> FleetNode:
+    assert isinstance(fleet._node, FleetNode)
+    return fleet._node
+
+
+@pytest.fixture
+def _patient_reservations(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("RESERVE_MIN_S", "RESERVE_MAX_S"):
+        monkeypatch.setattr(sharing, name, 60.0)
+
+
+@pytest.mark.parametrize(("queues", "total"), [([("mail", 5)], None), (["mail", "other"], 5)])
+async def test_databases_share_the_slots(fleet: awa.Fleet, queues: Any, total: int | None) -> None:
+    handler = Handler(fleet, 200)
+    await fill(fleet, eu=150, us=150)
+    await fleet.start(queues, max_workers=total, roles=["worker"])
+    await handler.started(205)
+    assert handler.most == node_of(fleet).status().busy == 5
+    assert await fleet.shutdown(0) >= 5
+    (stats,) = await fleet.queue_stats("mail")
+    assert (stats["completed"], stats["available"]) == (200, 100)
+
+
+@pytest.mark.usefixtures("_patient_reservations")
+async def test_databases_take_turns_for_a_single_slot(fleet: awa.Fleet) -> None:
+    handler = Handler(fleet, 20)
+    await fill(fleet, eu=10, us=10)
+    await fleet.start([("mail", 1)], roles=["worker"])
+    await handler.started(20)
+    assert (sum(handler.nodes[:10]), handler.most) == (5, 1)
+
+
+@pytest.mark.usefixtures("_patient_reservations")
+async def test_rate_limit_holds_for_all_databases_together(fleet: awa.Fleet) -> None:
+    handler = Handler(fleet, 20)
+    await fill(fleet, eu=3, us=3)
+    await fleet.start([{"queue": "mail", "rate_limit": 0.001}], roles=["worker"])
+    await handler.started(1)
+    assert (await fleet.shutdown(), len(handler.nodes)) == (0, 1)
+
+
+async def test_hanging_claim_loses_its_slots_and_returns_its_excess(
+    fleet: awa.Fleet, connect: Connect
+) -> None:
+    handler = Handler(fleet, 0)
+    await fill(fleet, eu=2, us=2)
+    blocker = await connect(autocommit=False)
+    await blocker.execute("LOCK awa.ready_entries")
+    await fleet.start(["mail"], max_workers=2, roles=["worker"])
+    await handler.started(2)
+    await blocker.rollback()
+    await until(lambda: node_of(fleet).workers["eu"].finisher.returned)
+    assert handler.nodes == [1, 1]
+    for _ in range(4):
+        handler.permits.release()
+    await handler.started(4)
+
+
+@pytest.mark.parametrize("fail", [Line.cut, Line.silence])
+async def test_database_that_is_down_at_the_start_is_picked_up(
+    fleet: awa.Fleet, line: Line, fail: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(members, "OTHERS_WAIT_S", 0.0)
+    handler = Handler(fleet, 6)
+    await fill(fleet, eu=3, us=3)
+    fail(line)
+    await fleet.start(["mail"], roles=["worker"])
+    await handler.started(3)
+    line.repair()
+    await handler.started(6)
+
+
+async def test_schedules_dead_letters_hooks_and_middleware_span_the_fleet(fleet: awa.Fleet) -> None:
+    failed: list[awa.JobEvent] = []
+    fleet.on("failed")(failed.append)
+    Handler(fleet, 0)
+
+    @fleet.middleware
+    async def refuse(job: awa.Job[Any], call_next: awa.CallNext) -> None:
+        raise awa.TerminalError("refused")
+
+    fleet.periodic("each", "0 0 29 2 *", Mail())
+    fleet.periodic("once", "0 0 29 2 *", Mail(), database="us")
+    await fleet.set_dlq("default", True)
+    await fleet.start(["default"], roles=["worker"])
+    declared = {row["name"]: list(row["databases"]) for row in await fleet.list_cron_jobs()}
+    assert declared == {"each": ["eu", "us"], "once": ["us"]}
+    for name in declared:
+        await fleet.trigger_cron_job(name)
+    await until(lambda: len(failed) == 3)
+    assert (await fleet.dlq_depth())[0]["depth"] == 3
+    first, cursor = await fleet.dlq_page(limit=2)
+    letters = first + await fleet.list_dlq(cursor=cursor)
+    assert sorted(letter["database"] for letter in letters) == ["eu", "us", "us"]
