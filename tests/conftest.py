@@ -32,7 +32,7 @@ Connect = Callable[..., Awaitable[AsyncConnection[Any]]]
 
 pytest_plugins = [
     f"tests.fixtures.{name}"
-    for name in ("api", "browser", "commands", "database", "mixed", "pages")
+    for name in ("api", "browser", "commands", "database", "mixed", "pages", "two_databases")
 ]
 
 TEST_SETTINGS = {

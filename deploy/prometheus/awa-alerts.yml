@@ -15,7 +15,7 @@ groups:
             Prometheus, then run: awa doctor
 
       - alert: AwaMaintenanceNotRunning
-        expr: max(awa_maintenance_running) == 0
+        expr: max by (database) (awa_maintenance_running) == 0
         for: 2m
         labels: {severity: page}
         annotations:
@@ -23,6 +23,15 @@ groups:
           description: >-
             Scheduled jobs, retries and schedules don't start, and the jobs of crashed workers aren't
             rescued. Start a worker with the role maintenance, or run: awa maintenance run
+
+      - alert: AwaDatabaseDown
+        expr: max by (database) (awa_database_up) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: The database {{ $labels.database }} of the fleet doesn't respond
+          description: >-
+            Its jobs can't be enqueued or run. To see the cause, run: awa doctor
 
       - alert: AwaWorkerDied
         expr: sum(increase(awa_attempts_rescued_total{cause="runtime"}[10m])) > 0

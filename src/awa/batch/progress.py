@@ -10,16 +10,17 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import control, read
+from awa.batch import read, service
 from awa.batch.operation import (
     ACTIVE_OPERATION_STATES,
     FINAL_OPERATION_STATES,
     OperationState,
     throttle_in_words,
 )
-from awa.core.db.run import Connection
 from awa.core.errors import NotFound
+from awa.core.formatting import known_sum
 from awa.core.rates import per_second, with_sample
+from awa.toolkit.fleet import Target
 
 RATE_WINDOW_S: Final = 10.0
 _FINAL: Final = frozenset(state.value for state in FINAL_OPERATION_STATES)
@@ -59,7 +60,7 @@ class Progress:
 
 
 async def read_progress(
-    conn: Connection,
+    target: Target,
     operation_id: UUID | str,
     before: Progress | None,
     *,
@@ -68,10 +69,11 @@ async def read_progress(
     """Read the operation again. The first call raises `NotFound`."""
     try:
         operation = {
-            **await read.get(conn, operation_id),
-            "held": (await control.present_hold(conn))["held"],
+            **await service.get(target, operation_id),
+            "held": (await service.present_hold(target))["held"],
         }
-        events = await read.events(conn, operation_id)
+        # The ids of events have no order across databases, so a stream couldn't be resumed.
+        events = [] if isinstance(target, Mapping) else await read.events(target, operation_id)
     except NotFound:
         if before is None:
             raise
@@ -138,6 +140,25 @@ def operation_status(
     else:
         held = _held(operation, state, now)
     return OperationStatus(True, rate, left, held)
+
+
+def fleet_status(
+    operation: Mapping[str, Any], parts: Mapping[str, OperationStatus]
+) -> OperationStatus:
+    """Return the status of a fleet's operation, given that of each part."""
+    if operation["state"] in _FINAL:
+        return OperationStatus(False, _whole_rate(operation), None, None)
+    active = [part for part in parts.values() if part.active]
+    reasons: dict[str, list[str]] = {}
+    for name, part in parts.items():
+        if part.held:
+            reasons.setdefault(part.held, []).append(name)
+    return OperationStatus(
+        True,
+        known_sum(part.rate_per_s for part in active),
+        max(filter(None, (part.seconds_left for part in active)), default=None),
+        " ".join(f"{', '.join(names)}: {why}" for why, names in reasons.items()) or None,
+    )
 
 
 def _by_whom(what: str, who: str, why: str | None) -> str:

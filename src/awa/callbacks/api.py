@@ -15,8 +15,10 @@ from awa.callbacks import service
 from awa.core.callback import Action, check_action, check_callback_id
 from awa.core.errors import NotFound, ValidationError, invalid_field
 from awa.core.masking import Mask
+from awa.toolkit.fleet import holder_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
+from awa.toolkit.http.fleet import select_database
 from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
 from awa.toolkit.http.route import GuardedRoute
 
@@ -144,7 +146,7 @@ _NOTHING = CallbackResponse()
 @needs(Right.READ)
 async def show(request: Request, callback_id: CallbackId) -> Response:
     """Return a callback. Secrets in its payload are hidden."""
-    _known(callback_id)
+    await _select(request, callback_id)
     async with reading(request) as conn:
         found = await service.get(conn, callback_id)
     mask = Mask.of(served(request).settings.masked_keys)
@@ -175,7 +177,7 @@ async def respond(  # noqa: PLR0917 -- each is a parameter of the request
     The first response counts. Later ones return 409 with the first.
     """
     checked_action = _action(action)
-    _known(callback_id)
+    await _select(request, callback_id)
     given = body.model_dump(exclude_unset=True)
     for name in given.keys() - _FIELDS[checked_action]:
         raise invalid_field(name, f"is not for {checked_action}")
@@ -192,9 +194,10 @@ def _action(name: str) -> Action:
         raise NotFound(f"there is no such action: {problem.message}") from None
 
 
-def _known(callback_id: str) -> None:
-    """Raise NotFound if this can't be the id of a callback."""
+async def _select(request: Request, callback_id: str) -> None:
+    """Select the callback's database. Raises NotFound if this can't be the id of a callback."""
     try:
         check_callback_id(callback_id)
     except ValidationError:
         raise NotFound(f"there is no callback {callback_id[:40]!r}") from None
+    await select_database(request, holder_of(lambda conn: service.get(conn, callback_id)))

@@ -9,6 +9,7 @@ from awa.callbacks.client import CallbackMethods
 from awa.core.callback import Action, check_callback_id
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import json_value
+from awa.toolkit.fleet import holder_of
 
 app = typer.Typer(help="Respond to callbacks.", no_args_is_help=True)
 
@@ -75,7 +76,7 @@ def show(context: typer.Context, callback_id: CallbackId) -> None:
     async def work(session: Session[CallbackMethods]) -> None:
         session.out.record(await session.client.get_callback(callback_id))
 
-    run(context, work, CallbackMethods)
+    run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
 
 def _respond(
@@ -92,7 +93,7 @@ def _respond(
             came = await service.respond(conn, callback_id, action, by=by, **respond)
         session.out.result(came, _result_text(came))
 
-    run(context, work, CallbackMethods)
+    run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
 
 def _result_text(came: dict[str, Any]) -> str:

@@ -107,6 +107,21 @@ def total(counts: Iterable[Count]) -> Count:
     return sum(counts, start=ZERO)
 
 
+def totals_by_key(parts: Iterable[Mapping[str, Count]]) -> dict[str, Count]:
+    """Return the sums of the counts with the same key."""
+    sums: dict[str, Count] = {}
+    for part in parts:
+        for key, count in part.items():
+            sums[key] = sums[key] + count if key in sums else count
+    return sums
+
+
+def known_sum(values: Iterable[float | None]) -> float | None:
+    """Return the sum of the values that aren't None, or None if there are none."""
+    known = [value for value in values if value is not None]
+    return sum(known) if known else None
+
+
 def plural(word: str, number: float | None) -> str:
     """Return the word in the singular for 1, otherwise in the plural."""
     if number == 1:

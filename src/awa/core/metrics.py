@@ -6,11 +6,15 @@ add it to its own with `prometheus_client.REGISTRY.register(awa.metrics_registry
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Literal, NamedTuple, TypeAlias
 
 import prometheus_client
 from opentelemetry import metrics as otel
+from prometheus_client.core import Metric
+from prometheus_client.registry import Collector
 
 registry = prometheus_client.CollectorRegistry(auto_describe=True)
 _meter = otel.get_meter("awa")
@@ -52,6 +56,41 @@ def read_metrics(*, of_database: bool = False) -> list[Family]:
     ]
 
 
+def metrics_text(families: Sequence[Family]) -> bytes:
+    """Return metrics in Prometheus's text format."""
+    collected = prometheus_client.CollectorRegistry()
+    collected.register(_Collected(families))
+    return prometheus_client.generate_latest(collected)
+
+
+class _Collected(Collector):
+    def __init__(self, families: Sequence[Family]) -> None:
+        self._families = families
+
+    def collect(self) -> Iterator[Metric]:
+        for family in self._families:
+            metric = Metric(family.name, family.about, family.type)
+            for name, labels, value in family.samples:
+                metric.add_sample(name, labels, value)
+            yield metric
+
+
+_captured: ContextVar[tuple[dict[str, Family], str] | None] = ContextVar("gauges", default=None)
+
+
+@contextmanager
+def capturing(families: dict[str, Family], database: str) -> Iterator[None]:
+    """Add the gauges that this task sets to `families`, with the label `database`.
+
+    In the registry, the databases of a fleet would overwrite each other's values.
+    """
+    token = _captured.set((families, database))
+    try:
+        yield
+    finally:
+        _captured.reset(token)
+
+
 class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
@@ -84,18 +123,25 @@ class Gauge:
     the value describes the database, so that one process is enough.
     """
 
-    __slots__ = ("_labels", "_otel", "_prometheus", "name")
+    __slots__ = ("_about", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(
         self, name: str, about: str, labels: Sequence[str] = (), *, across: Across = "sum"
     ) -> None:
         self.name, self._labels = name, tuple(labels)
+        self._about = about
         _across[name] = across
         self._prometheus = prometheus_client.Gauge(name, about, labels, registry=registry)
         self._otel = _meter.create_gauge(name, description=about)
 
     def set(self, value: float, *values: str) -> None:
         """Set the value, with a value for each label in order."""
+        if captured := _captured.get():
+            families, database = captured
+            labels = dict(zip(self._labels, values, strict=True), database=database)
+            family = Family(self.name, self._about, "gauge", "database", [])
+            families.setdefault(self.name, family).samples.append((self.name, labels, value))
+            return
         (self._prometheus.labels(*values) if values else self._prometheus).set(value)
         self._otel.set(value, dict(zip(self._labels, values, strict=True)))
 

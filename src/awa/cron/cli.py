@@ -8,7 +8,7 @@ import typer
 from awa.cron.client import CronMethods
 from awa.cron.schedule import check_schedule_name
 from awa.toolkit.cli.output import Column
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 
 app = typer.Typer(help="List, pause and trigger schedules.", no_args_is_help=True)
 
@@ -75,7 +75,7 @@ def trigger(context: typer.Context, name: ScheduleName) -> None:
         }
         session.out.result(document, words[str(job.insertion)])
 
-    run(context, work, CronMethods)
+    run(context, work, CronMethods, Scope.CHOSEN)
 
 
 @app.command("pause")

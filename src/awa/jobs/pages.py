@@ -1,9 +1,10 @@
 """The console pages of jobs."""
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
@@ -13,11 +14,12 @@ from awa.core import formatting, json
 from awa.core.checks import JOB_ID_MAX, PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationError, invalid_field
+from awa.core.fleet.nodes import node_of
 from awa.core.formatting import STATES, Count, total
 from awa.core.masking import Mask
-from awa.core.query import count, search, search_text, search_words
+from awa.core.query import search, search_text, search_words
 from awa.jobs import change as jobs
-from awa.jobs import read, table, whereabouts
+from awa.jobs import fleet, read, table, whereabouts
 from awa.jobs.suggest import similar_searches
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
@@ -25,8 +27,10 @@ from awa.toolkit.console.context import job_url, jobs_url, new_operation_url
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
+from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
+from awa.toolkit.http.fleet import reading_all, select_job
 from awa.toolkit.http.forms import Form, read_form
 
 
@@ -113,21 +117,22 @@ async def _find(request: Request, wanted: search.Search, cursor: str | None) -> 
     by_state: dict[str, Count] | None = None
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
-    async with reading(request, search=True) as conn:
+    async with reading_all(request, search=True) as target:
         try:
-            if sort.removeprefix("-") in table.COLUMNS:
-                page = await table.sorted_page(conn, wanted.filter, sort, **paging)
+            if sort.removeprefix("-") in table.COLUMNS and not isinstance(target, Mapping):
+                page = await table.sorted_page(target, wanted.filter, sort, **paging)
             else:
-                page = await read.list_jobs(conn, wanted.filter, **paging)
+                page = await fleet.list_jobs(target, wanted.filter, **paging)
             if wanted.filter.state == "running":
-                await table.add_workers(conn, page.rows)
+                await each(target, partial(table.add_workers, jobs=page.rows))
             if not page.rows and cursor is None:
-                similar = await similar_searches(conn, wanted)
+                found = await each(target, lambda conn: similar_searches(conn, wanted))
+                similar = max(found.values(), key=len)
         except TooSlow as refusal:
             slow = refusal
         try:
             waiting = page.waiting if page else None
-            by_state = await count.counts_by_state(conn, wanted.filter, waiting=waiting)
+            by_state = await fleet.counts_by_state(target, wanted.filter, waiting=waiting)
         except TooSlow as refusal:
             slow = slow or refusal
     if page is None:
@@ -154,6 +159,7 @@ def _page(
         chips=_chips(request, wanted) if wanted else (),
         sentence=search_text.sentence(wanted.filter) if wanted else "",
         columns=table.columns(wanted.filter.state if wanted else None),
+        node_of=node_of,
         why_not=batch.why_not,
         help_words=search_words.WORDS,
     )
@@ -217,6 +223,7 @@ PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))
 @needs(Right.READ)
 async def job_page(request: Request, job_id: str) -> Response:
     """Show a job."""
+    await select_job(request, _job_id(job_id))
     return await _job_page(request, _job_id(job_id))
 
 

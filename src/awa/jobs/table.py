@@ -78,4 +78,4 @@ async def add_workers(conn: Connection, jobs: list[Row]) -> None:
     found = await run.rows(conn, "jobs/runtimes", {"ids": [job["runtime_id"] for job in jobs]})
     by_id = {row["id"]: row for row in found}
     for job in jobs:
-        job["worker"] = by_id.get(job["runtime_id"])
+        job["worker"] = by_id.get(job["runtime_id"], job.get("worker"))

@@ -1,5 +1,6 @@
 """The HTTP API for health, metrics, kinds, runtimes and statistics."""
 
+import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Annotated, Any
@@ -11,12 +12,16 @@ from pydantic import BaseModel, Field
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db import catalog
 from awa.core.db.migrate import check_schema
+from awa.core.db.run import Connection
 from awa.core.engine import runtimes
-from awa.core.errors import AwaError
-from awa.core.metrics import registry
-from awa.monitoring import kinds, service
+from awa.core.errors import AwaError, DatabaseError
+from awa.core.fleet.gather import gather
+from awa.core.fleet.nodes import node_number
+from awa.core.metrics import metrics_text, read_metrics, registry
+from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
+from awa.toolkit.http.fleet import databases_of, problem_of, readers
 from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, page_of, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search
 from awa.toolkit.http.shares import Use
@@ -46,9 +51,11 @@ async def readyz(request: Request) -> dict[str, Any]:
     """Return whether the server can answer requests, and whether there is a maintenance leader.
 
     Returns 503 if the database is down or its schema doesn't fit. Without a leader, the server is
-    ready.
+    ready. The server of a fleet is ready while any of its databases is.
     """
     context = served(request)
+    if context.members:
+        return await _fleet_ready(context)
 
     async def has_leader() -> bool:
         async with context.reading(Use.URGENT) as conn:
@@ -58,6 +65,14 @@ async def readyz(request: Request) -> dict[str, Any]:
     # Concurrent requests share one query, so they never take more than one connection.
     leader = await context.recent.get("ready", 0, has_leader)
     checks = {"database": "ok", "schema": "ok", "leader": "ok" if leader else "none"}
+    return {"status": "ready", "checks": checks, "schema_version": catalog.migrations()[-1][0]}
+
+
+async def _fleet_ready(context: ServerContext) -> dict[str, Any]:
+    problems = await asyncio.gather(*map(problem_of, context.members.values()))
+    if all(problems):
+        raise DatabaseError("no database of the fleet is available")
+    checks = {"databases": f"{problems.count(None)} of {len(problems)}"}
     return {"status": "ready", "checks": checks, "schema_version": catalog.migrations()[-1][0]}
 
 
@@ -119,6 +134,9 @@ awa_batch_operations_active{state="running"} 1.0
 @needs(Right.READ)
 async def metrics(request: Request) -> Response:
     """Return the metrics of this process in Prometheus' text format."""
+    if served(request).members:
+        families = [*read_metrics(), *await fleet.read_gauges(readers(request))]
+        return Response(metrics_text(families), media_type=CONTENT_TYPE_LATEST)
     # Without the database, the counters of this process are still useful.
     with suppress(AwaError):
         async with reading(request) as conn:
@@ -208,8 +226,20 @@ async def overview(context: ServerContext) -> dict[str, Any]:
     """Return the overview, at most `CACHE_MAX_AGE_S` old. Callers must not change it."""
 
     async def read() -> dict[str, Any]:
-        async with context.reading() as conn:
-            return await service.overview(conn, stale_after_s=context.settings.stale_after_s)
+        if not context.members:
+            async with context.reading() as conn:
+                return await read_one(context.name, conn)
+        left_out: dict[str, str] = {}
+        found = await gather(databases_of(context, ServerContext.reading, left_out), read_one)
+        why = {name: left_out.get(name, "the database is too busy") for name in found.errors}
+        return fleet.overview(found.results, why)
+
+    async def read_one(name: str | None, conn: Connection) -> dict[str, Any]:
+        seen = await service.overview(conn, stale_after_s=context.settings.stale_after_s)
+        if name is not None:
+            seen["node"] = await node_number(conn)
+            seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]
+        return seen
 
     return await context.recent.get("overview", CACHE_MAX_AGE_S, read)
 

@@ -1,5 +1,6 @@
 """`awa doctor`: check the installation and the running system."""
 
+import asyncio
 from dataclasses import asdict
 from typing import Final
 
@@ -8,14 +9,20 @@ from rich.console import Group
 from rich.padding import Padding
 from rich.text import Text
 
+from awa.core.db.run import Connection
 from awa.core.errors import AwaError
+from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.nodes import node_number
+from awa.core.settings import Settings
 from awa.monitoring import diagnosis, installation
 from awa.monitoring.findings import Finding, Severity, by_severity, report
+from awa.monitoring.fleet import node_findings
 from awa.toolkit.cli.errors import describe
-from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Session, database, run_client
+from awa.toolkit.cli.session import Session, connections, database, run_client
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import without_name
 
 
 class Unhealthy(AwaError):
@@ -24,6 +31,7 @@ class Unhealthy(AwaError):
     code = "unhealthy"
 
 
+_Findings = tuple[list[Finding], list[Finding]]
 _STYLES: Final = {
     Severity.OK: "green",
     Severity.WARNING: "yellow",
@@ -34,28 +42,50 @@ _STYLES: Final = {
 def doctor(context: typer.Context) -> None:
     """Check the server, the schema, the workers and the queues."""
     options = options_of(context)
-    with database(options) as url:
-        try:
-            installed, running = run_client(ClientBase(url), options, _examine, must_fit=False)
-        except AwaError as error:
-            report = describe(error)
-            problem = Finding(
-                error.code, Severity.PROBLEM, report.message, next_step=report.hint or ""
-            )
-            installed, running = [problem], []
+    if urls := find_fleet(options):
+        installed, running = asyncio.run(_examine_fleet(connections(urls)))
+    else:
+        with database(options) as url:
+            try:
+                installed, running = run_client(
+                    ClientBase(url), options, _examine_one, must_fit=False
+                )
+            except AwaError as error:
+                installed, running = [_problem(error)], []
     _show(Output(as_json=options.as_json), by_severity([*installed, *running]))
     if any(finding.severity is Severity.PROBLEM for finding in installed):
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
 
 
-async def _examine(session: Session[ClientBase]) -> tuple[list[Finding], list[Finding]]:
-    """Return the findings about the installation and about the running system."""
+def _problem(error: AwaError, name: str = "") -> Finding:
+    seen = describe(error)
+    title = without_name(seen.message, name)
+    return Finding(error.code, Severity.PROBLEM, title, next_step=seen.hint or "")
+
+
+async def _examine_fleet(databases: Databases) -> _Findings:
+    found = await gather(databases, lambda _, conn: _examine(conn))
+    installed = [_problem(error, name).of(name) for name, error in found.errors.items()]
+    running: list[Finding] = []
+    for name, (of_installation, of_system) in found.results.items():
+        installed += [one.of(name) for one in of_installation]
+        running += [one.of(name) for one in of_system]
+    reachable = {name: databases[name] for name in found.results}
+    nodes = await gather(reachable, lambda _, conn: node_number(conn))
+    return installed + node_findings(nodes.results), running
+
+
+async def _examine_one(session: Session[ClientBase]) -> _Findings:
     async with session.client.connection() as conn:
-        installed = await installation.examine(conn)
-        if installed[-1].code in {installation.OUTDATED, installation.UNREADABLE}:
-            return installed, []
-        stale_after_s = session.client.settings.stale_after_s
-        return installed, await diagnosis.examine(conn, stale_after_s=stale_after_s)
+        return await _examine(conn)
+
+
+async def _examine(conn: Connection) -> _Findings:
+    """Return the findings about the installation and about the running system."""
+    installed = await installation.examine(conn)
+    if installed[-1].code in {installation.OUTDATED, installation.UNREADABLE}:
+        return installed, []
+    return installed, await diagnosis.examine(conn, stale_after_s=Settings.from_env().stale_after_s)
 
 
 def _show(out: Output, findings: list[Finding]) -> None:
@@ -73,6 +103,7 @@ def _lines(finding: Finding) -> Group:
     indent = max(map(len, Severity)) + 2
     title = Text.assemble(
         (finding.severity.ljust(indent), _STYLES[finding.severity]),
+        f"{finding.database}: " if finding.database else "",
         (finding.title, "" if finding.severity is Severity.OK else "bold"),
     )
     details = (Text(finding.detail), Text(finding.next_step), Text(finding.command, "cyan"))

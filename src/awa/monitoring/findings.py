@@ -2,11 +2,12 @@
 
 from collections import Counter
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
 from awa.core.formatting import quantity
+from awa.toolkit.fleet import for_database
 
 NAMES_MAX: Final = 3
 
@@ -34,6 +35,11 @@ class Finding:
     command: str = ""
     page: str = ""
     queues: tuple[str, ...] = ()
+    database: str | None = None
+
+    def of(self, database: str | None) -> "Finding":
+        """Return the finding as one about this database of a fleet."""
+        return replace(self, database=database, command=for_database(self.command, database))
 
 
 def by_severity(found: Collection[Finding]) -> list[Finding]:

@@ -67,6 +67,16 @@ async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
     seen = await read_overview(served(request))
     series = charts.since_known(seen["series"], "started_per_s")
+    if served(request).members:
+        return render(
+            request,
+            "monitoring/fleet.html",
+            seen=seen,
+            states=formatting.STATES,
+            throughput=failures.attempts_chart(series),
+            failed_attempts=failures.failed_attempts,
+            minutes=len(series),
+        )
     return render(
         request,
         "monitoring/overview.html",

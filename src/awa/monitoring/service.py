@@ -46,6 +46,9 @@ async def update_gauges(conn: Connection) -> None:
 
 
 BACKLOG_MAX_ROWS: Final = 10
+THROUGHPUT: Final = {"enqueued": "arrived"} | {
+    name: name for name in ("started", "completed", "failed", "retried")
+}
 KEEPING_UP_S: Final = 10
 OPERATIONS_MAX_ROWS: Final = 20
 
@@ -107,10 +110,7 @@ def _seen(found: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> di
 
 
 def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[str, float | None]:
-    names = {"enqueued": "arrived"} | {
-        name: name for name in ("started", "completed", "failed", "retried")
-    }
-    return {f"{name}_per_s": fresh.rate(done.get(column, 0)) for name, column in names.items()}
+    return {f"{name}_per_s": fresh.rate(done.get(column, 0)) for name, column in THROUGHPUT.items()}
 
 
 def _backlog(

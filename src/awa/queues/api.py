@@ -10,7 +10,7 @@ from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
 from awa.core.errors import NotFound
 from awa.core.options import UNCHANGED
-from awa.queues import read, service
+from awa.queues import fleet, read, service
 from awa.queues.service import queue_limits
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import (
@@ -20,6 +20,7 @@ from awa.toolkit.http.context import (
     reading,
     with_etag,
 )
+from awa.toolkit.http.fleet import reading_all, with_gaps
 from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
@@ -168,9 +169,9 @@ async def list_queues(
     search: Search = None,
 ) -> Response:
     """List queues by name, with their depth, rates and workers."""
-    async with reading(request) as conn:
-        items, next_cursor = await read.page(conn, limit=limit, cursor=cursor, search=search)
-    return with_etag(request, {"items": items, "next_cursor": next_cursor})
+    async with reading_all(request) as target:
+        items, next_cursor = await fleet.page(target, limit=limit, cursor=cursor, search=search)
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
 
 
 @router.get(

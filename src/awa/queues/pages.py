@@ -10,16 +10,18 @@ from awa.core import formatting
 from awa.core.checks import check_queue
 from awa.core.errors import NotFound, ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
-from awa.queues import read, service
+from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.service import queue_limits, read_rate
 from awa.toolkit.console import charts, failures
 from awa.toolkit.console.context import operation_url, queue_url
-from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
+from awa.toolkit.console.pages import PageRoute, go, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading
+from awa.toolkit.http.context import actor_of, changing, reading, served
+from awa.toolkit.http.fleet import changing_all, reading_all
 from awa.toolkit.http.forms import Form, read_form
 
 WAITING: Final = ("available", "scheduled", "retryable")
@@ -58,8 +60,11 @@ async def pause(request: Request) -> Response:
     """Pause the queue."""
     form = await read_form(request)
     name = check_queue(form.one("queue"))
-    async with changing(request, urgent=True) as conn:
-        await service.pause(conn, name, actor_of(request).name, form.get("reason"))
+    async with changing_all(request, urgent=True) as target:
+        await each(
+            target,
+            lambda conn: service.pause(conn, name, actor_of(request).name, form.get("reason")),
+        )
     return _back(request, name, f"The queue {name} is paused. Running jobs finish.")
 
 
@@ -68,9 +73,9 @@ async def pause(request: Request) -> Response:
 async def resume(request: Request) -> Response:
     """Resume the queue."""
     name = check_queue((await read_form(request)).one("queue"))
-    async with changing(request) as conn:
-        found = await service.resume(conn, name)
-    if found is None:
+    async with changing_all(request) as target:
+        found = await each(target, lambda conn: service.resume(conn, name))
+    if not any(found.values()):
         raise NotFound(f"there is no queue {name!r}")
     return _back(request, name, f"The queue {name} is resumed.")
 
@@ -149,6 +154,8 @@ async def _waiting(request: Request, name: str) -> Count:
 
 
 def _back(request: Request, name: str, notice: str) -> Response:
+    if served(request).members:
+        return go(request, "/queues", notice=notice)
     return go_to(request, queue_url(request, name), notice=notice)
 
 
@@ -221,9 +228,9 @@ async def _page(
 async def queues_page(request: Request, search: str = "", cursor: str | None = None) -> Response:
     """Show the list. `search` is a part of the name."""
     search = search.strip()
-    async with reading(request) as conn:
-        rows, next_cursor = await read.page(
-            conn, limit=page_rows(request), cursor=cursor, search=search or None
+    async with reading_all(request) as target:
+        rows, next_cursor = await fleet.page(
+            target, limit=page_rows(request), cursor=cursor, search=search or None
         )
     return render(
         request,

@@ -39,13 +39,16 @@ async def page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
+    bytewise: bool = False,
 ) -> tuple[list[Row], str | None]:
     """Return queues by name, and the cursor of the next page. `search` is a part of the name, in
     any case.
     """
     check_page(limit)
     async with bounded(conn, "listing queues", "use a smaller limit"):
-        found = await _names(conn, limit + 1, after=BY_NAME.decode(cursor), search=search)
+        found = await _names(
+            conn, limit + 1, after=BY_NAME.decode(cursor), search=search, bytewise=bytewise
+        )
         shown, following = BY_NAME.page(found, limit, lambda row: row["queue"])
         return await _filled(conn, shown), following
 
@@ -155,11 +158,13 @@ async def _names(
     *,
     after: str | None = None,
     search: str | None = None,
+    bytewise: bool = False,
     names: Sequence[str] | None = None,
 ) -> list[Row]:
     wanted = (search or "").strip().lower()[:SEARCH_MAX_CHARS].replace("\x00", "")
     params = {
         "after": after,
+        "bytewise": bytewise,
         "search": wanted or None,
         "names": None if names is None else list(names),
         "max_rows": max_rows,

@@ -38,7 +38,7 @@ def lowest_caller(method: str, path: str) -> int:
 
 def outcome(response: httpx.Response) -> str:
     if response.status_code == 401 or (
-        response.headers.get("location", "").startswith("/login")
+        response.headers.get("location", "").startswith(("/login", "/db/eu/login"))
         and "set-cookie" not in response.headers
     ):
         return "login"
@@ -53,6 +53,9 @@ def outcome(response: httpx.Response) -> str:
         *((one, "token") for one in CALLERS),
         *((one, "session") for one in CALLERS[1:]),
         ("admin", "read-only"),
+        ("stranger", "/db/eu"),
+        ("viewer", "/db/eu"),
+        ("operator", "fleet"),
     ],
 )
 async def test_each_route_admits_exactly_its_roles(
@@ -62,7 +65,10 @@ async def test_each_route_admits_exactly_its_roles(
         raise Conflict("the request has reached the database")
 
     monkeypatch.setattr(ServerContext, "transaction", stop)
-    app = create_app("postgresql:///nowhere", tokens=TOKENS, read_only=way == "read-only")
+    monkeypatch.setattr("awa.toolkit.http.sse.STREAM_MAX_S", 0)  # a fleet streams without databases
+    url, prefix = "postgresql:///nowhere", way if way.startswith("/") else ""
+    database = {"eu": url} if prefix or way == "fleet" else url
+    app = create_app(database, tokens=TOKENS, read_only=way == "read-only")
     api = new_api(app=app, token=None if caller == "stranger" or way == "session" else caller)
     rank = 1 if way == "read-only" else CALLERS.index(caller)
     routes, context = all_routes(app), app.state.served
@@ -87,7 +93,7 @@ async def test_each_route_admits_exactly_its_roles(
                 expected = "admitted"
             else:
                 expected = "forbidden" if rank else "login"
-            if (found := outcome(await api.request(method, path))) != expected:
+            if (found := outcome(await api.request(method, prefix + path))) != expected:
                 wrong.append(f"{method} {path}: {found}, not {expected}")
     assert not wrong, "\n".join(wrong)
 

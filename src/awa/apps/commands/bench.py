@@ -17,7 +17,7 @@ from awa.core.job import Job
 from awa.core.prepare import NewJob
 from awa.toolkit.cli.output import Column
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 
 QUEUE: Final = "awa-bench"
 KIND: Final = "awa_bench.nothing"
@@ -54,7 +54,9 @@ def bench(
     ] = 1_000,
 ) -> None:
     """Measure how fast empty jobs are enqueued and run, in the queue awa-bench."""
-    run(context, lambda session: _bench(session, jobs, args_bytes, width), AsyncClient)
+    run(
+        context, lambda session: _bench(session, jobs, args_bytes, width), AsyncClient, Scope.CHOSEN
+    )
 
 
 async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, width: int) -> None:

@@ -23,7 +23,7 @@ from awa.batch.cli.render import operation_page, preview_page
 from awa.core.errors import AwaError
 from awa.core.formatting import quantity
 from awa.toolkit.cli.errors import Interrupted
-from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.options import Options, options_of
 from awa.toolkit.cli.output import Column, Output, rows_table
 from awa.toolkit.cli.progress import Bar, progress
 from awa.toolkit.cli.session import embedded_data_dir
@@ -162,8 +162,7 @@ def demo(
     check that no job is lost.
     """
     options = options_of(context)
-    if options.database_url:
-        raise wrong("--database-url", "the demo starts its own server", "leave out --database-url")
+    _refuse_database(options, "the demo")
     take_sigterm_for_ctrl_c()
     out = Output(as_json=options.as_json)
     stage = JsonStage(out) if out.as_json else TerminalStage(out)
@@ -224,8 +223,7 @@ def dev(
     from awa.embedded.postgres import start_server
 
     options = options_of(context)
-    if options.database_url:
-        raise wrong("--database-url", "awa dev starts its own server", "leave out --database-url")
+    _refuse_database(options, "awa dev")
     take_sigterm_for_ctrl_c()
     out = Output(as_json=options.as_json)
     served_port = port if api and find_spec("uvicorn") is not None else None
@@ -260,3 +258,9 @@ def _announce(out: Output, running: Running) -> None:
     for command in TO_TRY:
         out.literally(f"  {command}", style="cyan")
     out.say("\nCtrl-C stops everything and keeps the data.")
+
+
+def _refuse_database(options: Options, command: str) -> None:
+    if options.database_url or options.database:
+        option = "--database-url" if options.database_url else "--database"
+        raise wrong(option, f"{command} starts its own server", f"leave out {option}")

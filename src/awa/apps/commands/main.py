@@ -65,6 +65,10 @@ def _awa(
     database_url: Annotated[
         str | None, typer.Option("--database-url", metavar="URL", help="postgresql://…")
     ] = None,
+    database: Annotated[
+        str | None,
+        typer.Option(metavar="NAME|all", help="One database of the fleet (AWA_DATABASES), or all."),
+    ] = None,
     embedded: Annotated[
         bool,
         typer.Option(
@@ -81,7 +85,7 @@ def _awa(
     ] = False,
 ) -> None:
     # main() has already removed the global options. They are listed here for --help.
-    del database_url, embedded, as_json, debug, show_version
+    del database_url, database, embedded, as_json, debug, show_version
 
 
 @cache

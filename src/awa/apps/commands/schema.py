@@ -15,12 +15,15 @@ from awa.core.db.migrate import migrate as apply_pending
 from awa.core.db.migrate import pending, render_sql
 from awa.core.db.pool import connect
 from awa.core.db.run import Connection
+from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.nodes import migrate_all
 from awa.core.formatting import quantity
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
+from awa.toolkit.cli.fleet import check_all_done
 from awa.toolkit.cli.options import Options, options_of
 from awa.toolkit.cli.output import Output, confirm
-from awa.toolkit.cli.session import Session, database, run
+from awa.toolkit.cli.session import Session, connections, database, run, whole_fleet
 from awa.toolkit.client import ClientBase
 
 
@@ -41,11 +44,16 @@ def migrate(
         bool, typer.Option("--pending", help="List the pending migrations without applying them.")
     ] = False,
 ) -> None:
-    """Create or upgrade the schema."""
+    """Create or upgrade the schema. In a fleet, migrate one database after the other."""
     options = options_of(context)
     out = Output(as_json=options.as_json)
     if sql:
         _print_sql(out, render_sql(storage or LANES))
+    elif urls := whole_fleet(options):
+        try:
+            asyncio.run(_migrate_fleet(options, connections(urls), storage, only_pending))
+        except KeyboardInterrupt:
+            raise Interrupted("Interrupted. Run the command again to continue.") from None
     elif only_pending:
         names = _on_database(options, partial(pending, storage=storage))
         words = "\n".join(f"would apply {name}" for name in names) or "No migrations are pending."
@@ -54,6 +62,28 @@ def migrate(
         names = _on_database(options, partial(apply_pending, storage=storage))
         words = "\n".join(f"applied {name}" for name in names) or "The schema is up to date."
         out.result({"applied": names}, words)
+
+
+async def _migrate_fleet(
+    options: Options, databases: Databases, storage: Storage | None, only_pending: bool
+) -> None:
+    out = Output(as_json=options.as_json)
+
+    def report(name: str, names: list[str]) -> None:
+        verb = "would apply" if only_pending else "applied"
+        out.say(f"{name}: {verb} {', '.join(names)}" if names else f"{name}: up to date")
+
+    if not only_pending:
+        done = await migrate_all(databases, storage=storage, on_migrated=report)
+        nodes = ", ".join(f"{name} (node {one['node']})" for name, one in done.items())
+        out.result({"databases": done}, f"The fleet is ready: {nodes}.")
+        return
+    found = await gather(databases, lambda _, conn: pending(conn, storage=storage))
+    for name, names in found.results.items():
+        report(name, names)
+    if out.as_json:
+        out.json({"databases": {name: {"pending": one} for name, one in found.results.items()}})
+    check_all_done(list(databases), found.errors)
 
 
 def _print_sql(out: Output, script: str) -> None:

@@ -1,18 +1,24 @@
 """`awa serve`: the console and the HTTP API."""
 
+import asyncio
 import gc
-from typing import Annotated, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import typer
 
 from awa.core.callback import Signer
 from awa.core.db.migrate import wait_for_migration
 from awa.core.errors import invalid_field
+from awa.core.settings import Settings
+from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging
 from awa.toolkit.cli.options import options_of, warn_if_password_is_exposed
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.session import Session, run, whole_fleet
 from awa.toolkit.cli.signals import until_stopped
 from awa.toolkit.client import ClientBase
+
+_STOPPED: Final = "Stopped. Active requests were completed."
 
 
 def serve(
@@ -41,7 +47,18 @@ def serve(
     configure_logging(log_format, debug=options_of(context).debug)
     warn_if_password_is_exposed(options_of(context))
     chosen = _Options(host, port, read_only, callbacks_only, root_path)
-    run(context, lambda session: _serve(session, chosen), ClientBase, must_fit=False)
+    if urls := whole_fleet(options_of(context)):
+        try:
+            asyncio.run(_serve(Output(as_json=options_of(context).as_json), chosen, urls))
+        except KeyboardInterrupt:
+            raise Interrupted(_STOPPED) from None
+        return
+
+    async def work(session: Session[ClientBase]) -> None:
+        session.if_interrupted = _STOPPED
+        await _serve(session.out, chosen, session.client)
+
+    run(context, work, ClientBase, must_fit=False)
 
 
 class _Options(NamedTuple):
@@ -54,7 +71,7 @@ class _Options(NamedTuple):
     root_path: str
 
 
-async def _serve(session: Session[ClientBase], chosen: _Options) -> None:
+async def _serve(out: Output, chosen: _Options, source: ClientBase | dict[str, str]) -> None:
     from awa.apps.server.app import create_app
     from awa.apps.server.serve import serve_until
     from awa.toolkit.http.tokens import temporary_token, tokens_from_environment
@@ -62,18 +79,17 @@ async def _serve(session: Session[ClientBase], chosen: _Options) -> None:
     tokens = tokens_from_environment()
     secret = None
     if chosen.callbacks_only:
-        _refuse_useless(session, read_only=chosen.read_only, tokens=bool(tokens))
+        _refuse_useless(read_only=chosen.read_only, tokens=bool(tokens))
     elif not tokens:
         secret, tokens = temporary_token()
     app = create_app(
-        session.client.pool,
+        source if isinstance(source, dict) else source.pool,
         tokens=tokens,
         read_only=chosen.read_only,
         allowed_hosts=[chosen.host],
         callbacks_only=chosen.callbacks_only,
     )
     gc.freeze()  # otherwise, each full collection stops all requests to examine the modules
-    session.if_interrupted = "Stopped. Active requests were completed."
 
     def announce(address: str) -> None:
         mode = "read-only" if chosen.read_only else "reads and writes"
@@ -85,13 +101,14 @@ async def _serve(session: Session[ClientBase], chosen: _Options) -> None:
             words = f"Serving only callbacks at {address}."
         facts = {"url": address, "read_only": chosen.read_only}
         link = secret and f"{address}/login?token={secret}"
-        session.out.event({**facts, "token": secret, "login_url": link}, words)
+        out.event({**facts, "token": secret, "login_url": link}, words)
         if link:
-            session.out.say("AWA_API_TOKENS is not set. Until the server stops, log in with:")
-            session.out.literally(f"  {link}", style="bold")
+            out.say("AWA_API_TOKENS is not set. Until the server stops, log in with:")
+            out.literally(f"  {link}", style="bold")
 
-    with until_stopped(session.out, "Stopping.") as stop:
-        if await stop.begun(wait_for_migration(session.client.connection)):
+    with until_stopped(out, "Stopping.") as stop:
+        # The server of a fleet leaves out a database until it is migrated.
+        if isinstance(source, dict) or await stop.begun(wait_for_migration(source.connection)):
             await serve_until(
                 app,
                 stop.requested,
@@ -103,11 +120,11 @@ async def _serve(session: Session[ClientBase], chosen: _Options) -> None:
         stop.leave()
 
 
-def _refuse_useless(session: Session[ClientBase], *, read_only: bool, tokens: bool) -> None:
+def _refuse_useless(*, read_only: bool, tokens: bool) -> None:
     """Raise an error if the server would reject every callback."""
     if read_only:
         raise invalid_field("--read-only", "can't be combined with --callbacks-only")
-    if not tokens and Signer.of(session.client.settings.callback_secret) is None:
+    if not tokens and Signer.of(Settings.from_env().callback_secret) is None:
         raise invalid_field(
             "--callbacks-only",
             "callbacks can't be authenticated, because neither AWA_CALLBACK_SECRET nor "

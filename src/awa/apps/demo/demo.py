@@ -287,6 +287,7 @@ class Demo:
     def _child(self, name: str, arguments: tuple[str, ...], more: Mapping[str, str]) -> Child:
         environment = {
             **more,
+            "AWA_DATABASES": "",
             "AWA_DATABASE_URL": self._url,
             "AWA_HEARTBEAT_INTERVAL_S": str(HEARTBEAT_S),
             "AWA_RUNTIME_STALE_S": str(STALE_S),

@@ -79,6 +79,7 @@ def _server(url: str, folder: Path, port: int) -> Child:
 
 def _environment(url: str, folder: Path) -> dict[str, str]:
     return {
+        "AWA_DATABASES": "",
         "AWA_DATABASE_URL": url,
         SECRET_VARIABLE: SECRET,
         LEDGER_VARIABLE: str(folder),

@@ -4,7 +4,7 @@ With a URL, the app opens and closes its own pool. If the database is down, the 
 and returns 503 until it is back.
 """
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import cache, partial
 
@@ -14,7 +14,7 @@ from starlette.routing import BaseRoute
 
 from awa.apps.server import reference, session_api, session_pages
 from awa.batch.api import items, operations
-from awa.batch.pages import new, undo
+from awa.batch.pages import missing, new, undo
 from awa.batch.pages import operation as pages
 from awa.callbacks import api as callbacks
 from awa.core.callback import Signer
@@ -40,6 +40,7 @@ from awa.toolkit.http.context import CONNECTION_WAIT_S, ServerContext
 from awa.toolkit.http.errors import response_to
 from awa.toolkit.http.middleware import Envelope
 from awa.toolkit.http.origin import host_name
+from awa.toolkit.http.paths import SelectDatabase
 from awa.toolkit.http.tokens import TokenTable, tokens_from_environment
 
 POOL_MAX_SIZE = 10
@@ -67,6 +68,7 @@ _PAGES = (
     dead_letters_pages.router,
     new.router,  # before /operations/{id}
     undo.router,
+    missing.router,
     pages.router,
 )
 # Included in every app. With `callbacks_only`, there is nothing else.
@@ -74,7 +76,7 @@ _CALLBACKS_ONLY = (callbacks.response_router, monitoring.alive)
 
 
 def create_app(
-    database: Pool | str,
+    database: Pool | str | Mapping[str, Pool | str],
     *,
     tokens: TokenTable | None = None,
     read_only: bool = False,
@@ -83,6 +85,8 @@ def create_app(
     callbacks_only: bool = False,
 ) -> FastAPI:
     """Create the app for a pool, or for a URL, for which it opens a pool itself.
+
+    A mapping of names to pools or URLs is a fleet.
 
     `tokens` defaults to those of the environment. Without any, nobody gets in. `allowed_hosts` adds
     host names to AWA_ALLOWED_HOSTS. `read_only` overrides all roles. With `callbacks_only`, the app
@@ -110,6 +114,8 @@ def create_app(
     if not callbacks_only:
         app.add_exception_handler(HTTPException, _on_http_error)
     openapi.describe(app)
+    if isinstance(database, Mapping):
+        app.add_middleware(SelectDatabase, frozenset(database))
     app.add_middleware(Envelope)
     return app
 
@@ -132,23 +138,38 @@ def _routes(callbacks_only: bool) -> Sequence[BaseRoute]:
     return tuple(whole.routes)
 
 
-def _served(database: Pool | str, access: Access, settings: Settings) -> ServerContext:
+def _served(
+    database: Pool | str | Mapping[str, Pool | str],
+    access: Access,
+    settings: Settings,
+    name: str | None = None,
+) -> ServerContext:
+    if isinstance(database, Mapping):
+        members = {name: _served(one, access, settings, name) for name, one in database.items()}
+        return ServerContext(access, settings, members=members)
     if not isinstance(database, str):
-        return ServerContext(access, settings, given_pool=database)
+        return ServerContext(access, settings, given_pool=database, name=name)
     connection_string(database)  # so that an invalid URL is an error at startup
-    return ServerContext(access, settings, make_pool=partial(_make_pool, database))
+    make = partial(_make_pool, database, fail_fast=name is not None)
+    return ServerContext(access, settings, make_pool=make, name=name)
 
 
-def _make_pool(url: str) -> Pool:
+def _make_pool(url: str, *, fail_fast: bool) -> Pool:
     return make_pool(
-        url, min_size=1, max_size=POOL_MAX_SIZE, timeout_s=CONNECTION_WAIT_S, private=True
+        url,
+        min_size=1,
+        max_size=POOL_MAX_SIZE,
+        timeout_s=CONNECTION_WAIT_S,
+        private=True,
+        fail_fast=fail_fast,
     )
 
 
 @asynccontextmanager
 async def _opened(app: FastAPI) -> AsyncIterator[None]:
     served: ServerContext = app.state.served
-    await served.pool()
+    for one in served.members.values() or [served]:
+        await one.pool()
     try:
         yield
     finally:

@@ -16,7 +16,7 @@ from awa.toolkit.http.context import served
 from awa.toolkit.http.errors import STATUS_OF_CODE
 from awa.toolkit.http.forms import ANONYMOUS_MAX_BYTES, read_form
 from awa.toolkit.http.origin import came_by_https
-from awa.toolkit.http.paths import root_path, safe_next
+from awa.toolkit.http.paths import safe_next, site_path
 
 A_YEAR_S = 365 * 24 * 3600
 
@@ -70,7 +70,7 @@ async def theme(request: Request) -> Response:
         THEME_COOKIE,
         chosen if chosen in THEMES else "system",
         max_age=A_YEAR_S,
-        path=root_path(request) or "/",
+        path=site_path(request) or "/",
         secure=came_by_https(request),
         samesite="lax",
     )

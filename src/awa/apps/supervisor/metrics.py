@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import add
 from typing import Final
 
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.core import Metric
-from prometheus_client.registry import Collector
-
-from awa.core.metrics import Across, Counter, Family, Gauge, read_metrics
+from awa.core.metrics import Across, Counter, Family, Gauge, metrics_text, read_metrics
 
 _OWN_PREFIX: Final = "awa_worker_"
 _COMBINE: Final[Mapping[Across, Callable[[float, float], float]]] = {
@@ -60,9 +56,7 @@ class Totals:
     def text(self, processes: Iterable[Sequence[Family]]) -> bytes:
         """Return the sum of all processes in Prometheus's text format."""
         own = [family for family in read_metrics() if family.name.startswith(_OWN_PREFIX)]
-        registry = CollectorRegistry()
-        registry.register(_Combined(combine([own, *processes, self._ended])))
-        return generate_latest(registry)
+        return metrics_text(combine([own, *processes, self._ended]))
 
 
 def combine(processes: Iterable[Sequence[Family]]) -> list[Family]:
@@ -82,15 +76,3 @@ def combine(processes: Iterable[Sequence[Family]]) -> list[Family]:
         )
         for key, family in found.items()
     ]
-
-
-class _Combined(Collector):
-    def __init__(self, families: Sequence[Family]) -> None:
-        self._families = families
-
-    def collect(self) -> Iterator[Metric]:
-        for family in self._families:
-            metric = Metric(family.name, family.about, family.type)
-            for name, labels, value in family.samples:
-                metric.add_sample(name, labels, value)
-            yield metric

@@ -8,15 +8,15 @@ from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, Field
 
-from awa.batch import progress, report
-from awa.batch import read as batch
+from awa.batch import progress, report, service
 from awa.batch.operation import ItemState
 from awa.batch.progress import Progress
 from awa.batch.read import as_uuid
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.run import Row
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import reading, served, with_etag
+from awa.toolkit.http.context import ServerContext, reading, served, with_etag
+from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
 from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
@@ -77,8 +77,11 @@ async def watch_operation(
         return Response(status_code=204)
 
     async def read(before: Progress | None) -> Progress:
-        async with context.reading() as conn:
-            return await progress.read_progress(conn, operation_id, before)
+        if context.members:
+            databases = databases_of(context, ServerContext.reading, {})
+            return await progress.read_progress(databases, operation_id, before)
+        async with context.reading() as target:
+            return await progress.read_progress(target, operation_id, before)
 
     context = served(request)
     topic = Topic(("batch operation", operation_id), read, POLL_INTERVAL_S)
@@ -170,11 +173,11 @@ async def list_items(
     cursor: Cursor = None,
 ) -> Response:
     """List the result of each job of an operation, by job id."""
-    async with reading(request) as conn:
-        items, next_cursor = await batch.items_page(
-            conn, id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
+    async with reading_all(request) as target:
+        items, next_cursor = await service.items_page(
+            target, id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
         )
-    return with_etag(request, {"items": items, "next_cursor": next_cursor})
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
 
 
 _CSV = (

@@ -145,6 +145,16 @@ class UndoRequest(Options):
     model_config = shown({"reason": "wrong queue"})
 
 
+class MissingRequest(BaseModel):
+    """Submit the missing parts of an operation."""
+
+    model_config = shown({"plan_token": None})
+
+    plan_token: StrictStr | None = Field(
+        default=None, description="from the preview of these parts"
+    )
+
+
 class OperationChange(BaseModel):
     """A new state, a new rate or priority, or both. Omitted fields don't change."""
 
@@ -283,7 +293,7 @@ class Hold(BaseModel):
             "held_by": "deploy",
             "reason": "the replica falls behind",
         }
-    )
+    ) | ConfigDict(extra="allow")
 
     held: bool
     held_at: datetime | None

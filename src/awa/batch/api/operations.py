@@ -7,11 +7,10 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Body, Query, Request, Response
 from pydantic import AwareDatetime
 
-from awa.batch import control as batch
-from awa.batch import kinds
-from awa.batch import read as batch_read
+from awa.batch import kinds, service
 from awa.batch.api.models import (
     Hold,
+    MissingRequest,
     Operation,
     OperationChange,
     OperationPage,
@@ -22,14 +21,12 @@ from awa.batch.api.models import (
     UndoRequest,
 )
 from awa.batch.operation import OperationState, operation_changes
-from awa.batch.preview import preview
 from awa.batch.runner import retention
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo, undo
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import invalid_field
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
+from awa.toolkit.http.context import actor_of, changing, served, with_etag
+from awa.toolkit.http.fleet import changing_all, reading_all, with_gaps
 from awa.toolkit.http.openapi import AUTHORIZED, ReasonBody, problems
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
 
@@ -51,8 +48,8 @@ _NO_REASON = ReasonBody()
 @needs(Right.READ)
 async def get_hold(request: Request) -> Response:
     """Return whether all operations are held, and by whom, since when and why."""
-    async with reading(request) as conn:
-        return with_etag(request, await batch.present_hold(conn))
+    async with reading_all(request) as target:
+        return with_etag(request, await service.present_hold(target))
 
 
 @router.post(
@@ -70,8 +67,8 @@ async def hold_operations(
     Operations can be submitted, paused and cancelled meanwhile. Returns 409 if they are held
     already.
     """
-    async with changing(request, urgent=True) as conn:
-        return await batch.hold_all(conn, actor=actor_of(request).name, reason=body.reason)
+    async with changing_all(request, urgent=True) as target:
+        return await service.hold_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
 @router.post(
@@ -85,8 +82,8 @@ async def release_operations(
     request: Request, body: Annotated[ReasonBody, Body()] = _NO_REASON
 ) -> dict[str, Any]:
     """Release all operations. Paused ones stay paused. Returns 409 if they aren't held."""
-    async with changing(request, urgent=True) as conn:
-        return await batch.release_all(conn, actor=actor_of(request).name, reason=body.reason)
+    async with changing_all(request, urgent=True) as target:
+        return await service.release_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
 log = logging.getLogger("awa.api")
@@ -109,9 +106,9 @@ def check_may_submit(request: Request, op_kind: str) -> None:
 @needs(Right.PREVIEW)
 async def preview_operation(request: Request, body: PreviewRequest) -> dict[str, Any]:
     """Count and sample the jobs that an operation would change. Changes nothing."""
-    async with reading(request, search=True) as conn:
-        return await preview(
-            conn,
+    async with reading_all(request, search=True) as target:
+        return await service.preview(
+            target,
             body.op_kind,
             body.filter,
             body.spec,
@@ -135,9 +132,9 @@ async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, A
     require the role admin.
     """
     check_may_submit(request, body.op_kind)
-    async with changing(request) as conn:
-        return await submit(
-            conn,
+    async with changing_all(request) as target:
+        return await service.submit(
+            target,
             body.op_kind,
             body.filter,
             body.spec,
@@ -159,19 +156,19 @@ async def list_operations(
     cursor: Cursor = None,
 ) -> Response:
     """List operations, newest first."""
-    async with reading(request) as conn:
-        items, next_cursor = await batch_read.operations_page(
-            conn, state=state, limit=limit, cursor=cursor
+    async with reading_all(request) as target:
+        items, next_cursor = await service.operations_page(
+            target, state=state, limit=limit, cursor=cursor
         )
-    return with_etag(request, {"items": items, "next_cursor": next_cursor})
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
 
 
 @router.get("/{id}", summary="Get", response_model=Operation, responses=problems(404))
 @needs(Right.READ)
 async def get_operation(request: Request, id: OperationId) -> Response:
     """Return an operation with its totals by reason. Supports entity tags."""
-    async with reading(request) as conn:
-        operation = await batch_read.get(conn, id)
+    async with reading_all(request) as target:
+        operation = await service.get(target, id)
     return with_etag(request, operation)
 
 
@@ -192,19 +189,19 @@ async def change_operation(
     """
     changes = _pace(body)
     who: dict[str, Any] = {"actor": actor_of(request).name, "reason": body.reason}
-    async with changing(request, urgent=True) as conn:
+    async with changing_all(request, urgent=True) as target:
         if changes:
-            await batch.change(conn, id, changes, **who)
+            await service.change(target, id, changes, **who)
         match body.state:
             case "paused":
-                return await batch.pause(conn, id, **who)
+                return await service.pause(target, id, **who)
             case "running":
-                return await batch.resume(conn, id, **who)
+                return await service.resume(target, id, **who)
             case "cancelling":
                 days = served(request).settings.batch_op_retention_days
-                return await batch.cancel(conn, id, **who, retention_days=days)
+                return await service.cancel(target, id, **who, retention_days=days)
             case None:
-                return await batch_read.get(conn, id)
+                return await service.get(target, id)
 
 
 def _pace(body: OperationChange) -> dict[str, Any]:
@@ -270,8 +267,10 @@ async def preview_of_undo(request: Request, id: OperationId) -> dict[str, Any]:
 
     Changes nothing. Returns 409 if the operation can't be undone.
     """
-    async with reading(request, search=True) as conn:
-        return await preview_undo(conn, id, plan_limits=served(request).settings.plan_limits)
+    async with reading_all(request, search=True) as target:
+        return await service.preview_undo(
+            target, id, plan_limits=served(request).settings.plan_limits
+        )
 
 
 @router.post(
@@ -290,11 +289,56 @@ async def undo_operation(
     Jobs that were changed since are skipped. Returns 409 if the operation is active, changed
     nothing, or was undone, and with a `plan_token` also if the number of jobs has changed.
     """
-    async with changing(request) as conn:
-        return await undo(
-            conn,
+    async with changing_all(request) as target:
+        return await service.undo(
+            target,
             id,
             actor=actor_of(request).name,
             plan_limits=served(request).settings.plan_limits,
             **body.options(),
+        )
+
+
+_UNPLANNED = MissingRequest()
+
+
+@router.post(
+    "/{id}/missing/preview",
+    summary="Preview missing parts",
+    response_model=Preview,
+    responses=problems(404, 409, 413),
+)
+@needs(Right.PREVIEW)
+async def preview_missing(request: Request, id: OperationId) -> dict[str, Any]:
+    """Preview a fleet's operation in the databases that it lists as `missing`."""
+    async with reading_all(request, search=True) as target:
+        return await service.preview_missing(
+            target, id, plan_limits=served(request).settings.plan_limits
+        )
+
+
+@router.post(
+    "/{id}/missing",
+    summary="Submit missing parts",
+    response_model=Operation,
+    responses=problems(404, 409, 413, 415),
+)
+@needs(Right.CHANGE)
+async def submit_missing(
+    request: Request, id: OperationId, body: Annotated[MissingRequest, Body()] = _UNPLANNED
+) -> dict[str, Any]:
+    """Submit a fleet's operation to the databases that were unreachable.
+
+    Returns 409 if it was paused, cancelled or undone, and 503 if they are still unreachable.
+    """
+    async with changing_all(request) as target:
+        operation = await service.get(target, id)
+        if operation["undo_of"] is None:
+            check_may_submit(request, operation["op_kind"])
+        return await service.submit_missing(
+            target,
+            id,
+            actor=actor_of(request).name,
+            plan_token=body.plan_token,
+            plan_limits=served(request).settings.plan_limits,
         )

@@ -8,13 +8,12 @@ from uuid import UUID
 
 import typer
 
-from awa.batch import control as batch
-from awa.batch import wording
+from awa.batch import service, wording
 from awa.batch.cli.render import held_words
 from awa.batch.client import BatchMethods
 from awa.batch.operation import Rate, operation_changes
 from awa.core.options import UNCHANGED
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import wrong
 
 OperationId = Annotated[UUID, typer.Argument(metavar="ID", help="The operation's id.")]
@@ -35,23 +34,23 @@ def pause(context: typer.Context, operation_id: OperationId, reason: Reason = No
     """Pause an operation after its current chunk."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        row = await session.client.pause_batch_operation(operation_id, reason=reason)
+        row = await session.call(service.pause, operation_id, reason=reason)
         words = (
             f"Operation {operation_id} is paused. To resume it: awa batch-ops resume {operation_id}"
         )
         session.out.result(row, words)
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def resume(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
     """Resume a paused operation where it stopped."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        row = await session.client.resume_batch_operation(operation_id, reason=reason)
+        row = await session.call(service.resume, operation_id, reason=reason)
         session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def change(
@@ -71,10 +70,10 @@ def change(
     changes = operation_changes(_rate(max_rows_per_second), priority)
 
     async def work(session: Session[BatchMethods]) -> None:
-        row = await session.client.change_batch_operation(operation_id, **changes, reason=reason)
+        row = await session.call(service.change, operation_id, changes, reason=reason)
         session.out.result(row, f"Changed operation {operation_id}: {wording.pace(row)}.")
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def cancel(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
@@ -82,11 +81,10 @@ def cancel(context: typer.Context, operation_id: OperationId, reason: Reason = N
 
     async def work(session: Session[BatchMethods]) -> None:
         days = session.client.settings.batch_op_retention_days
-        async with session.client.connection() as conn:
-            row = await batch.cancel(conn, operation_id, reason=reason, retention_days=days)
+        row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
         session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def hold(
@@ -98,10 +96,10 @@ def hold(
     """Hold all operations after their current chunks, until they are released. Jobs still run."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        row = await session.client.hold_batch_operations(reason=reason)
+        row = await session.call(service.hold_all, reason=reason)
         session.out.result(row, f"{held_words(row)} To release them: awa batch-ops release")
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def release(
@@ -111,10 +109,10 @@ def release(
     """Release all operations. Paused ones stay paused."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        row = await session.client.release_batch_operations(reason=reason)
+        row = await session.call(service.release_all, reason=reason)
         session.out.result(row, "Batch operations are released.")
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def _rate(text: str | None) -> Rate:

@@ -1,12 +1,10 @@
 """`awa batch-ops …`: list, show, watch, undo and purge operations."""
 
-from functools import partial
 from typing import Annotated
 
 import typer
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
+from awa.batch import service
 from awa.batch.cli import control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
@@ -27,6 +25,7 @@ from awa.batch.cli.submit import (
     Rate,
     Reason,
     Yes,
+    bound,
     confirm_and_submit,
     refuse_unattended,
     show_next_command,
@@ -37,8 +36,9 @@ from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.formatting import quantity
+from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import time_or_date
 
 
@@ -62,9 +62,9 @@ def undo(
         refuse_unattended(context, f"awa batch-ops undo {operation_id} --preview")
 
     async def work(session: Session[BatchMethods]) -> None:
-        preview = partial(session.client.preview_undo_batch_operation, operation_id)
+        preview = bound(session, service.preview_undo, operation_id)
         if not only_preview:
-            submit = partial(session.client.undo_batch_operation, operation_id, **options)
+            submit = bound(session, service.undo, operation_id, **options)
             await confirm_and_submit(session, preview, submit, plan=plan, yes=yes, follow=follow)
         elif session.out.as_json:
             session.out.json(await preview())
@@ -73,7 +73,7 @@ def undo(
             session.out.show(preview_page(seen))
             show_next_command(session.out, seen, ["undo", str(operation_id)])
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 app = typer.Typer(help="Change many jobs with one durable operation.", no_args_is_help=True)
@@ -95,9 +95,11 @@ def list_operations(
     """List operations, newest first."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        async with session.client.connection() as conn:
-            rows, more = await batch.operations_page(conn, state=state, limit=limit, cursor=cursor)
-            hold = await batch_control.present_hold(conn)
+        async with session.target() as conn:
+            rows, more = await service.operations_page(
+                conn, state=state, limit=limit, cursor=cursor
+            )
+            hold = await service.present_hold(conn)
         out = session.out
         if hold["held"]:
             out.say(held_words(hold), style="yellow")
@@ -105,7 +107,7 @@ def list_operations(
         columns = operation_columns(out.console.width)
         out.page(shown, columns, empty="No batch operations found.", more=more)
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 @app.command("show")
@@ -113,15 +115,14 @@ def show(context: typer.Context, operation_id: OperationId) -> None:
     """Show an operation with its progress and totals by reason."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        async with session.client.connection() as conn:
-            row = await batch.get(conn, operation_id)
-            events = await batch.events(conn, operation_id)
+        row = await session.call(service.get, operation_id)
+        events = await session.call(service.events, operation_id)
         if session.out.as_json:
             session.out.json({**row, "events": events})
         else:
             session.out.show(operation_page(row, events))
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 @app.command("items")
@@ -137,23 +138,38 @@ def items(
     """List the jobs of an operation with their results."""
 
     async def work(session: Session[BatchMethods]) -> None:
-        async with session.client.connection() as conn:
-            rows, more = await batch.items_page(
+        async with session.target() as conn:
+            rows, more = await service.items_page(
                 conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
             )
-        session.out.page(rows, ITEM_COLUMNS, empty="No items found.", more=more)
+        columns = (DATABASE_COLUMN, *ITEM_COLUMNS) if session.databases else ITEM_COLUMNS
+        session.out.page(rows, columns, empty="No items found.", more=more)
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 @app.command("watch")
 def watch(context: typer.Context, operation_id: OperationId) -> None:
     """Follow an operation until it ends. Ctrl-C only ends the display."""
-    run(context, lambda session: render.watch(session, operation_id), BatchMethods)
+    run(context, lambda session: render.watch(session, operation_id), BatchMethods, Scope.TOGETHER)
 
 
 control.add_to(app)
 app.command("undo")(undo)
+
+
+@app.command("submit-missing")
+def submit_missing(
+    context: typer.Context, operation_id: OperationId, *, yes: Yes = False, follow: Follow = False
+) -> None:
+    """Preview and submit the parts of an operation for databases that were unreachable."""
+
+    async def work(session: Session[BatchMethods]) -> None:
+        preview = bound(session, service.preview_missing, operation_id)
+        submit = bound(session, service.submit_missing, operation_id)
+        await confirm_and_submit(session, preview, submit, plan=None, yes=yes, follow=follow)
+
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 @app.command("purge")

@@ -11,9 +11,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
-from awa.batch import wording
+from awa.batch import service, wording
 from awa.batch.client import BatchMethods
 from awa.batch.kinds.base import UNDO, number_of_jobs
 from awa.batch.operation import (
@@ -24,6 +22,7 @@ from awa.batch.operation import (
 )
 from awa.core.errors import AwaError
 from awa.core.formatting import format_span, quantity, rate
+from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session
@@ -55,6 +54,7 @@ _WIDE_COLUMNS: Final = (
     Column("submitted", "SUBMITTED"),
     Column("submitted_by", "BY", elastic=True),
 )
+_PART_COLUMNS: Final = (DATABASE_COLUMN, *_WIDE_COLUMNS[2:7])
 WIDE_COLUMNS: Final = 110
 ITEM_COLUMNS: Final = (
     Column("job_id", "JOB", right=True, plain=True),
@@ -73,7 +73,12 @@ def preview_page(preview: Mapping[str, Any]) -> RenderableType:
     parts += [Text(warning, style="yellow") for warning in preview["warnings"]]
     if preview["noop"]:
         parts.append(Text(f"{preview['noop']:,} of them already have these values (noop)."))
-    parts += _breakdown(preview["breakdown"])
+    parts += [
+        Text(f"{name} is unreachable and isn't counted. Its part can be submitted later.", "yellow")
+        for name in preview.get("unreachable", ())
+    ]
+    by_database = {name: one["total_matched"] for name, one in preview.get("databases", {}).items()}
+    parts += _breakdown({"database": by_database, **preview["breakdown"]})
     parts += _ineligible(preview["ineligible"], undo=preview["op_kind"] == UNDO)
     if preview["total_matched"]:
         parts.append(_duration(preview["estimate"]))
@@ -83,10 +88,11 @@ def preview_page(preview: Mapping[str, Any]) -> RenderableType:
         if cost["cost"] == "scan"
     ]
     if preview["sample"]:
+        columns = (DATABASE_COLUMN, *SAMPLE_COLUMNS) if by_database else SAMPLE_COLUMNS
         parts.append(Text("First jobs:"))
         parts.append(
             Padding(
-                rows_table(preview["sample"][:SAMPLE_ROWS], SAMPLE_COLUMNS),
+                rows_table(preview["sample"][:SAMPLE_ROWS], columns),
                 (0, 0, 0, 2),
                 expand=False,
             )
@@ -105,7 +111,8 @@ def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
     accounted = row["processed"] + row["skipped"] + row["errored"]
     share = None if total is None else f"{100 * accounted // total if total else 100} %"
     times = {"submitted": short_time(row["submitted_at"]), "since": short_day(row["submitted_at"])}
-    return {**row, "share": share, **times}
+    state = f"{row['state']} (partly)" if row.get("missing") else row["state"]
+    return {**row, "state": state, "share": share, **times}
 
 
 def operation_page(
@@ -134,14 +141,40 @@ def operation_page(
         "last error": row["last_error"],
     }
     known = {name: value for name, value in facts.items() if value is not None}
-    return Group(fields_table(known), counts_table(row), *_accounting(row), *_history(events))
+    return Group(
+        fields_table(known), counts_table(row), *_accounting(row), *_parts(row), *_history(events)
+    )
+
+
+def _parts(row: Mapping[str, Any]) -> list[RenderableType]:
+    """Show the part of each database of a fleet."""
+    if "databases" not in row:
+        return []
+    absent = dict.fromkeys(row["unreachable"], "unreachable") | dict.fromkeys(
+        row["missing"], "not submitted"
+    )
+    lines = [{**part, "database": name} for name, part in row["databases"].items()]
+    lines += [{"database": name, "state": state} for name, state in absent.items()]
+    return [rows_table(lines, _PART_COLUMNS), *missing_lines(row)]
+
+
+def missing_lines(row: Mapping[str, Any]) -> list[Text]:
+    """Return the lines that explain how to submit missing parts."""
+    if not row.get("missing"):
+        return []
+    return [
+        Text(f"Not submitted to {', '.join(row['missing'])}. To submit the rest:", "yellow"),
+        Text(f"awa batch-ops submit-missing {row['id']}"),
+    ]
 
 
 def held_words(hold: Mapping[str, Any]) -> str:
     """Describe that all operations are held, by whom, since when and why."""
     why = f": {hold['reason']}" if hold["reason"] else ""
+    where = f" in {', '.join(hold['only_in'])}" if hold.get("only_in") else ""
     return (
-        f"{hold['held_by']} put all batch operations on hold at {short_time(hold['held_at'])}{why}."
+        f"{hold['held_by']} put all batch operations{where} on hold at "
+        f"{short_time(hold['held_at'])}{why}."
     )
 
 
@@ -188,7 +221,8 @@ def _accounting(row: Mapping[str, Any]) -> list[RenderableType]:
 
 def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
     lines = [
-        f"{cell(event['at'])}  {changes_in_words(event['changes']) or event['to_state']} by "
+        f"{cell(event['at'])}  {event['database'] + ': ' if 'database' in event else ''}"
+        f"{changes_in_words(event['changes']) or event['to_state']} by "
         f"{event['actor']}" + (f": {event['reason']}" if event["reason"] else "")
         for event in events
     ]
@@ -203,8 +237,9 @@ def _breakdown(breakdown: Mapping[str, Any]) -> list[RenderableType]:
         if not values:
             continue
         pairs = sorted(values.items(), key=lambda pair: (-pair[1], pair[0]))
-        shown = [f"{value}: {count:,}" for value, count in pairs[:BREAKDOWN_VALUES]]
-        if len(pairs) > BREAKDOWN_VALUES:
+        most = len(pairs) if dimension == "database" else BREAKDOWN_VALUES
+        shown = [f"{value}: {count:,}" for value, count in pairs[:most]]
+        if len(pairs) > most:
             shown.append(f"and {len(pairs) - BREAKDOWN_VALUES} more")
         table.add_row(f"by {dimension}", Text(", ".join(shown)))
     return [table] if table.row_count else []
@@ -276,8 +311,9 @@ async def _until_ended(session: Session[BatchMethods], operation_id: UUID) -> di
     with progress(session.out, row["op_kind"], None, "jobs") as bar:
         while True:
             facts = {key: row[key] for key in ("id", "state", "processed", "skipped", "errored")}
-            phase = row["paused_from"] or row["state"]
-            total = None if phase in _BEFORE_THE_FIRST_CHANGE else row["total_matched"]
+            parts = row.get("databases", {"": row}).values()
+            phases = {part["paused_from"] or part["state"] for part in parts}
+            total = None if phases & _BEFORE_THE_FIRST_CHANGE else row["total_matched"]
             bar.at(accounted(row), total=total, label=_doing(row), **facts)
             if row["state"] in FINAL_OPERATION_STATES:
                 return row
@@ -287,6 +323,8 @@ async def _until_ended(session: Session[BatchMethods], operation_id: UUID) -> di
 
 def _doing(row: Mapping[str, Any]) -> str:
     """Describe the current phase, unless the figures show it."""
+    if away := [name for name in row.get("unreachable", ()) if name not in row["missing"]]:
+        return f"{row['op_kind']}: can't reach {', '.join(away)}"
     match row["state"]:
         case state if row["held"] and state not in _UNHELD:
             return (
@@ -296,7 +334,9 @@ def _doing(row: Mapping[str, Any]) -> str:
             signal = throttle["signal"].replace("_", " ")
             return f"{row['op_kind']}: {throttle['action']} ({signal})"
         case OperationState.PENDING:
-            return f"{row['op_kind']}: waiting for the maintenance leader"
+            names = [n for n, part in row.get("databases", {}).items() if not part["started_at"]]
+            where = f" of {', '.join(names)}" if names else ""
+            return f"{row['op_kind']}: waiting for the maintenance leader{where}"
         case OperationState.SCANNING:
             return f"{row['op_kind']}: listing jobs, {row['total_matched'] or 0:,} so far"
         case OperationState.PAUSED:
@@ -305,7 +345,6 @@ def _doing(row: Mapping[str, Any]) -> str:
 
 
 async def _read(session: Session[BatchMethods], operation_id: UUID) -> dict[str, Any]:
-    async with session.client.connection() as conn:
-        row = await batch.get(conn, operation_id)
-        hold = await batch_control.present_hold(conn)
+    hold = await session.call(service.present_hold)
+    row = await session.call(service.get, operation_id)
     return {**row, "held": hold if hold["held"] else None}

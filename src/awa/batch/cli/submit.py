@@ -13,10 +13,9 @@ from typing import Annotated, Any, Final
 import orjson
 import typer
 
-from awa.batch import plan as batch_plan
+from awa.batch import service, wording
 from awa.batch import submit as batch
-from awa.batch import wording
-from awa.batch.cli.render import preview_page, watch
+from awa.batch.cli.render import missing_lines, preview_page, watch
 from awa.batch.client import BatchMethods
 from awa.batch.drift import PlanDrifted, offer_rest
 from awa.batch.kinds.base import KINDS, number_of_jobs
@@ -24,11 +23,11 @@ from awa.batch.operation import SubmitOptions
 from awa.batch.plan import Count
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
-from awa.core.errors import NotConfirmed
+from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import aware_time, json_object
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
@@ -98,7 +97,7 @@ def preview(
 
     async def work(session: Session[BatchMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was changed."
-        seen = await session.client.preview_batch_operation(*_arguments(operation))
+        seen = await bound(session, service.preview, *_arguments(operation))()
         if session.out.as_json:
             session.out.json(seen)
         else:
@@ -110,7 +109,7 @@ def preview(
                 session.out, seen, [*words, *(["--all"] if seen["requires_allow_all"] else [])]
             )
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
 
 
 def submit(
@@ -141,20 +140,30 @@ def submit(
         refuse_unattended(context, "awa batch-ops preview")
 
     async def work(session: Session[BatchMethods]) -> None:
-        client, planned = session.client, None
+        planned = None
         if plan is not None:  # reject an invalid token before counting and asking
-            async with client.connection() as conn:
-                known, now = await batch_plan.unsealed(conn, plan, operation.subject)
+            known, now = await session.call(service.unsealed, plan, operation.subject)
             known.check_fresh(now)
             planned = known.count
         arguments = _arguments(operation)
-        preview = partial(client.preview_batch_operation, *arguments)
-        submit = partial(client.submit_batch_operation, *arguments, allow_all=all_, **options)
+        preview = bound(session, service.preview, *arguments)
+        submit = bound(session, service.submit, *arguments, allow_all=all_, **options)
         await confirm_and_submit(
             session, preview, submit, plan=plan, yes=yes, follow=follow, planned=planned
         )
 
-    run(context, work, BatchMethods)
+    run(context, work, BatchMethods, Scope.TOGETHER)
+
+
+def bound(
+    session: Session[BatchMethods],
+    function: Callable[..., Awaitable[dict[str, Any]]],
+    *args: Any,
+    **options: Any,
+) -> Callable[..., Awaitable[dict[str, Any]]]:
+    """Bind a preview or a submission to the session's databases and plan limits."""
+    limits = session.client.settings.plan_limits
+    return partial(session.call, function, *args, plan_limits=limits, **options)
 
 
 async def confirm_and_submit(
@@ -185,13 +194,21 @@ async def confirm_and_submit(
             if not 0 < drift.now.changing < drift.planned.changing:
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
-            row = await submit(plan_token=_confirm(out, await preview(), drift.planned))
+            row = await submit(
+                plan_token=_confirm(
+                    out, await preview(), None if session.databases else drift.planned
+                )
+            )
     submitted = f"Submitted as {row['id']}."
     if follow:
         out.say(submitted)
         await watch(session, row["id"])
     else:
         out.result(row, f"{submitted}\nTo watch it: awa batch-ops watch {row['id']}")
+        for line in missing_lines(row):
+            out.show(line)
+    for name in row.get("missing", ()):
+        session.errors.setdefault(name, AwaError("its part wasn't submitted"))
 
 
 def _confirm(out: Output, seen: dict[str, Any], planned: Count | None) -> str | None:
@@ -241,8 +258,8 @@ def show_next_command(out: Output, seen: dict[str, Any], words: list[str]) -> No
         out.literally(shlex.join(["awa", "batch-ops", *words, "--plan", seen["plan_token"]]))
 
 
-def _arguments(operation: ParsedOperation) -> tuple[str, dict[str, Any], JobFilter]:
-    return operation.spec.name, operation.spec.to_json(), operation.filter
+def _arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, Any]]:
+    return operation.spec.name, operation.filter, operation.spec.to_json()
 
 
 def _parse(op_kind: str, filter_text: str, spec_text: str) -> ParsedOperation:

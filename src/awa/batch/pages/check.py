@@ -12,9 +12,8 @@ from typing import Any, Final
 from fastapi import Request, Response
 
 from awa.batch import control as batch_control
-from awa.batch import plan as batch
 from awa.batch import read as batch_read
-from awa.batch import wording
+from awa.batch import service, wording
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.kinds.base import UNDO, Kind
 from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, read_pace
@@ -26,7 +25,9 @@ from awa.core.engine import runtimes
 from awa.core.errors import TooSlow, ValidationError
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.pages import go
-from awa.toolkit.http.context import actor_of, changing, reading, served
+from awa.toolkit.fleet import Target, each, for_database
+from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.fleet import changing_all, reading_all, unreachable
 from awa.toolkit.http.forms import Form
 from awa.toolkit.http.paths import local_path
 
@@ -76,12 +77,18 @@ class Refusal:
     problems: dict[str, str] = field(default_factory=dict)
 
 
-async def check(conn: Connection, spec: Kind, preview: Callable[[], Awaitable[Row]]) -> Check:
+async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Row]]) -> Check:
     """Preview an operation, and add warnings and consequences.
 
     The preview comes last, because it leaves its own time limits in the transaction.
     """
-    warnings = spec.warnings() + await _warnings(conn, spec)
+    places: dict[str, list[str]] = {}
+    for name, texts in (await each(target, lambda conn: _warnings(conn, spec))).items():
+        for text in texts:
+            places.setdefault(text, []).append(name)
+    warnings = spec.warnings() + [
+        f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()
+    ]
     seen = await preview()
     jobs = seen["total_matched"] - seen["noop"]
     return Check(
@@ -99,13 +106,16 @@ async def submit_checked(
 
     `submit` receives a connection and the options as keyword arguments.
     """
-    async with reading(request) as conn:
+    async with reading_all(request) as target:
         try:
-            plan, now = await batch.unsealed(conn, form.get(PLAN_FIELD), subject)
+            plan, now = await service.unsealed(target, form.get(PLAN_FIELD), subject)
         except ValidationError:
             return Refusal(409, lapsed="the preview was for another operation")
+        if names := ", ".join(unreachable(request)):
+            return Refusal(409, lapsed=f"{names} can no longer be reached")
         key = f"console:{plan.nonce}"
-        earlier = await batch_read.submitted_with(conn, key)
+        found = await each(target, lambda conn: batch_read.submitted_with(conn, key))
+    earlier = next(filter(None, found.values()), None)
     if earlier is not None:  # the button was pressed twice
         return go(
             request, "/operations/{}", earlier, notice="This operation has already been submitted."
@@ -115,9 +125,9 @@ async def submit_checked(
         options, problems = _options(form, subject, plan)
         if problems:
             return Refusal(422, plan=plan, problems=problems)
-        async with changing(request) as conn:
+        async with changing_all(request) as target:
             operation = await submit(
-                conn,
+                target,
                 actor=actor_of(request).name,
                 idempotency_key=key,
                 plan_token=form.get(PLAN_FIELD),
@@ -126,6 +136,8 @@ async def submit_checked(
                 **options,
             )
     except PlanDrifted as error:
+        if name := (error.details or {}).get("database"):
+            return Refusal(409, lapsed=f"{name} had {error.drift.sentence()}")
         return Refusal(409, plan=plan, drift=error.drift)
     except PlanExpired:
         return Refusal(409, plan=plan, lapsed=_TOO_OLD)
@@ -230,11 +242,11 @@ def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Comm
     return [
         Command(
             "Command line",
-            _cli(operation),
+            for_database(_cli(operation), served(request).name),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command("curl", _curl(request, operation), _CURL_NOTE),
-        Command("Python", _python(operation)),
+        Command("Python", _python(request, operation)),
     ]
 
 
@@ -245,11 +257,11 @@ def undo_commands(request: Request, operation: Mapping[str, Any]) -> list[Comman
     return [
         Command(
             "Command line",
-            f"awa batch-ops undo {wanted}",
+            for_database(f"awa batch-ops undo {wanted}", served(request).name),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command("curl", " \\\n  ".join(_posted(request, path, {})), _CURL_NOTE),
-        Command("Python", f"undo = await client.undo_batch_operation({wanted!r})"),
+        Command("Python", f"undo = await {_client(request)}.undo_batch_operation({wanted!r})"),
     ]
 
 
@@ -284,7 +296,12 @@ def _curl(request: Request, operation: Mapping[str, Any]) -> str:
     return " \\\n  ".join(_posted(request, "/api/batch-ops", _body(operation)))
 
 
-def _python(operation: Mapping[str, Any]) -> str:
+def _client(request: Request) -> str:
+    context = served(request)
+    return "fleet" if context.members else f"fleet[{context.name!r}]" if context.name else "client"
+
+
+def _python(request: Request, operation: Mapping[str, Any]) -> str:
     arguments = [repr(operation["op_kind"]), repr(dict(operation["spec"]))]
     arguments.append(f"filter={dict(operation['filter'])!r}")
     if _is_empty(operation["filter"]):
@@ -293,7 +310,7 @@ def _python(operation: Mapping[str, Any]) -> str:
         arguments.append(f"reason={operation['reason']!r}")
     arguments += [f"{name}={value!r}" for name, value in _changed_options(operation).items()]
     inner = "".join(f"    {argument},\n" for argument in arguments)
-    return f"operation = await client.submit_batch_operation(\n{inner})"
+    return f"operation = await {_client(request)}.submit_batch_operation(\n{inner})"
 
 
 def _body(operation: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,34 +4,33 @@ The first two steps are one form, which loads the page again. The third is a for
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from contextlib import nullcontext
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import plan, wording
+from awa.batch import service, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
 from awa.batch.pages.form import OperationForm, read_operation
-from awa.batch.preview import preview
 from awa.batch.runner.chunk import ParsedOperation
-from awa.batch.submit import submit
 from awa.core.db.reading import bounded
-from awa.core.db.run import Connection
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.formatting import STATES, Count, total
+from awa.core.formatting import STATES, Count, total, totals_by_key
 from awa.core.query import count as query
 from awa.core.query import search_text, search_words
 from awa.core.query.filter import JobFilter
-from awa.core.settings import PlanLimits
 from awa.core.states import JobState
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
+from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import reading, served
+from awa.toolkit.http.context import served
+from awa.toolkit.http.fleet import reading_all
 from awa.toolkit.http.forms import Form, read_form
 
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
@@ -47,8 +46,8 @@ async def new_operation(request: Request) -> Response:
     """Show the page. `part=which` returns only the number of jobs, while the user types."""
     operation = read_operation(request.query_params, datetime.now(UTC))
     if request.query_params.get("part") == "which":
-        async with reading(request, search=True) as conn:
-            return render(request, "batch/operation/which.html", **await _which(conn, operation))
+        async with reading_all(request, search=True) as target:
+            return render(request, "batch/operation/which.html", **await _which(target, operation))
     return await _page(request, operation, wanted="check" in request.query_params)
 
 
@@ -63,32 +62,20 @@ async def submit_operation(request: Request) -> Response:
     subject = ParsedOperation(operation.spec, operation.filter).subject
     check_may_submit(request, subject.op_kind)
 
-    async def submit_with(conn: Connection, **options: Any) -> dict[str, Any]:
+    async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
         given = subject.filter
         if _NO_NEWER_FIELD in form:
-            given, options["plan_token"] = await _without_newer_jobs(
-                conn, subject, options["plan_token"], options["plan_limits"]
+            given, options["plan_token"] = await service.without_newer_jobs(
+                target, subject, options["plan_token"], options["plan_limits"]
             )
-        return await submit(
-            conn, subject.op_kind, given, subject.spec, allow_all=given.is_empty(), **options
+        return await service.submit(
+            target, subject.op_kind, given, subject.spec, allow_all=given.is_empty(), **options
         )
 
     outcome = await submit_checked(request, form, subject, submit_with)
     if isinstance(outcome, Response):
         return outcome
     return await _page(request, operation, form=form, refusal=outcome)
-
-
-async def _without_newer_jobs(
-    conn: Connection, subject: plan.PlanSubject, token: str, limits: PlanLimits
-) -> tuple[JobFilter, str]:
-    """Return the filter limited to the time of the preview, and a token with the same counts."""
-    planned, _ = await plan.unsealed(conn, token, subject)
-    before = min(planned.made_at, subject.filter.created_at_lt or planned.made_at)
-    given = subject.filter.model_copy(update={"created_at_lt": before})
-    narrowed, _ = await plan.make(conn, replace(subject, filter=given), planned.count, limits)
-    assert narrowed is not None  # `unsealed` could read the secret
-    return given, narrowed
 
 
 async def _page(
@@ -101,11 +88,11 @@ async def _page(
 ) -> Response:
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
     check, slow = None, refusal.slow
-    async with reading(request, search=True) as conn:
-        which = await _which(conn, operation)
+    async with reading_all(request, search=True) as target:
+        which = await _which(target, operation)
         if wanted and operation.filter is not None and operation.spec is not None and not slow:
             try:
-                check = await _check(request, conn, operation.spec, operation.filter)
+                check = await _check(request, target, operation.spec, operation.filter)
             except TooSlow as error:
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
@@ -125,16 +112,20 @@ async def _page(
     )
 
 
-async def _check(request: Request, conn: Connection, spec: Kind, given: JobFilter) -> Check:
+async def _check(request: Request, target: Target, spec: Kind, given: JobFilter) -> Check:
     max_ms, limits = pages.CHECK_MAX_MS, served(request).settings.plan_limits
 
     async def count() -> dict[str, Any]:
-        async with bounded(conn, "counting these jobs", _IF_SLOW, max_ms=max_ms):
-            return await preview(
-                conn, spec.name, given, spec.to_json(), plan_limits=limits, max_ms=max_ms
+        async with (
+            nullcontext()
+            if isinstance(target, Mapping)
+            else bounded(target, "counting these jobs", _IF_SLOW, max_ms=max_ms)
+        ):
+            return await service.preview(
+                target, spec.name, given, spec.to_json(), plan_limits=limits, max_ms=max_ms
             )
 
-    return await pages.check(conn, spec, count)
+    return await pages.check(target, spec, count)
 
 
 def _third_step(request: Request, form: OperationForm, check: Check | None) -> dict[str, Any]:
@@ -163,12 +154,12 @@ class MatchCounts:
         return [kind for kind in KINDS.values() if not kind.eligible.isdisjoint(self.rest)]
 
 
-async def _which(conn: Connection, operation: OperationForm) -> dict[str, Any]:
+async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
     """Return what the first step shows."""
     counts, slow = None, None
     if operation.filter is not None:
         try:
-            counts = await _count(conn, operation.filter, _states(operation))
+            counts = await _count(target, operation.filter, _states(operation))
         except TooSlow as error:
             slow = error
     return {"form": operation, "which": counts, "which_slow": slow}
@@ -182,11 +173,13 @@ def _states(operation: OperationForm) -> frozenset[JobState]:
     return frozenset(state for kind in kinds for state in kind.eligible)
 
 
-async def _count(conn: Connection, given: JobFilter, eligible: frozenset[JobState]) -> MatchCounts:
+async def _count(target: Target, given: JobFilter, eligible: frozenset[JobState]) -> MatchCounts:
     if given.state is not None:
-        by_state = {given.state: await query.count(conn, given)}
+        counts = await each(target, lambda conn: query.count(conn, given))
+        by_state = {given.state: total(counts.values())}
     else:
-        counted = await query.counts_by_state(conn, given)
+        found = await each(target, lambda conn: query.counts_by_state(conn, given))
+        counted = totals_by_key(found.values())
         by_state = {state: counted[state] for state in STATES if state in counted}
     return MatchCounts(
         matched=total(by_state.values()),

@@ -1,29 +1,29 @@
 """The console pages of one operation, and of the list."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import control as batch
-from awa.batch import read as batch_read
-from awa.batch import wording
+from awa.batch import service, wording
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, operation_changes
 from awa.batch.pages.check import Command, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
-from awa.batch.progress import OperationStatus, operation_status
+from awa.batch.progress import OperationStatus, fleet_status, operation_status
 from awa.batch.since import since
 from awa.batch.undo import why_not_undoable
 from awa.core.db.run import Connection
-from awa.core.engine import runtimes
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, served
+from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.fleet import changing_all, reading_all
 from awa.toolkit.http.forms import Form, read_form
 
 PAGE_ROWS: Final = 25
@@ -42,14 +42,14 @@ async def operations(
     request: Request, state: str | None = None, cursor: str | None = None, part: str | None = None
 ) -> Response:
     """Show the list, or with `part` the section that changes."""
-    async with reading(request) as conn:
-        hold = await batch.present_hold(conn)
-        active = await active_operations(request, conn, hold)
+    async with reading_all(request) as target:
+        hold = await service.present_hold(target)
+        active = await active_operations(request, target, hold)
         rows: list[dict[str, Any]] = []
         next_cursor = None
         if part is None:
-            rows, next_cursor = await batch_read.operations_page(
-                conn, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
+            rows, next_cursor = await service.operations_page(
+                target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
             )
     shown = {row["id"] for row, _ in active}
     return render(
@@ -67,34 +67,39 @@ async def operations(
 
 
 async def active_operations(
-    request: Request, conn: Connection, hold: dict[str, Any]
+    request: Request, target: Target, hold: dict[str, Any]
 ) -> list[tuple[dict[str, Any], OperationStatus]]:
     """Return the active operations with their status, those in progress first."""
     found: list[dict[str, Any]] = []
     for state in _ACTIVE_ORDER:
-        rows, _ = await batch_read.operations_page(conn, state=state, limit=ACTIVE_MAX_ROWS)
+        rows, _ = await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
         found += rows
-    whole = [await batch_read.get(conn, row["id"]) for row in found[:ACTIVE_MAX_ROWS]]
-    led = await runtimes.leader(conn) is not None
+    whole = [await service.get(target, row["id"]) for row in found[:ACTIVE_MAX_ROWS]]
+    led = await service.leaders(target)
     return [(row, status_of(request, row, led, found, hold)) for row in whole]
 
 
 def status_of(
     request: Request,
     operation: dict[str, Any],
-    led: bool,
+    led: dict[str, bool],
     active: list[dict[str, Any]],
     hold: dict[str, Any],
 ) -> OperationStatus:
-    """Return the status of an active operation."""
-    return operation_status(
-        operation,
-        now=datetime.now(UTC),
-        led=led,
-        ahead=sum(1 for other in active if _runs_before(other, operation)),
-        side_by_side=served(request).settings.batch_concurrency,
-        hold=hold,
-    )
+    """Return the status of an active operation. `led` says which databases have a leader."""
+    parts = operation.get("databases", {"": operation})
+    statuses = {
+        name: operation_status(
+            part,
+            now=datetime.now(UTC),
+            led=led.get(name, True),
+            ahead=sum(1 for other in active if _runs_before(other, part)),
+            side_by_side=served(request).settings.batch_concurrency,
+            hold=hold if name in (hold.get("only_in") or parts) else None,
+        )
+        for name, part in parts.items()
+    }
+    return statuses.get("") or fleet_status(operation, statuses)
 
 
 def _runs_before(other: dict[str, Any], operation: dict[str, Any]) -> bool:
@@ -122,15 +127,16 @@ async def operation(
     cursor: str | None = None,
 ) -> Response:
     """Show an operation, or with `part` the section that changes."""
-    async with reading(request) as conn:
-        shown = await _live(request, conn, operation_id)
+    async with reading_all(request) as target:
+        shown = await _live(request, target, operation_id)
         part = request.query_params.get("part")
-        if part in (None, "since") and shown["operation"]["op_kind"] in _FOLLOWED:
-            shown |= await _since(conn, shown["operation"])
+        is_followed = shown["operation"]["op_kind"] in _FOLLOWED
+        if part in (None, "since") and is_followed and not isinstance(target, Mapping):
+            shown |= await _since(target, shown["operation"])
             if part:
                 return render(request, "batch/operation/since.html", **shown)
-        items, next_cursor = await batch_read.items_page(
-            conn,
+        items, next_cursor = await service.items_page(
+            target,
             operation_id,
             outcome=outcome or None,
             reason=reason or None,
@@ -156,21 +162,21 @@ async def operation(
     )
 
 
-async def _live(request: Request, conn: Connection, operation_id: str) -> dict[str, Any]:
+async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
     """Return the data that changes."""
-    found = await batch_read.get(conn, operation_id)
+    found = await service.get(target, operation_id)
     active: list[dict[str, Any]] = []
     if found["state"] == "pending":
         for state in ("running", "scanning", "pending"):
-            rows, _ = await batch_read.operations_page(conn, state=state, limit=ACTIVE_MAX_ROWS)
+            rows, _ = await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
             active += rows
-    led = await runtimes.leader(conn) is not None
-    held = await batch.present_hold(conn)
+    led = await service.leaders(target)
+    held = await service.present_hold(target)
     return {
         "operation": found,
         "hold": held,
         "op_status": status_of(request, found, led, active, held),
-        "events": await batch_read.events(conn, operation_id),
+        "events": await service.events(target, operation_id),
         "title": wording.headline(found),
         "why_not_undoable": why_not_undoable(found, found["undos"]),
     }
@@ -216,8 +222,8 @@ _GOES_ON: Final = {
 async def hold(request: Request) -> Response:
     """Hold all operations."""
     form = await read_form(request)
-    async with changing(request, urgent=True) as conn:
-        await batch.hold_all(conn, **_who(request, form))
+    async with changing_all(request, urgent=True) as target:
+        await service.hold_all(target, **_who(request, form))
     return go(request, "/operations", notice="All operations are on hold.")
 
 
@@ -226,8 +232,8 @@ async def hold(request: Request) -> Response:
 async def release(request: Request) -> Response:
     """Release all operations."""
     form = await read_form(request)
-    async with changing(request, urgent=True) as conn:
-        await batch.release_all(conn, **_who(request, form))
+    async with changing_all(request, urgent=True) as target:
+        await service.release_all(target, **_who(request, form))
     return go(request, "/operations", notice="All operations are released.")
 
 
@@ -236,8 +242,8 @@ async def release(request: Request) -> Response:
 async def pause(request: Request, operation_id: str) -> Response:
     """Pause the operation after its current chunk."""
     form = await read_form(request)
-    async with changing(request, urgent=True) as conn:
-        await batch.pause(conn, operation_id, **_who(request, form))
+    async with changing_all(request, urgent=True) as target:
+        await service.pause(target, operation_id, **_who(request, form))
     return go(request, "/operations/{}", operation_id, notice=_PAUSED)
 
 
@@ -246,8 +252,8 @@ async def pause(request: Request, operation_id: str) -> Response:
 async def resume(request: Request, operation_id: str) -> Response:
     """Resume a paused operation."""
     form = await read_form(request)
-    async with changing(request, urgent=True) as conn:
-        after = await batch.resume(conn, operation_id, **_who(request, form))
+    async with changing_all(request, urgent=True) as target:
+        after = await service.resume(target, operation_id, **_who(request, form))
     return go(request, "/operations/{}", operation_id, notice=_GOES_ON[after["state"]])
 
 
@@ -258,8 +264,8 @@ async def pace(request: Request, operation_id: str) -> Response:
     form = await read_form(request)
     wanted = read_pace(form)
     changes = operation_changes(wanted.max_rows_per_second, wanted.priority)
-    async with changing(request, urgent=True) as conn:
-        after = await batch.change(conn, operation_id, changes, **_who(request, form))
+    async with changing_all(request, urgent=True) as target:
+        after = await service.change(target, operation_id, changes, **_who(request, form))
     notice = f"Changed: {wording.pace(after)}."
     return go(request, "/operations/{}", operation_id, notice=notice)
 
@@ -270,8 +276,10 @@ async def cancel(request: Request, operation_id: str) -> Response:
     """Cancel the operation after its current chunk."""
     form = await read_form(request)
     days = served(request).settings.batch_op_retention_days
-    async with changing(request, urgent=True) as conn:
-        after = await batch.cancel(conn, operation_id, **_who(request, form), retention_days=days)
+    async with changing_all(request, urgent=True) as target:
+        after = await service.cancel(
+            target, operation_id, **_who(request, form), retention_days=days
+        )
     at_once = after["state"] == "cancelled"
     end = "is cancelled" if at_once else "will end after its current chunk"
     return go(request, "/operations/{}", operation_id, notice=f"The operation {end}.")

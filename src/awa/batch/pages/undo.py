@@ -7,21 +7,20 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import read as batch
-from awa.batch import wording
+from awa.batch import service, wording
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked, undo_commands
 from awa.batch.plan import PlanSubject
-from awa.batch.undo import preview_undo, undo
-from awa.core.db.run import Connection
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import reading, served
+from awa.toolkit.http.context import served
+from awa.toolkit.http.fleet import reading_all
 from awa.toolkit.http.forms import Form, read_form
 
 _NOT_SUBMITTED: Final = Refusal()
@@ -41,11 +40,11 @@ async def check_undo(request: Request, operation_id: str) -> Response:
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
-    async with reading(request) as conn:
-        spec = undo_spec(await batch.get(conn, operation_id))
+    async with reading_all(request) as target:
+        spec = undo_spec(await service.get(target, operation_id))
 
-    async def submit_with(conn: Connection, **options: Any) -> dict[str, Any]:
-        return await undo(conn, operation_id, **options)
+    async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
+        return await service.undo(target, operation_id, **options)
 
     try:
         subject = PlanSubject(UNDO, JobFilter(), spec)
@@ -66,11 +65,13 @@ async def _page(
 ) -> Response:
     check, refused = None, None
     limits, max_ms = served(request).settings.plan_limits, pages.CHECK_MAX_MS
-    async with reading(request, search=True) as conn:
-        operation = await batch.get(conn, operation_id)
-        preview = partial(preview_undo, conn, operation_id, plan_limits=limits, max_ms=max_ms)
+    async with reading_all(request, search=True) as target:
+        operation = await service.get(target, operation_id)
+        preview = partial(
+            service.preview_undo, target, operation_id, plan_limits=limits, max_ms=max_ms
+        )
         try:
-            check = await pages.check(conn, Undo.parse(undo_spec(operation)), preview)
+            check = await pages.check(target, Undo.parse(undo_spec(operation)), preview)
         except (Conflict, ValidationError) as error:
             refused = error.message
         except TooSlow:

@@ -11,12 +11,13 @@ from awa.core.db.reading import clock
 from awa.core.db.run import Connection
 from awa.core.engine import change as engine
 from awa.core.errors import Forbidden, invalid_field
+from awa.core.formatting import Count
 from awa.core.job import Job
 from awa.core.json import to_json
 from awa.core.masking import Mask
-from awa.core.query import count
 from awa.core.states import WAITING_STATES
 from awa.jobs import change as jobs_change
+from awa.jobs import fleet
 from awa.jobs import read as jobs
 from awa.jobs.api.models import (
     Attempt,
@@ -33,6 +34,7 @@ from awa.jobs.api.models import (
     Text,
     from_query,
 )
+from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import (
     actor_of,
@@ -44,6 +46,7 @@ from awa.toolkit.http.context import (
     with_actor,
     with_etag,
 )
+from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
 from awa.toolkit.http.openapi import AUTHORIZED, COUNT, ReasonBody, problems
 from awa.toolkit.http.route import Cursor, GuardedRoute, IfMatch, JobId, Limit, job_number
 from awa.toolkit.http.tokens import Role
@@ -99,12 +102,14 @@ async def list_jobs(
     Each request searches for a limited time, so a page may be short or empty and still have a
     `next_cursor`.
     """
-    async with reading(request, search=True) as conn:
-        wanted = from_query(request, await clock(conn))
-        items, next_cursor = await jobs.page(
-            conn, wanted, limit=limit, cursor=cursor, mask=_mask(request)
+    async with reading_all(request, search=True) as target:
+        wanted = from_query(request, max((await each(target, clock)).values()))
+        page = await fleet.list_jobs(
+            target, wanted, limit=limit, cursor=cursor, mask=_mask(request)
         )
-    return with_etag(request, {"items": items, "next_cursor": next_cursor})
+    return with_etag(
+        request, with_gaps(request, {"items": page.rows, "next_cursor": page.next_cursor})
+    )
 
 
 @router.get(
@@ -117,9 +122,11 @@ async def list_jobs(
 @needs(Right.READ)
 async def count_jobs(request: Request) -> Response:
     """Count the matching jobs by state. A `state` in the filter is ignored."""
-    async with reading(request, search=True) as conn:
-        wanted = from_query(request, await clock(conn))
-        counts = await count.counts_by_state(conn, wanted)
+    async with reading_all(request, search=True) as target:
+        wanted = from_query(request, max((await each(target, clock)).values()))
+        counts = await fleet.counts_by_state(target, wanted)
+    if unreachable(request):
+        counts = {state: Count(one.jobs, "at_least") for state, one in counts.items()}
     return with_etag(request, counts)
 
 

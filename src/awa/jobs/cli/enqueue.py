@@ -28,7 +28,7 @@ from awa.core.prepare import NewJob, prepare
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
 from awa.jobs.client import JobMethods
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import json_object, json_value, reason_of, wrong
 
 GZIP_MAGIC: Final = b"\x1f\x8b"
@@ -170,12 +170,13 @@ def enqueue(
     if file is None:
         job = _one(defaults, args)
         if times == 1:
-            run(context, lambda session: _enqueue_one(session, job), JobMethods)
+            run(context, lambda session: _enqueue_one(session, job), JobMethods, Scope.CHOSEN)
         else:
             run(
                 context,
                 lambda session: _enqueue_all(session, repeat(job, times), times),
                 JobMethods,
+                Scope.CHOSEN,
             )
     elif args is not None:
         raise wrong(
@@ -183,10 +184,12 @@ def enqueue(
         )
     else:
         jobs = JobFile(file)
-        source = chain.from_iterable(jobs.jobs(defaults) for _ in repeat(None, times))
-        run(
-            context, lambda session: _enqueue_all(session, source, jobs.count() * times), JobMethods
-        )
+
+        async def work(session: Session[JobMethods]) -> None:
+            source = chain.from_iterable(jobs.jobs(defaults) for _ in repeat(None, times))
+            await _enqueue_all(session, source, jobs.count() * times)
+
+        run(context, work, JobMethods, Scope.CHOSEN)
 
 
 def _check(options: JobOptions) -> None:

@@ -23,7 +23,7 @@ from awa.jobs import change as jobs_change
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import json_value, wrong
 
 ARGS_SHOWN_LINES = 40
@@ -52,9 +52,9 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
     }
 
 
-def job_page(job: Job[Any], unique: dict[str, Any] | None = None) -> RenderableType:
+def job_page(job: Job[Any], unique: dict[str, Any] | None = None, **more: str) -> RenderableType:
     """Return the columns, the unique key, the arguments and the errors of a job."""
-    document = job_document(job)
+    document = {**more, **job_document(job)}
     if unique is not None:
         document["unique"] = f"by {', '.join(unique['by'])}; {unique['description']}"
     args, errors = document.pop("args"), document.pop("errors")
@@ -146,7 +146,7 @@ def _list(out: Output, jobs: Sequence[Job[Any]], limit: int) -> None:
         return
     out.listing([job_line(job) for job in jobs], _COLUMNS, empty="No jobs found.")
     if more is not None:
-        out.say(f"More: --before-id {more}", style="dim")
+        out.more("--before-id", more)
 
 
 @app.command("show")
@@ -157,10 +157,11 @@ def show(context: typer.Context, job_id: JobId) -> None:
         async with session.client.connection() as conn:
             job = await engine.get_job(conn, job_id)
             key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
+        where = {"database": session.out.database} if session.out.database else {}
         if session.out.as_json:
-            session.out.json({**job_document(job), "unique": key, "result": job.result})
+            session.out.json({**where, **job_document(job), "unique": key, "result": job.result})
         else:
-            session.out.show(job_page(job, key))
+            session.out.show(job_page(job, key, **where))
 
     run(context, work, JobMethods)
 
@@ -198,7 +199,7 @@ def cancel(
             )
         _changed(session.out, job, f"Job {job.id} is {_state(job)}.")
 
-    run(context, work, JobMethods)
+    run(context, work, JobMethods, Scope.CHOSEN)
 
 
 @app.command("retry")

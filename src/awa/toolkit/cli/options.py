@@ -6,10 +6,8 @@ that is printed.
 
 import os
 import re
-import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 import psycopg
@@ -17,12 +15,14 @@ import typer
 from psycopg.conninfo import conninfo_to_dict
 
 from awa.core.errors import FieldProblem, ValidationError, no_database
+from awa.core.fleet import config
 from awa.core.logs import warn_if_exposed
 
 DEBUG_VARIABLE: Final = "AWA_DEBUG"
 
 _FLAGS: Final = ("--json", "--embedded", "--debug")
-_WITH_VALUE: Final = "--database-url"
+_WITH_VALUE: Final = ("--database-url", "--database")
+ALL_DATABASES: Final = "all"
 # Programs that parse a JSON log can't parse other lines, so this option implies --json.
 _JSON_LOGS: Final = "--log-format json"
 
@@ -37,28 +37,37 @@ class Options:
     debug: bool = False
     arguments: tuple[str, ...] = ()
     """The rest of the command line."""
+    database: str | None = None
+    """The name of a database of the fleet, or "all"."""
+
+    @property
+    def member(self) -> str | None:
+        """The name of the database to which the command is limited."""
+        return None if self.database == ALL_DATABASES else self.database
 
 
 def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
     """Return the global options, and the command line without them. `--` ends the search."""
-    found: dict[str, str | bool] = {}
+    found: dict[str, str] = {}
     rest: list[str] = []
     words = iter(arguments)
     for word in words:
+        name, equals, value = word.partition("=")
         if word == "--":
             rest += [word, *words]
         elif word in _FLAGS:
-            found[word] = True
-        elif word == _WITH_VALUE:
-            found[word] = next(words, "")
-        elif word.startswith(f"{_WITH_VALUE}="):
-            found[_WITH_VALUE] = word.partition("=")[2]
+            found[word] = ""
+        elif name in _WITH_VALUE:
+            value = value if equals else next(words, "")
+            # No database has such a name, so a repeated option is refused instead of ignored.
+            repeated = name == "--database" and found.get(name, value) != value
+            found[name] = f"{found[name]} {value}" if repeated else value
         else:
             rest.append(word)
-    url = found.get(_WITH_VALUE)
     as_json = "--json" in found or _JSON_LOGS in " ".join(rest).replace("=", " ")
     return Options(
-        database_url=url if isinstance(url, str) else None,
+        database_url=found.get("--database-url"),
+        database=found.get("--database"),
         embedded="--embedded" in found,
         as_json=as_json,
         debug="--debug" in found or bool(os.environ.get(DEBUG_VARIABLE)),
@@ -69,6 +78,11 @@ def check_options(options: Options) -> None:
     """Raise an error for contradictory options."""
     if options.database_url == "":
         raise ValidationError("--database-url has no value")
+    if options.database is not None and (options.database_url or options.embedded):
+        raise ValidationError(
+            "--database can't be combined with --database-url or --embedded",
+            hint="use only one of them",
+        )
     if options.database_url and options.embedded:
         raise ValidationError(
             "--database-url can't be combined with --embedded",
@@ -84,9 +98,6 @@ def options_of(context: typer.Context) -> Options:
 
 
 URL_VARIABLES: Final = ("AWA_DATABASE_URL", "DATABASE_URL")
-CONTEXT_VARIABLE: Final = "AWA_CONTEXT"
-PROJECT_CONTEXT: Final = Path(".awa/context.toml")
-USER_CONTEXT: Final = Path("~/.config/awa/context.toml")
 
 _SCHEMES: Final = ("postgresql://", "postgres://")
 _URL_PASSWORD: Final = re.compile(
@@ -105,12 +116,30 @@ def find_url(given: str | None) -> str:
     return checked(url)
 
 
+def find_fleet(options: Options) -> dict[str, str] | None:
+    """Return the URLs of the selected databases of the fleet, or None without a fleet."""
+    if options.database_url or options.embedded:
+        return None
+    urls = config.from_environment()
+    if not urls and (options.database is not None or not _from_environment()):
+        urls = config.from_context_file()
+    if not urls and options.database is not None:
+        raise ValidationError(
+            "--database selects a database of a fleet, but no fleet is configured",
+            hint='use --database-url, or set: AWA_DATABASES="eu=postgresql://… us=postgresql://…"',
+        )
+    if urls and options.member is not None:
+        urls = {options.member: config.choose(urls, options.member)}
+    return {name: checked(url) for name, url in urls.items()} if urls else None
+
+
 def warn_if_password_is_exposed(options: Options) -> None:
     """Log a warning if the database password comes from a file that others can read."""
-    if options.database_url or options.embedded or _from_environment():
+    if options.database_url or options.embedded or _from_environment() or config.from_environment():
         return
-    path, url = _context_file(), _from_context_file()
-    if path and url and without_passwords(url) != url:
+    path, url = config.context_file(), _from_context_file()
+    urls = " ".join((url or "", *(config.from_context_file() or {}).values()))
+    if path and without_passwords(urls) != urls:
         warn_if_exposed(path, "the database password")
 
 
@@ -139,29 +168,10 @@ def _from_environment() -> str | None:
 
 
 def _from_context_file() -> str | None:
-    path = _context_file()
-    if path is None:
-        return None
-    try:
-        url = tomllib.loads(path.read_text()).get("database_url")
-    except (OSError, tomllib.TOMLDecodeError) as error:
-        raise ValidationError(
-            f"can't read the context file {path}: {error}",
-            hint='it must contain one line of TOML: database_url = "postgresql://…"',
-        ) from error
+    path, url = config.context_file(), config.read_context().get("database_url")
     if url is not None and not isinstance(url, str):
         raise ValidationError(f"database_url in {path} is {url!r}, not a string")
     return url
-
-
-def _context_file() -> Path | None:
-    """Return the file of AWA_CONTEXT, the nearest .awa/context.toml, or that of the user."""
-    named = os.environ.get(CONTEXT_VARIABLE)
-    if named:
-        return Path(named)
-    here = Path.cwd()
-    places = [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
-    return next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
 
 
 def _bad_url(message: str) -> ValidationError:

@@ -22,6 +22,7 @@ from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
+from awa.toolkit.fleet import for_database
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
@@ -48,12 +49,19 @@ class Column:
 class Output:
     """Writes the output of a command."""
 
-    def __init__(self, *, as_json: bool = False) -> None:
+    def __init__(self, *, as_json: bool = False, database: str | None = None) -> None:
+        """`database` is the name of the fleet's database that the output is about."""
+        self.database = database
         self.as_json = as_json
         self.is_terminal = sys.stdout.isatty() and not as_json
         self.can_ask = self.is_terminal and sys.stdin.isatty()
         width = None if sys.stdout.isatty() else PLAIN_WIDTH
         self.console = Console(file=sys.stdout, width=width, highlight=False, soft_wrap=False)
+
+    @property
+    def label(self) -> str:
+        """The prefix of sentences and questions."""
+        return ""
 
     def json(self, document: Any) -> None:
         """Write a JSON document as one line."""
@@ -63,12 +71,15 @@ class Output:
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
+            words = for_database(words, self.database)
             self.console.print(escape(without_passwords(words)), style=style)
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
         if not self.as_json:
-            self.console.print(Text(words, style or ""), soft_wrap=True)
+            self.console.print(
+                Text(for_database(words, self.database), style or ""), soft_wrap=True
+            )
 
     def show(self, renderable: RenderableType) -> None:
         """Write anything that rich can render. Nothing with --json."""
@@ -100,7 +111,7 @@ class Output:
         if self.as_json:
             self.json(document)
         else:
-            self.console.print(fields_table(shown if shown is not None else document))
+            self.show(fields_table(shown if shown is not None else document))
 
     def listing(
         self, rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], *, empty: str
@@ -127,7 +138,11 @@ class Output:
             return
         self.listing(rows, columns, empty=empty)
         if more is not None:
-            self.say(f"More: --cursor {more}", style="dim")
+            self.more("--cursor", more)
+
+    def more(self, option: str, value: object) -> None:
+        """Write the option that shows the next page."""
+        self.literally(f"More: {option} {value}", style="dim")
 
 
 def rows_table(
@@ -210,7 +225,7 @@ def confirm(out: Output, question: str) -> None:
         )
     with _interruptible():
         try:
-            answer = out.console.input(f"{escape(question)} [dim]\\[y/N][/dim] ")
+            answer = out.console.input(f"{escape(out.label + question)} [dim]\\[y/N][/dim] ")
         except (KeyboardInterrupt, EOFError):
             out.console.print()  # so that the next output starts on a new line
             raise

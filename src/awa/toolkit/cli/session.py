@@ -1,31 +1,63 @@
 """Run the asynchronous part of a command, with a client for the right database.
 
 `run` finds the database or starts the embedded one, checks the schema, and cleans up, even after
-Ctrl-C. `if_interrupted` is then the message.
+Ctrl-C. `if_interrupted` is then the message. In a fleet, it also selects the databases, so most
+commands are written for one database only.
 """
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+)
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar
 
 import typer
 from psycopg.errors import InsufficientPrivilege
 
+from awa.core.db.errors import mapped_errors
 from awa.core.db.migrate import check_schema
-from awa.core.errors import DatabaseError
+from awa.core.db.pool import connect
+from awa.core.db.run import Connection
+from awa.core.errors import AwaError, DatabaseError, ValidationError
+from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.nodes import locate
 from awa.toolkit.cli.errors import Interrupted
-from awa.toolkit.cli.options import URL_VARIABLES, Options, find_url, options_of
+from awa.toolkit.cli.fleet import FleetOutput, check_all_done
+from awa.toolkit.cli.options import (
+    ALL_DATABASES,
+    URL_VARIABLES,
+    Options,
+    find_fleet,
+    find_url,
+    options_of,
+)
 from awa.toolkit.cli.output import Output
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import Locate, Target
 
+P = ParamSpec("P")
 T = TypeVar("T")
 C = TypeVar("C", bound=ClientBase)
 
 DATA_DIR_VARIABLE: Final = "AWA_DATA_DIR"
+
+
+class Scope(Enum):
+    """What a command does in a fleet, unless --database names one database."""
+
+    EACH = "runs in one database after the other"
+    CHOSEN = "runs in each database only with --database all"
+    TOGETHER = "runs once, and reaches the databases through `Session.target`"
 
 
 @dataclass(slots=True)
@@ -35,25 +67,112 @@ class Session(Generic[C]):
     client: C
     out: Output
     if_interrupted: str = "Interrupted."
+    databases: Databases | None = None
+    """The fleet, for the scope TOGETHER."""
+    errors: dict[str, AwaError] = field(default_factory=dict)
+    """The databases of the fleet in which the command has failed."""
+
+    def target(self) -> AbstractAsyncContextManager[Target]:
+        """Yield the fleet, or a connection to the only database."""
+        return nullcontext(self.databases) if self.databases else self.client.connection()
+
+    async def call(
+        self,
+        function: Callable[Concatenate[Target, P], Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Call a function with the target, and note the databases that it couldn't reach."""
+        async with self.target() as target:
+            result = await function(target, *args, **kwargs)
+        if isinstance(result, dict) and "unreachable" in result:
+            self.errors = {name: DatabaseError(why) for name, why in result["unreachable"].items()}
+        return result
 
 
 def run(
     context: typer.Context,
-    work: Callable[[Session[C]], Awaitable[T]],
+    work: Callable[[Session[C]], Awaitable[object]],
     methods: Callable[[str], C],
+    scope: Scope | Locate = Scope.EACH,
     *,
     must_fit: bool = True,
-) -> T:
-    """Run a command with the database of the global options.
+) -> None:
+    """Run a command with the databases of the global options.
 
     `methods` is the class of client methods that the command uses. Unless `must_fit` is false, the
-    schema must belong to this version.
+    schema must belong to this version. A command with a `job_id` runs in the database of that job.
     """
     options = options_of(context)
-    with database(options) as url:
-        client = methods(url)
-        client._private_pool = True
-        return run_client(client, options, work, must_fit=must_fit)
+    urls = whole_fleet(options)
+    if urls is None:
+        with database(options) as url:
+            run_client(_client(methods, url), options, work, must_fit=must_fit)
+        return
+    given = {name for name, value in context.params.items() if value is not None}
+    paged = scope is Scope.EACH and given & {"cursor", "before_id"}
+    if "job_id" in given:
+        scope = partial(locate, job=context.params["job_id"])
+    elif paged or (scope is Scope.CHOSEN and options.database is None):
+        names = ", ".join(urls) + ("" if paged else f", or {ALL_DATABASES} to run it in each")
+        raise ValidationError(
+            "this command needs one database of the fleet", hint=f"add --database with {names}"
+        )
+    clients = {name: _client(methods, url) for name, url in urls.items()}
+    session = Session(next(iter(clients.values())), Output(as_json=options.as_json))
+    try:
+        asyncio.run(_run_in_fleet(session, clients, work, scope))
+    except KeyboardInterrupt:
+        raise Interrupted(session.out.label + session.if_interrupted) from None
+    check_all_done(list(urls), session.errors)
+
+
+def _client(methods: Callable[[str], C], url: str) -> C:
+    client = methods(url)
+    client._private_pool = True
+    return client
+
+
+async def _run_in_fleet(
+    session: Session[C],
+    clients: Mapping[str, C],
+    work: Callable[[Session[C]], Awaitable[object]],
+    scope: Scope | Locate,
+) -> None:
+    databases = {name: client.connection for name, client in clients.items()}
+    async with AsyncExitStack() as stack:
+        for client in clients.values():
+            stack.push_async_callback(client.close)
+        if not isinstance(scope, Scope):
+            session.out.database = await scope(databases)
+            session.client = clients[session.out.database]
+            async with session.client.connection() as conn:
+                await _check_schema(conn)
+            await work(session)
+            return
+        session.errors = dict((await gather(databases, lambda _, conn: _check_schema(conn))).errors)
+        if scope is Scope.TOGETHER:
+            for error in session.errors.values():
+                if not isinstance(error, DatabaseError):
+                    raise error
+            session.databases = databases
+            await work(session)
+            return
+        session.out = FleetOutput(as_json=session.out.as_json)
+        stack.callback(session.out.finish)
+        await _run_in_each(session, clients, work)
+
+
+async def _run_in_each(
+    session: Session[C], clients: Mapping[str, C], work: Callable[[Session[C]], Awaitable[object]]
+) -> None:
+    for name in [name for name in clients if name not in session.errors]:
+        session.client, session.out.database = clients[name], name
+        try:
+            await work(session)
+        except AwaError as error:
+            session.errors[name] = error
 
 
 def run_client(
@@ -65,12 +184,13 @@ def run_client(
     run_loop: Callable[[Coroutine[Any, Any, T]], T] = asyncio.run,
 ) -> T:
     """Run a command with this client, and close it."""
-    session = Session(client, Output(as_json=options.as_json))
+    session = Session(client, Output(as_json=options.as_json, database=options.member))
 
     async def main() -> T:
         async with client:
             if must_fit:
-                await _check_schema(client)
+                async with client.connection() as conn:
+                    await _check_schema(conn)
             return await work(session)
 
     try:
@@ -79,21 +199,38 @@ def run_client(
         raise Interrupted(session.if_interrupted) from None
 
 
-async def _check_schema(client: ClientBase) -> None:
+async def _check_schema(conn: Connection) -> None:
     """Check the schema, unless the role can't read its version, like that of a producer."""
     try:
-        async with client.connection() as conn:
-            await check_schema(conn)
+        await check_schema(conn)
     except DatabaseError as error:
         if not isinstance(error.__cause__, InsufficientPrivilege):
             raise
+
+
+def whole_fleet(options: Options) -> dict[str, str] | None:
+    """Return the URLs of the fleet by name, or None if the command is for one database."""
+    return find_fleet(options) if options.member is None else None
+
+
+def connections(urls: Mapping[str, str]) -> Databases:
+    """Return databases without pools. Each use opens a connection."""
+
+    @asynccontextmanager
+    async def connected(url: str) -> AsyncIterator[Connection]:
+        async with await connect(url) as conn:
+            with mapped_errors():
+                yield conn
+
+    return {name: partial(connected, url) for name, url in urls.items()}
 
 
 @contextmanager
 def database(options: Options) -> Iterator[str]:
     """Yield the database URL. With --embedded, the server runs during the block."""
     if not options.embedded:
-        yield find_url(options.database_url)
+        (url,) = (find_fleet(options) or {"": find_url(options.database_url)}).values()
+        yield url
         return
     from awa.embedded.postgres import start_server
 

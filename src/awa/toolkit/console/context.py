@@ -18,9 +18,10 @@ from awa.core.query import search_words
 from awa.core.settings import VERSION
 from awa.toolkit.console.assets import assets
 from awa.toolkit.console.sorting import sort_of
-from awa.toolkit.http.access import Caller
-from awa.toolkit.http.context import served
-from awa.toolkit.http.paths import root_path
+from awa.toolkit.http.access import ANONYMOUS, Caller
+from awa.toolkit.http.context import served, site
+from awa.toolkit.http.fleet import unreachable
+from awa.toolkit.http.paths import MEMBER_PATH, route_path, site_path
 from awa.toolkit.http.tokens import Actor, Role
 
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.~@+-]*")
@@ -30,12 +31,19 @@ def url_for(request: Request, path: str, *parts: object, **query: object) -> str
     """Return a link to `path`, with its `{}` replaced by parts. None and "" in the query are left
     out.
 
-    `from_=…` becomes `from`, because that is a Python keyword.
+    `from_=…` becomes `from`, because that is a Python keyword. The link stays in the request's
+    database, unless `database=…` names one.
     """
+    database = query.pop("database", None) or served(request).name
     filled = path.format(*(quote(str(part), safe="") for part in parts))
     pairs = [(name.rstrip("_"), str(value)) for name, value in query.items() if _is_given(value)]
-    root = quote(root_path(request), safe="/")
-    return root + filled + (f"?{urlencode(pairs)}" if pairs else "")
+    link = filled + (f"?{urlencode(pairs)}" if pairs else "")
+    return database_url(request, database, link)
+
+
+def database_url(request: Request, name: object, path: str) -> str:
+    """Return the link to a page of a fleet's database, or of the whole console without a name."""
+    return quote(site_path(request) + (f"{MEMBER_PATH}{name}" if name else "")) + path
 
 
 def queue_url(request: Request, queue: str, **query: object) -> str:
@@ -43,6 +51,19 @@ def queue_url(request: Request, queue: str, **query: object) -> str:
     if _PLAIN_NAME.fullmatch(queue):
         return url_for(request, "/queues/{}", queue, **query)
     return url_for(request, "/queue", name=queue, **query)
+
+
+def switch_url(request: Request, name: str | None) -> str:
+    """Return the link to this page in another database, or to its list if it shows one object."""
+    path = route_path(request.scope)
+    lists = [page for _, page, _ in PAGES]
+    if request.method == "GET" and path in (*lists, "/operations/new"):
+        kept = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
+        return database_url(request, name, path + (f"?{urlencode(kept)}" if kept else ""))
+    above = max(
+        (page for page in lists if path.startswith(page.removesuffix("s"))), key=len, default="/"
+    )
+    return database_url(request, name, above)
 
 
 def sort_url(request: Request, sort: str) -> str:
@@ -60,7 +81,8 @@ def jobs_url(request: Request, text: str = "", **words: object) -> str:
     """Return the link to the jobs of a search, or of terms such as `queue="email",
     state="failed"`.
     """
-    return url_for(request, "/jobs", q=text or _text(words))
+    database = words.pop("database", None)
+    return url_for(request, "/jobs", q=text or _text(words), database=database)
 
 
 def operation_url(request: Request, operation_id: object, **query: object) -> str:
@@ -135,6 +157,10 @@ def page_context(request: Request) -> dict[str, Any]:
         "theme": theme_of(request),
         "version": VERSION,
         "pages": PAGES,
+        "databases": site(request).members if caller not in (None, ANONYMOUS) else {},
+        "database": served(request).name,
+        "is_fleet": bool(served(request).members),
+        "unreachable": unreachable(request),
         "sort": sort_of(request),
         "sheets": SHEETS,
         **_links(request),
@@ -163,7 +189,7 @@ def theme_of(request: Request) -> str:
 
 
 def _links(request: Request) -> dict[str, Callable[..., Any]]:
-    base = url_for(request, "/static/{}/", assets().digest)
+    base = database_url(request, None, f"/static/{assets().digest}/")
 
     def static(name: str) -> str:
         if name not in assets().files:
@@ -177,6 +203,8 @@ def _links(request: Request) -> dict[str, Callable[..., Any]]:
         "static": static,
         "module": module,
         "url": partial(url_for, request),
+        "database_url": partial(database_url, request),
+        "switch_url": partial(switch_url, request),
         "queue_url": partial(queue_url, request),
         "sort_url": partial(sort_url, request),
         "job_url": partial(job_url, request),

@@ -18,7 +18,10 @@ from awa.toolkit.console.render import PAGE_HEADERS, render
 from awa.toolkit.http import errors
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
+from awa.toolkit.http.context import NeedsDatabase, served
+from awa.toolkit.http.fleet import unreachable
 from awa.toolkit.http.forms import Form
+from awa.toolkit.http.paths import site_path
 
 # Changes of more jobs are confirmed by typing their number.
 
@@ -61,6 +64,9 @@ class PageRoute(APIRoute):
             except ClientDisconnect:
                 raise
             except Exception as error:
+                if isinstance(error, NeedsDatabase) and request.method == "GET":
+                    path = again(request).removeprefix(site_path(request))
+                    return render(request, "choose_database.html", path=path)
                 return error_page(request, error)
 
         return guarded
@@ -75,6 +81,8 @@ def go_to(request: Request, link: str, *, notice: str = "") -> Response:
     """As `go`, for a link from awa.toolkit.console.context."""
     response = RedirectResponse(link, 303, headers=PAGE_HEADERS)
     if notice:
+        if served(request).members and (names := ", ".join(unreachable(request))):
+            notice += f" This doesn't apply to {names}, which couldn't be reached."
         console.set_notice(request, response, notice)
     return response
 

@@ -32,7 +32,7 @@ from awa.core.formatting import (
     size,
     span,
 )
-from awa.toolkit.console.context import page_context, url_for
+from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
 
 # A notice about the last form. It is sent in a cookie and shown once.
@@ -66,7 +66,7 @@ def clear_notice(request: Request, response: Response) -> None:
 
 
 def _path(request: Request) -> str:
-    return url_for(request, "/")
+    return database_url(request, None, "/")
 
 
 # Icons. Each has a text next to it, or in a label.

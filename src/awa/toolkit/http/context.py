@@ -6,10 +6,10 @@ informed about their start.
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Self
 
 from fastapi import Request, Response
 from starlette.exceptions import HTTPException
@@ -18,11 +18,13 @@ from starlette.requests import ClientDisconnect
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
+from awa.core.errors import ValidationError
 from awa.core.json import to_json
 from awa.core.masking import Mask, masking
 from awa.core.settings import Settings
 from awa.core.waiting import wait
 from awa.toolkit.http.access import Access, Caller
+from awa.toolkit.http.paths import MEMBER_PATH
 from awa.toolkit.http.shares import Shares, Use, shares_for
 from awa.toolkit.http.throttle import Recent, Throttle
 from awa.toolkit.http.tokens import Actor, Role
@@ -35,9 +37,24 @@ LOCK_WAIT_MAX_MS = 5_000
 IDLE_IN_TRANSACTION_MAX_MS = 10_000
 
 
+class NeedsDatabase(ValidationError):
+    """The request is about one database, but was sent to the whole fleet."""
+
+    @classmethod
+    def among(cls, names: Iterable[str]) -> Self:
+        """Return the error for a fleet with these databases."""
+        return cls(
+            "this request needs one database of the fleet",
+            hint=f"begin the path with one of {', '.join(MEMBER_PATH + name for name in names)}",
+        )
+
+
 @dataclass(slots=True)
 class ServerContext:
-    """The context of an app. `make_pool` creates its own pool, if it has one."""
+    """The context of an app. `make_pool` creates its own pool, if it has one.
+
+    The context of a fleet has no pool, but a context for each of its `members`.
+    """
 
     access: Access
     settings: Settings
@@ -48,6 +65,11 @@ class ServerContext:
     throttle: Throttle = field(default_factory=Throttle)
     shares: Shares = field(default_factory=Shares)
     temporary_sessions: dict[bytes, Caller] = field(default_factory=dict)
+    members: "dict[str, ServerContext]" = field(default_factory=dict)
+    name: str | None = None
+    """The name of a member."""
+    problem: str | None = None
+    """Why a member couldn't be used when it was last checked."""
     _own: Pool | None = None
     _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -55,6 +77,8 @@ class ServerContext:
         """Return the open pool, without waiting for a connection, so that the server starts without
         its database.
         """
+        if self.members:
+            raise NeedsDatabase.among(self.members)
         if self.given_pool is not None:
             return self.given_pool
         assert self.make_pool is not None, "a pool is given, or a way to make one"
@@ -72,6 +96,7 @@ class ServerContext:
         own, self._own = self._own, None
         if own is not None:
             await own.close()
+        await asyncio.gather(*(member.close() for member in self.members.values()))
 
     def reading(self, use: Use = Use.READ) -> AbstractAsyncContextManager[Connection]:
         """Begin a read-only transaction whose result serves all callers."""
@@ -101,7 +126,13 @@ class ServerContext:
 
 
 def served(request: Request) -> ServerContext:
-    """Return the context of the request's app."""
+    """Return the context of the request's database, or of the fleet if it is about all."""
+    whole, name = site(request), getattr(request.state, "awa_database", None)
+    return whole.members.get(name or "", whole)
+
+
+def site(request: Request) -> ServerContext:
+    """Return the context of the request's app. Its sessions and streams serve all databases."""
     context = request.app.state.served
     assert isinstance(context, ServerContext)
     return context
@@ -128,14 +159,18 @@ def with_actor(request: Request, reason: str | None) -> str:
 
 
 @asynccontextmanager
-async def reading(request: Request, *, search: bool = False) -> AsyncIterator[Connection]:
+async def reading(
+    request: Request, member: ServerContext | None = None, *, search: bool = False
+) -> AsyncIterator[Connection]:
     """Begin a transaction in which the database rejects all changes.
 
     A `search` evaluates the caller's filter, so fewer of them run at once. Queries of searches and
     of GET requests are cancelled if the client disconnects. Read the body first.
     """
     use = Use.SEARCH if search else Use.READ
-    async with served(request).transaction(use, actor_of(request), read_only=True) as conn:
+    async with (member or served(request)).transaction(
+        use, actor_of(request), read_only=True
+    ) as conn:
         if search or request.method == "GET":
             async with _while_connected(request, conn):
                 yield conn
@@ -143,13 +178,15 @@ async def reading(request: Request, *, search: bool = False) -> AsyncIterator[Co
             yield conn
 
 
-def changing(request: Request, *, urgent: bool = False) -> AbstractAsyncContextManager[Connection]:
+def changing(
+    request: Request, member: ServerContext | None = None, *, urgent: bool = False
+) -> AbstractAsyncContextManager[Connection]:
     """Begin a transaction that commits at the end of the block.
 
     An `urgent` one stops work, and may use a reserved connection.
     """
     use = Use.URGENT if urgent else Use.CHANGE
-    return served(request).transaction(use, actor_of(request), read_only=False)
+    return (member or served(request)).transaction(use, actor_of(request), read_only=False)
 
 
 @asynccontextmanager

@@ -3,6 +3,7 @@ browser.
 """
 
 import re
+from collections.abc import Collection
 from urllib.parse import urlsplit
 
 from starlette.requests import HTTPConnection
@@ -11,12 +12,18 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from awa.core.errors import invalid_field
 
 NEXT_MAX_CHARS = 4_000
+MEMBER_PATH = "/db/"
 _ROOT_PATH = re.compile(r"(/(?!\.\.?(/|$))[A-Za-z0-9._~-]+)+")
 
 
 def root_path(request: HTTPConnection) -> str:
     """Return the path at which the application is mounted; "" for the root."""
     return str(request.scope.get("root_path", "")).rstrip("/")
+
+
+def site_path(request: HTTPConnection) -> str:
+    """Return the root path without the name of a fleet's database."""
+    return str(request.scope.get("awa_site_path", root_path(request)))
 
 
 def route_path(scope: Scope) -> str:
@@ -68,6 +75,33 @@ class BelowPath:
             if full_path != self.path and not full_path.startswith(f"{self.path}/"):
                 full_path = self.path + full_path
             scope = {**scope, "root_path": self.path, "path": full_path}
+        await self.app(scope, receive, send)
+
+
+class SelectDatabase:
+    """Serves each database of a fleet below `/db/NAME`.
+
+    Only the path selects a database, so a page can't act on the one that another tab has selected.
+    """
+
+    def __init__(self, app: ASGIApp, names: Collection[str]) -> None:
+        self.app = app
+        self.names = names
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handle one request."""
+        if scope["type"] == "http":
+            name, _, rest = route_path(scope).removeprefix(MEMBER_PATH).partition("/")
+            scope["state"]["awa_database"] = name if name in self.names else None
+            if name in self.names:
+                site = root_path(HTTPConnection(scope))
+                root = site + MEMBER_PATH + name
+                scope = {
+                    **scope,
+                    "awa_site_path": site,
+                    "root_path": root,
+                    "path": f"{root}/{rest}",
+                }
         await self.app(scope, receive, send)
 
 

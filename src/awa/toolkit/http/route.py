@@ -21,6 +21,8 @@ from awa.core.json import loads_strictly
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, unknown_field
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
+from awa.toolkit.http.context import served
+from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
 
 BODY_MAX_BYTES = 4 * 1024 * 1024
@@ -34,10 +36,13 @@ class GuardedRoute(APIRoute):
         right = right_of(self.endpoint)
         known = _query_names(self.dependant)
         fields = _field_names(self)
+        is_of_job = self.endpoint.__annotations__.get("id") == JobId
 
         async def guarded(request: Request) -> Response:
             await admit(request, right)
             _refuse_unknown_query(request, known)
+            if is_of_job and served(request).members:
+                await select_job(request, job_number(request.path_params["id"]))
             if request.method == "GET":
                 return await handle(request)
             if "if-match" in request.headers and 412 not in self.responses:
@@ -164,7 +169,7 @@ def _refused(field: str, message: str) -> ValidationError:
     return ValidationError(f"{field} {message}", fields=[FieldProblem(field, message)])
 
 
-CURSOR_MAX_CHARS = 200
+CURSOR_MAX_CHARS = 8_000  # in a fleet, a cursor has a position for each database
 
 
 class _Name(StringConvertor):

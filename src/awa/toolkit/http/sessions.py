@@ -6,6 +6,9 @@ session ends when it expires, when the user logs out, and when its API token is 
 another name or role. Sessions of a temporary token end with their server, so it keeps them in
 memory. They also work on a read-only database.
 
+In a fleet, every reachable database stores the session, and one is enough to accept it. A logout
+leaves a marker, which overrules a database that was down and still has the session.
+
 The cookie is SameSite=Lax rather than Strict, so that a link in a chat opens the page it points to
 instead of the login page. Origin checks and CSRF tokens protect every change.
 """
@@ -13,9 +16,9 @@ instead of the login page. Origin checks and CSRF tokens protect every change.
 import hmac
 import logging
 import secrets
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
 
 from fastapi import Request, Response
@@ -24,15 +27,18 @@ from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, ReadOnly, Unauthorized
+from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Caller
-from awa.toolkit.http.context import ServerContext, changing, served
+from awa.toolkit.http.context import ServerContext, caller_of, changing, site
+from awa.toolkit.http.fleet import databases_of
 from awa.toolkit.http.origin import came_by_https, peer_of, refuse_foreign_page
-from awa.toolkit.http.paths import root_path
+from awa.toolkit.http.paths import site_path
 from awa.toolkit.http.shares import Use
 from awa.toolkit.http.tokens import Actor, Token, hash_token
 
 COOKIE: Final = "awa_session"
 CHECK_INTERVAL_S: Final = 1.0
+CLOCK_SKEW_S: Final = 3_600.0
 TEMPORARY_SESSIONS_MAX: Final = 1_000
 # read_only_sql_transaction (on a standby, for example) and insufficient_privilege
 _CANNOT_WRITE: Final = frozenset({"25006", "42501"})
@@ -48,10 +54,12 @@ async def find_session(request: Request, session_token: str) -> Caller:
     digest = hash_token(session_token)
 
     async def find() -> Row | None:
+        if context.members:
+            return await _find_in_fleet(context, digest)
         async with context.reading(Use.SESSION) as conn:
             return await run.row(conn, "http/find_session", {"digest": digest})
 
-    context = served(request)
+    context = site(request)
     caller = context.temporary_sessions.get(digest)
     if caller and caller.session_ends_at and caller.session_ends_at > datetime.now(UTC):
         return caller
@@ -72,7 +80,7 @@ async def log_in(
     one in a `link`, TooMany after many unknown ones from the same address, and ReadOnly if the
     database doesn't accept writes.
     """
-    context = served(request)
+    context = site(request)
     refuse_foreign_page(request, context.access.allowed_hosts)
     peer = peer_of(request)
     context.throttle.check(peer)  # even with the right token, or guessing would not be limited
@@ -103,31 +111,55 @@ def begin_temporary(context: ServerContext, actor: Actor, keep_s: float) -> str:
     return session_token
 
 
+async def _find_in_fleet(fleet: ServerContext, digest: bytes) -> Row | None:
+    async def find(conn: Connection) -> list[Row | None]:
+        wanted = digest, _logout_marker(digest)
+        return [await run.row(conn, "http/find_session", {"digest": one}) for one in wanted]
+
+    databases = databases_of(fleet, lambda member: member.reading(Use.SESSION), {})
+    sessions, markers = zip(*(await each(databases, find)).values(), strict=True)
+    return None if any(markers) else next(filter(None, sessions), None)
+
+
+def _logout_marker(digest: bytes) -> bytes:
+    return hmac.digest(digest, b"logout", "sha256")
+
+
 async def _begin_stored(request: Request, token: Token, keep_s: float) -> str:
     session_token = secrets.token_urlsafe(32)
-    async with _writing(request) as conn:
-        await run.count(
-            conn,
-            "http/begin_session",
-            {
-                "digest": hash_token(session_token),
-                "actor": token.actor.name,
-                "role": token.actor.role.label,
-                "api_token_hmac": _link(session_token, token),
-                "keep_s": keep_s,
-            },
-        )
+    session = {
+        "digest": hash_token(session_token),
+        "actor": token.actor.name,
+        "role": token.actor.role.label,
+        "api_token_hmac": _link(session_token, token),
+        "keep_s": keep_s,
+    }
+    await _write(request, lambda conn: run.count(conn, "http/begin_session", session))
     return session_token
+
+
+async def _end_stored(request: Request, digest: bytes, conn: Connection) -> None:
+    await run.count(conn, "http/end_session", {"digest": digest})
+    caller = caller_of(request)
+    if site(request).members and caller.session_ends_at:
+        marker = {
+            "digest": _logout_marker(digest),
+            "actor": caller.actor.name,
+            "role": caller.actor.role.label,
+            "api_token_hmac": bytes(32),
+            "keep_s": (caller.session_ends_at - datetime.now(UTC)).total_seconds() + CLOCK_SKEW_S,
+        }
+        await run.count(conn, "http/end_session", marker)
+        await run.count(conn, "http/begin_session", marker)
 
 
 async def log_out(request: Request, response: Response) -> None:
     """End the request's session, if it has one, on all servers and in the browser."""
     if COOKIE in request.cookies:
         digest = hash_token(request.cookies[COOKIE])
-        if served(request).temporary_sessions.pop(digest, None) is None:
-            async with _writing(request) as conn:
-                await run.count(conn, "http/end_session", {"digest": digest})
-        served(request).recent.forget(_cache_key(digest))
+        if site(request).temporary_sessions.pop(digest, None) is None:
+            await _write(request, partial(_end_stored, request, digest))
+        site(request).recent.forget(_cache_key(digest))
     _set_cookie(request, response, "", 0)
 
 
@@ -156,11 +188,13 @@ def _cache_key(digest: bytes) -> tuple[str, bytes]:
     return ("session", digest)
 
 
-@asynccontextmanager
-async def _writing(request: Request) -> AsyncIterator[Connection]:
+async def _write(request: Request, work: Callable[[Connection], Awaitable[object]]) -> None:
     try:
-        async with changing(request) as conn:
-            yield conn
+        if site(request).members:
+            await each(databases_of(site(request), partial(changing, request), {}), work)
+        else:
+            async with changing(request) as conn:
+                await work(conn)
     except DatabaseError as error:
         if sqlstate(error) not in _CANNOT_WRITE:
             raise
@@ -176,7 +210,7 @@ def _set_cookie(request: Request, response: Response, value: str, max_age_s: flo
         COOKIE,
         value,
         max_age=int(max_age_s),
-        path=root_path(request) or "/",
+        path=site_path(request) or "/",
         secure=came_by_https(request),
         httponly=True,
         samesite="lax",

@@ -7,7 +7,7 @@ and send the id of the last event they received as Last-Event-ID.
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from fastapi import Request
@@ -19,7 +19,7 @@ from awa.core.errors import AwaError
 from awa.core.json import to_json
 from awa.toolkit.http.access import Right
 from awa.toolkit.http.admission import admit
-from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.context import actor_of, served, site
 from awa.toolkit.http.watch import Topic, Watch
 
 HEARTBEAT_S = 15.0
@@ -54,12 +54,13 @@ class EventStream(StreamingResponse, Generic[S]):
         # The second header keeps nginx from buffering the stream.
         super().__init__((), headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
         self._request = request
-        self._topic = topic
+        name = served(request).name
+        self._topic = replace(topic, key=(name, topic.key)) if name else topic
         self._events_of = events_of
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         actor = actor_of(self._request).name
-        async with served(self._request).live.watching(self._topic, actor) as watch:
+        async with site(self._request).live.watching(self._topic, actor) as watch:
             while watch.version == 0:
                 await watch.newer_than(0, HEARTBEAT_S)
             if watch.seen is None and watch.trouble is not None:

@@ -13,6 +13,7 @@ from playwright.async_api import Page
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.example_data import create_example_data
 from tests.fixtures.site import site_of
+from tests.fixtures.two_databases import TwoDatabases
 from tests.fixtures.watched import WIDTHS, shoot, visit
 
 GRAVE: Final = frozenset({"serious", "critical"})
@@ -121,3 +122,24 @@ async def test_every_page_is_accessible(database_url: str, open_page: OpenPage) 
                 wrong[f"{name}-held"] = found
         await watched.page.close()
     assert not wrong, json.dumps(wrong, indent=1)
+
+
+@pytest.mark.slow
+async def test_pages_of_a_fleet_are_accessible(two: TwoDatabases, open_page: OpenPage) -> None:
+    wrong: list[str] = []
+    for name in two.urls:
+        two.enqueue(name, 3)
+    async with site_of(two.urls["eu"], fleet=two.urls) as site:
+        page = (await open_page(site)).page
+        await page.add_init_script(Axe().axe_script)
+        await visit(page, "queues")
+        wrong += await look_at(page, "fleet-queues")
+        with two.down("us"):
+            await visit(page, "")
+            wrong += await look_at(page, "fleet-overview")
+            await visit(page, f"operations/new?q=queue:email&{CHECK}")
+            await page.get_by_role("button", name="Move 3 jobs").click()
+            await page.wait_for_url("**/operations/*-*")
+            wrong += await look_at(page, "fleet-operation")
+        await page.close()
+    assert not wrong

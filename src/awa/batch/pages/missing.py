@@ -1,0 +1,58 @@
+"""The page that submits a fleet's operation to the databases that were unreachable."""
+
+from fastapi import APIRouter, Request, Response
+
+from awa.batch import service, wording
+from awa.batch.api.models import MissingRequest
+from awa.batch.api.operations import preview_missing, submit_missing
+from awa.batch.pages.check import PLAN_FIELD
+from awa.core.errors import Conflict
+from awa.toolkit.console.pages import PageRoute, go, is_confirmed, must_be_typed
+from awa.toolkit.console.render import render
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.forms import read_form
+
+router = APIRouter(route_class=PageRoute, include_in_schema=False)
+
+
+@router.get("/operations/{operation_id}/missing")
+@needs(Right.PREVIEW)
+async def check(request: Request, operation_id: str) -> Response:
+    """Show what the missing parts would change."""
+    return await _page(request, operation_id)
+
+
+@router.post("/operations/{operation_id}/missing")
+@needs(Right.CHANGE)
+async def submit(request: Request, operation_id: str) -> Response:
+    """Submit what was previewed, or show why not."""
+    form = await read_form(request)
+    seen = form.get("seen")[:20]
+    if not (seen.isdecimal() and is_confirmed(form, int(seen))):
+        return await _page(request, operation_id, 422, "the number doesn't match")
+    try:
+        await submit_missing(request, operation_id, MissingRequest(plan_token=form.get(PLAN_FIELD)))
+    except Conflict as error:
+        return await _page(request, operation_id, 409, error.message)
+    return go(request, "/operations/{}", operation_id, notice="Submitted.")
+
+
+async def _page(
+    request: Request, operation_id: str, status: int = 200, refusal: str = ""
+) -> Response:
+    preview = await preview_missing(request, operation_id)
+    async with reading_all(request) as target:
+        operation = await service.get(target, operation_id)
+    jobs = preview["total_matched"] - preview["noop"]
+    return render(
+        request,
+        "batch/missing_parts.html",
+        status=status,
+        operation=operation,
+        title=wording.headline(operation),
+        result=wording.result(operation["op_kind"], operation["spec"]),
+        check={"preview": preview, "jobs": jobs, "effects": preview["warnings"]},
+        must_be_typed=must_be_typed(jobs),
+        refusal=refusal,
+    )

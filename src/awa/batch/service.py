@@ -1,0 +1,149 @@
+"""Batch operations for the command line, the API and the console.
+
+Each function takes a connection or the databases of a fleet.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import asdict, replace
+from datetime import datetime
+from functools import partial
+from typing import Any, Final
+from uuid import UUID
+
+from awa.batch import control, fleet, plan, read
+from awa.batch import preview as previews
+from awa.batch import submit as submissions
+from awa.batch import undo as undos
+from awa.batch.fleet.previews import _packed, tokens_in
+from awa.batch.fleet.totals import total
+from awa.batch.plan import Count, Plan, PlanSubject
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.engine import runtimes
+from awa.core.errors import Conflict
+from awa.core.fleet.gather import Databases, gather
+from awa.core.query.filter import JobFilter
+from awa.core.settings import PlanLimits
+from awa.toolkit.fleet import Target, each, either
+
+preview: Final = either(previews.preview, fleet.preview)
+submit: Final = either(submissions.submit, fleet.submit)
+preview_undo: Final = either(undos.preview_undo, fleet.preview_undo)
+undo: Final = either(undos.undo, fleet.undo)
+get: Final = either(read.get, fleet.get)
+operations_page: Final = either(read.operations_page, fleet.operations_page)
+items_page: Final = either(read.items_page, fleet.items_page)
+pause: Final = either(control.pause, fleet.pause)
+resume: Final = either(control.resume, fleet.resume)
+cancel: Final = either(control.cancel, fleet.cancel)
+change: Final = either(control.change, fleet.change)
+
+
+async def _events(databases: Databases, operation_id: UUID | str) -> list[Row]:
+    params = {"id": read.as_uuid(operation_id)}
+    found = await each(databases, lambda conn: run.rows(conn, "batch/events", params))
+    rows = (row | {"database": name} for name, rows in found.items() for row in rows)
+    return sorted(rows, key=lambda row: row["at"])
+
+
+async def _present_hold(databases: Databases) -> Row:
+    """Return the first hold. `only_in` names the held databases if others aren't held."""
+    found = (await gather(databases, lambda _, conn: control.present_hold(conn))).check()
+    held = {name: row for name, row in found.results.items() if row["held"]}
+    return next(iter(held.values()), control.RELEASED) | {
+        "only_in": list(held) if len(held) < len(databases) else [],
+        "unreachable": found.unreachable,
+    }
+
+
+async def _switch(action: Callable[..., Awaitable[Row]], databases: Databases, **who: Any) -> Row:
+    found = await gather(databases, lambda _, conn: action(conn, **who))
+    for name, error in list(found.errors.items()):
+        if found.results and isinstance(error, Conflict):  # it has that state already
+            del found.errors[name]
+    return {**await _present_hold(databases), "unreachable": found.check().unreachable}
+
+
+events: Final = either(read.events, _events)
+present_hold: Final = either(control.present_hold, _present_hold)
+hold_all: Final = either(control.hold_all, partial(_switch, control.hold_all))
+release_all: Final = either(control.release_all, partial(_switch, control.release_all))
+
+
+async def leaders(target: Target) -> dict[str, bool]:
+    """Return for each database whether it has a maintenance leader."""
+    return {name: one is not None for name, one in (await each(target, runtimes.leader)).items()}
+
+
+async def _plans(
+    target: Target, token: str, subject: PlanSubject
+) -> dict[str, tuple[Plan, datetime]]:
+    if not isinstance(target, Mapping):
+        return {"": await plan.unsealed(target, token, subject)}
+    tokens = tokens_in(token, target)
+    found = await gather(
+        {name: target[name] for name in tokens},
+        lambda name, conn: plan.unsealed(conn, tokens[name], subject),
+    )
+    return found.check().results
+
+
+async def unsealed(target: Target, token: str, subject: PlanSubject) -> tuple[Plan, datetime]:
+    """Return the plan of a token with the total counts, and the current time."""
+    plans = list((await _plans(target, token, subject)).values())
+    first, now = plans[0]
+    counts = [asdict(one.count) for one, _ in plans]
+    return replace(first, count=Count(**{name: total(counts, name) for name in counts[0]})), now
+
+
+async def without_newer_jobs(
+    target: Target, subject: PlanSubject, token: str, limits: PlanLimits
+) -> tuple[JobFilter, str]:
+    """Return the filter limited to the time of the preview, and a token with the same counts."""
+    plans = {name: one for name, (one, _) in (await _plans(target, token, subject)).items()}
+    made_at = min(one.made_at for one in plans.values())
+    before = min(made_at, subject.filter.created_at_lt or made_at)
+    given = subject.filter.model_copy(update={"created_at_lt": before})
+
+    async def seal(name: str, conn: Connection) -> str:
+        sealed, _ = await plan.make(conn, replace(subject, filter=given), plans[name].count, limits)
+        assert sealed is not None  # `unsealed` could read the secret
+        return sealed
+
+    if not isinstance(target, Mapping):
+        return given, await seal("", target)
+    sealed = await gather({name: target[name] for name in plans}, seal)
+    return given, _packed(sealed.check().results)
+
+
+async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Row:
+    """Preview the parts of an operation that haven't been submitted. Raises Conflict."""
+    databases, operation = _fleet(target), await get(target, operation_id)
+    missing = {name: databases[name] for name in operation["missing"]}
+    if not missing:
+        raise Conflict(f"all parts of operation {operation['id']} have been submitted")
+    if operation["undo_of"] is not None:
+        return await fleet.preview_undo(missing, operation["undo_of"], **limits)
+    # Values in the filter of `operation` may be masked, and must stay so in the preview.
+    async with databases[next(iter(operation["databases"]))]() as conn:
+        (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
+    seen = await fleet.preview(
+        missing, stored["op_kind"], stored["filter"], stored["spec"], **limits
+    )
+    for part in (seen, *seen["databases"].values()):
+        part["filter"] = operation["filter"]
+    return seen
+
+
+async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Row:
+    """Submit the parts of an operation for the databases that were unreachable."""
+    return await fleet.submit_missing(_fleet(target), operation_id, **options)
+
+
+def _fleet(target: Target) -> Databases:
+    if not isinstance(target, Mapping):
+        raise Conflict(
+            "missing parts can only be submitted through the whole fleet",
+            hint="leave out --database, or /db/NAME in the path",
+        )
+    return target

@@ -1,0 +1,84 @@
+"""The overview and the metrics of a fleet, combined from those of its databases."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from awa.core.db.run import Connection, Row
+from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.nodes import problems
+from awa.core.formatting import STATES, known_sum, total
+from awa.core.metrics import Family, Gauge, capturing
+from awa.monitoring import service
+from awa.monitoring.findings import Finding, Severity, by_severity, report
+
+_up = Gauge(
+    "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"
+)
+
+
+def overview(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> dict[str, Any]:
+    """Return the totals and the diagnosis of a fleet, from the overviews of its databases."""
+    parts = list(databases.values())
+    findings = [_unreachable(name, why) for name, why in unreachable.items()]
+    findings += node_findings({name: one["node"] for name, one in databases.items()})
+    findings += [found for one in parts for found in one["diagnosis"]["findings"]]
+    return {
+        "totals": {str(state): total(one["totals"][state] for one in parts) for state in STATES},
+        "throughput": {
+            name: known_sum(one["throughput"][name] for one in parts)
+            for name in (f"{event}_per_s" for event in service.THROUGHPUT)
+        },
+        "series": _series(parts),
+        "diagnosis": report(by_severity(findings)),
+        "databases": dict(databases),
+        "unreachable": dict(unreachable),
+    }
+
+
+def node_findings(nodes: Mapping[str, int | None]) -> list[Finding]:
+    """Return the problems that keep job ids from being unique across the fleet."""
+    title = "Job ids are not unique across the fleet"
+    return [Finding("fleet_nodes", Severity.PROBLEM, title, text) for text in problems(nodes)]
+
+
+def _unreachable(name: str, why: str) -> Finding:
+    return Finding(
+        "unreachable",
+        Severity.PROBLEM,
+        why.capitalize(),
+        "Its jobs are missing from all figures, searches and operations.",
+        "Find the cause in the server's log, or run:",
+        f"awa --database {name} doctor",
+        database=name,
+    )
+
+
+def _series(parts: Sequence[Row]) -> list[Row]:
+    """Add up the rates of each minute. Percentiles can't be added."""
+    minutes: dict[Any, list[Row]] = {}
+    for minute in (minute for one in parts for minute in one["series"]):
+        minutes.setdefault(minute["at"], []).append(minute)
+    return [
+        {"at": at}
+        | {
+            name: known_sum(row[name] for row in rows)
+            for name in rows[0]
+            if name.endswith("_per_s")
+        }
+        for at, rows in sorted(minutes.items())
+    ]
+
+
+async def read_gauges(databases: Databases) -> list[Family]:
+    """Return the gauges of all databases, with the label `database`."""
+    families: dict[str, Family] = {}
+
+    async def read(name: str, conn: Connection) -> None:
+        with capturing(families, name):
+            await service.update_gauges(conn)
+
+    found = await gather(databases, read)
+    for name in databases:
+        with capturing(families, name):
+            _up.set(int(name not in found.unreachable), name)
+    return list(families.values())

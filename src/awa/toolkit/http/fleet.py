@@ -1,0 +1,122 @@
+"""Requests about all databases of a fleet.
+
+Each database keeps its own pool, shares, time limits and masking. One that was down at its last
+check is left out at once, so it doesn't slow down the pages of the others.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from functools import partial
+from typing import Any, Final
+
+from fastapi import Request
+
+from awa.core.db.migrate import check_schema
+from awa.core.db.run import Connection
+from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated
+from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.nodes import locate
+from awa.toolkit.fleet import Locate, Target
+from awa.toolkit.http.context import ServerContext, changing, reading, served
+from awa.toolkit.http.shares import Use
+
+CHECK_INTERVAL_S: Final = 1.0
+RECOVERY_WAIT_S: Final = 0.05
+# The cause may name hosts and roles, so it is only logged.
+UNAVAILABLE: Final = "the database is not available"
+OUTDATED: Final = "the schema is not up to date"
+
+Begin = Callable[[ServerContext], AbstractAsyncContextManager[Connection]]
+
+log = logging.getLogger("awa.api")
+
+
+def reading_all(request: Request, *, search: bool = False) -> AbstractAsyncContextManager[Target]:
+    """As `reading`, but yield the databases if the request is about a fleet."""
+    if not served(request).members:
+        return reading(request, search=search)
+    return nullcontext(readers(request, search=search))
+
+
+def changing_all(request: Request, *, urgent: bool = False) -> AbstractAsyncContextManager[Target]:
+    """As `changing`, but yield the databases if the request is about a fleet."""
+    if not served(request).members:
+        return changing(request, urgent=urgent)
+    begin = partial(changing, request, urgent=urgent)
+    return nullcontext(databases_of(served(request), begin, unreachable(request)))
+
+
+def readers(request: Request, *, search: bool = False) -> Databases:
+    """Return the fleet's databases with read-only transactions."""
+    begin = partial(reading, request, search=search)
+    return databases_of(served(request), begin, unreachable(request))
+
+
+def unreachable(request: Request) -> dict[str, str]:
+    """Return the databases that this request has had to leave out so far, with the reasons."""
+    found: dict[str, str] = request.scope.setdefault("state", {}).setdefault("awa_unreachable", {})
+    return found
+
+
+def with_gaps(request: Request, document: dict[str, Any]) -> dict[str, Any]:
+    """Add the databases that are missing from a fleet's response."""
+    return document | {"unreachable": unreachable(request)} if served(request).members else document
+
+
+async def select_database(request: Request, find: Locate) -> None:
+    """Continue a request to a fleet in the database that holds its object."""
+    if served(request).members:
+        request.state.awa_database = await find(readers(request))
+
+
+async def select_job(request: Request, job_id: int) -> None:
+    """Continue a request to a fleet in the database of this job."""
+    await select_database(request, partial(locate, job=job_id))
+
+
+def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -> Databases:
+    """Return the members with this kind of transaction. Failures are added to `left_out`."""
+
+    @asynccontextmanager
+    async def transaction(name: str, member: ServerContext) -> AsyncIterator[Connection]:
+        try:
+            if not (problem := await problem_of(member)):
+                async with begin(member) as conn:
+                    yield conn
+                return
+        except (DatabaseError, SchemaNotMigrated) as error:
+            log.warning("database %s: %s", name, error)
+            left_out[name] = _public(error)
+            raise DatabaseError(left_out[name]) from error
+        except asyncio.CancelledError:  # the time limit for connecting
+            left_out[name] = UNAVAILABLE
+            raise
+        left_out[name] = problem
+        raise DatabaseError(problem)
+
+    return {name: partial(transaction, name, member) for name, member in fleet.members.items()}
+
+
+async def problem_of(member: ServerContext) -> str | None:
+    """Return why a database can't be used, or None. All requests share one check."""
+    with suppress(TimeoutError):  # the check continues in the background
+        async with asyncio.timeout(RECOVERY_WAIT_S if member.problem else None):
+            await member.recent.get("check", CHECK_INTERVAL_S, partial(_check, member))
+    return member.problem
+
+
+async def _check(member: ServerContext) -> None:
+    name = str(member.name)
+    begin = partial(member.reading, Use.URGENT)
+    error = (await gather({name: begin}, lambda _, conn: check_schema(conn))).errors.get(name)
+    if error and not member.problem:
+        log.warning("leaving out %s", error)
+    elif member.problem and not error:
+        log.info("the database %s is available again", name)
+    member.problem = _public(error) if error else None
+
+
+def _public(error: AwaError) -> str:
+    return OUTDATED if isinstance(error, SchemaNotMigrated) else UNAVAILABLE
