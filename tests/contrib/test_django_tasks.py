@@ -200,6 +200,7 @@ async def test_broken_task_is_retried_and_logged_but_a_missing_one_loses_no_atte
     (record,) = [one for one in caplog.records if hasattr(one, "job_id")]
     assert "tests.contrib.gone" in record.getMessage()
     assert record.exc_info
+    assert "client.task" not in caplog.text
 
 
 def test_result_of_an_unknown_or_foreign_job_does_not_exist(jobs: Any, site: Any) -> None:

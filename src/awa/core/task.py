@@ -289,7 +289,8 @@ class Tasks:
     def unknown(self, kind: str) -> UnknownJobKind:
         """Return the error for an unknown kind, with the most similar known one."""
         close = nearest(kind, self._by_kind)
-        hint = f"did you mean {close!r}?" if close else "register it with client.task(…)"
+        step = "register it with client.task(…)" if self.knows_all else "check its import path"
+        hint = f"did you mean {close!r}?" if close else step
         return UnknownJobKind(f"no handler is registered for kind {kind!r}", hint=hint)
 
     def of_type(self, args_type: type[Any]) -> Task[Any] | None:

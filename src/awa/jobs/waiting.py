@@ -209,7 +209,7 @@ class Waiters:
             await listener.open("jobs/listen")
             async with self._client.connection() as conn:
                 await run.rows(conn, "jobs/ping", {"message": test_message})
-            await listener.lost.wait()
+            await listener.wait_until_lost()
         finally:
             self._use(None)
             await listener.close()

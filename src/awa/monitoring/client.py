@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from time import perf_counter
-from typing import Any
+from typing import Any, Final
 
 from awa.core.db import migrate
-from awa.core.db.reading import run_query
-from awa.core.engine import runtimes
 from awa.core.errors import AwaError
 from awa.monitoring import diagnosis
 from awa.toolkit.client import ClientBase
+
+# Right after a start or a deploy, a maintenance process needs a moment to become the leader.
+ELECTION_MAX_S: Final = 3.0
+ELECTION_POLL_S: Final = 0.2
 
 
 class MonitoringMethods(ClientBase):
@@ -21,29 +24,31 @@ class MonitoringMethods(ClientBase):
 
         Never raises AwaError.
         """
+        until_s = perf_counter() + ELECTION_MAX_S
+        while True:
+            seen = await self._read_health()
+            electing = seen.get("maintenance") and diagnosis.NO_LEADER in seen["problems"]
+            if not electing or perf_counter() > until_s:
+                return seen
+            await asyncio.sleep(ELECTION_POLL_S)
+
+    async def _read_health(self) -> dict[str, Any]:
         seen: dict[str, Any] = {"healthy": False, "problems": []}
         began_s = perf_counter()
         try:
             async with self.connection() as conn:
                 seen["pending_migrations"] = await migrate.pending(conn)
                 seen["server_version"] = conn.info.server_version
-                if not seen["pending_migrations"]:
-                    counts = await run_query(
-                        conn, runtimes.counts_query(self.settings.stale_after_s)
-                    )
+                if pending := ", ".join(seen["pending_migrations"]):
+                    seen["problems"] = [f"The schema lacks {pending}. Run: awa migrate"]
+                else:
+                    counts, found = await diagnosis.missing_roles(conn, self.settings.stale_after_s)
+                    seen["problems"] = [finding.title for finding in found]
                     seen["workers"] = counts["workers"]
                     seen["maintenance"] = counts["maintenance"]
         except AwaError as problem:
             seen["problems"].append(str(problem))
             return seen
         seen["database_ms"] = round((perf_counter() - began_s) * 1e3, 3)
-        seen["problems"] = _problems(seen)
         seen["healthy"] = not seen["problems"]
         return seen
-
-
-def _problems(seen: dict[str, Any]) -> list[str]:
-    if seen["pending_migrations"]:
-        return [f"The schema lacks {', '.join(seen['pending_migrations'])}. Run: awa migrate"]
-    missing = {diagnosis.NO_WORKER: seen["workers"], diagnosis.NO_LEADER: seen["maintenance"]}
-    return [problem for problem, running in missing.items() if not running]

@@ -33,7 +33,6 @@ VERY_OLD_TRANSACTION_S: Final = 60 * 60
 LARGE_SLOT_BYTES: Final = 3 * 1024**3
 
 NO_LEADER: Final = "No maintenance leader is running"
-NO_WORKER: Final = "No worker is running"
 
 PAUSED_MAX_ROWS: Final = 1_000
 RUNNING_MAX_ROWS: Final = 10_000
@@ -49,6 +48,18 @@ async def examine(
         facts = await run_queries(conn, queries(stale_after_s))
         waiting = await queues.whole_backlog(conn, None, facts["lanes"])
     return findings(facts, waiting)
+
+
+async def missing_roles(conn: Connection, stale_after_s: float) -> tuple[Row, list[Finding]]:
+    """Return the numbers of runtimes, and the findings about a missing worker or leader.
+
+    This reads no jobs, so a probe can call it often.
+    """
+    every = queries(stale_after_s)
+    needed = ("now", "runtimes", "trouble", "leader", "statistics")
+    facts = await run_queries(conn, {name: every[name] for name in needed})
+    found = (*_runtimes(facts, {}), *_maintenance(facts))
+    return facts["runtimes"], [one for one in found if one.code in {"no_workers", "no_leader"}]
 
 
 def queries(stale_after_s: float) -> dict[str, Query[Any]]:
@@ -163,7 +174,7 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
         yield Finding(
             "no_workers",
             Severity.PROBLEM if ready.jobs else Severity.WARNING,
-            NO_WORKER,
+            "No worker is running",
             f"Waiting jobs: {ready.words()}.",
             "Start a worker with your tasks.",
             "awa worker run MODULE:CLIENT",

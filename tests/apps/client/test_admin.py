@@ -1,14 +1,17 @@
 """Methods for single jobs and queues; a change that the present state forbids is rejected."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from uuid import uuid4
 
 import psycopg
 import pytest
 
 import awa
+from awa.core.engine import leases, runtimes
 from awa.core.query import walk
 from awa.testing import drain
 from tests.fixtures.engine import World
@@ -234,6 +237,21 @@ async def test_health_check_names_missing_roles(client: awa.AsyncClient) -> None
     seen = await client.health_check()
     assert (seen["workers"], seen["maintenance"]) == (1, 0)
     assert "maintenance" in seen["problems"][0]
+
+
+async def test_health_check_needs_a_leader_and_not_only_a_candidate(
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.monitoring.client.ELECTION_MAX_S", 0)
+    async with client.connection() as conn:
+        await runtimes.register(conn, runtime := uuid4(), ["worker", "maintenance"], {})
+        await conn.execute("UPDATE awa.runtimes SET heartbeat_at = now() + interval '1 hour'")
+        assert (await client.health_check())["problems"] == ["No maintenance leader is running"]
+        monkeypatch.setattr("awa.monitoring.client.ELECTION_MAX_S", 300)
+        checking = asyncio.create_task(client.health_check())
+        await asyncio.wait([checking], timeout=0.5)  # it waits for the election
+        await leases.take(conn, leases.LEASE_NAME, runtime, ttl_s=300)
+        assert (await checking)["healthy"]
 
 
 async def test_health_check_reports_an_unreachable_database() -> None:

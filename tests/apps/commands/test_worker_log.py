@@ -17,10 +17,19 @@ async def mail(job):
     if job.args["to"] == "nobody":
         raise ConnectionError("refused")
 """
+NOISE = """
+import threading, warnings, weakref
+warnings.warn("outdated")
+log.warning("before logging is configured")
+thread = threading.Thread(target=lambda: 1 / 0)
+thread.start()
+thread.join()
+weakref.ref(gone := {1}, lambda _: 1 / 0), (gone := None)
+"""
 
 
 def test_worker_with_json_log_writes_only_json(awa: Awa, start: Start, tmp_path: Path) -> None:
-    (tmp_path / "shop.py").write_text(MODULE)
+    (tmp_path / "shop.py").write_text(MODULE + NOISE)
     for name in ("ada", "nobody"):
         awa("enqueue", "--kind", "mail", "--args", json.dumps({"to": name}))
     program = start("worker", "run", "shop:client", "--log-format", "json")
@@ -32,7 +41,9 @@ def test_worker_with_json_log_writes_only_json(awa: Awa, start: Start, tmp_path:
     assert "stopped" in ran.document
     lines = [begun, ran.document, *(json.loads(line) for line in ran.err.splitlines())]
     assert {"time", "level", "logger", "message"} <= set.intersection(*map(set, lines))
-    sent = [line for line in lines if line["logger"] == "shop"]
+    assert any("UserWarning: outdated" in line["message"] for line in lines)
+    assert sum("ZeroDivisionError" in line.get("traceback", "") for line in lines) == 2
+    sent = [line for line in lines if "to" in line]
     assert [(one["message"], one["level"], one["to"]) for one in sent] == [
         ("sending", "INFO", "ada"),
         ("sending", "INFO", "nobody"),

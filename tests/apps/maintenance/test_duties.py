@@ -1,6 +1,7 @@
 """Each duty of the leader, run at a time that the test sets."""
 
 from datetime import UTC, datetime, timedelta
+from time import monotonic
 from typing import Any
 from uuid import UUID, uuid4
 
@@ -13,9 +14,9 @@ from awa.batch import metrics
 from awa.batch.runner import retention
 from awa.batch.submit import submit
 from awa.callbacks import service as callbacks
+from awa.core.engine import clock, runtimes
 from awa.core.engine import duties as engine
 from awa.core.engine import metrics as engine_metrics
-from awa.core.engine import runtimes
 from awa.core.engine.claim import claim
 from awa.core.engine.duties import rescue
 from awa.core.engine.finish import Ending, finish
@@ -76,12 +77,27 @@ async def test_rescue_retries_the_attempts_of_a_silent_runtime(
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a'), awa.enqueue('b')")
     await claimed_by(conn, uuid4())
-    rescue = engine.rescue_duty(Settings(runtime_stale_s=30))
+    rescue = engine.rescue_duty(Settings(), clock.DatabaseClock())
     assert await rescue(conn, now + timedelta(seconds=20)) == 0
     assert await rescue(conn, now + timedelta(seconds=60)) == 2
     assert await rescue(conn, now + timedelta(seconds=60)) == 0
     assert await one(conn, "SELECT count(*) FROM awa.jobs WHERE state = 'retryable'") == 2
     assert await one(conn, "SELECT state FROM awa.runtimes") == "dead"
+
+
+async def test_forward_jump_of_the_clock_leaves_time_for_a_heartbeat(
+    conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    duty = {d.name: d.run_once for d in duties(Settings(runtime_stale_s=600))}
+    await conn.execute("SELECT awa.enqueue('a')")
+    await claimed_by(conn, uuid4())
+    await duty["restore"](conn, None)
+    # To the leader, this looks as if the database had skipped an hour.
+    monkeypatch.setattr(clock, "monotonic", lambda: monotonic() - 3600)
+    await conn.execute("UPDATE awa.runtimes SET heartbeat_at = heartbeat_at - interval '1 hour'")
+    assert [await duty["rescue"](conn, None) for _ in range(2)] == [0, 0]
+    monkeypatch.setattr(clock, "monotonic", lambda: monotonic() - 3000)
+    assert await duty["rescue"](conn, None) == 1
 
 
 async def test_rescue_logs_the_jobs_whose_worker_died(
@@ -90,7 +106,9 @@ async def test_rescue_logs_the_jobs_whose_worker_died(
     await conn.execute("SELECT awa.enqueue('again'), awa.enqueue('once', max_attempts => 1)")
     await claimed_by(conn, uuid4())
     async with conn.transaction():
-        await engine.rescue_duty(Settings(runtime_stale_s=30))(conn, now + timedelta(seconds=60))
+        await engine.rescue_duty(Settings(), clock.DatabaseClock())(
+            conn, now + timedelta(seconds=60)
+        )
     lines = {
         record.kind: (record.levelname, record.getMessage())
         for record in caplog.records

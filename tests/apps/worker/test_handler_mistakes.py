@@ -119,13 +119,23 @@ async def test_last_attempts_are_not_claimed_in_advance(
 ) -> None:
     started = asyncio.Event()
 
-    @client.task(max_attempts=max_attempts)
+    @client.task
     async def wait() -> None:
         started.set()
         await asyncio.Event().wait()
 
     for _ in range(5):
-        await wait.enqueue()
+        await wait.options(max_attempts=max_attempts).enqueue()
     await client.start([("default", 2)], roles=["worker"])
     await started.wait()
     assert worker_of(client).queues["default"].slots.goes_ahead is in_advance
+
+
+async def test_queue_of_a_task_with_one_attempt_never_claims_in_advance(
+    client: awa.AsyncClient, worker_of: Any
+) -> None:
+    client.task(dict, kind="once", max_attempts=1)(lambda job: None)
+    client.task(dict, kind="quick")(lambda job: None)
+    await client.start(["default", "other"], roles=["worker"])
+    await client.wait_job(await client.insert({}, kind="quick"))
+    assert [loop.slots.goes_ahead for loop in worker_of(client).queues.values()] == [False, True]

@@ -140,7 +140,7 @@ async def test_jobs_of_a_claim_with_a_lost_result_are_returned_and_run(
 
 
 async def test_result_that_cannot_be_stored_does_not_block_the_others(
-    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The job ends without its metadata."""
 
@@ -172,6 +172,7 @@ async def test_result_that_cannot_be_stored_does_not_block_the_others(
         seen = await client.get_job(job.id)
         if n == 5:
             assert (seen.state, seen.errors[0]["kind"]) == (awa.JobState.RETRYABLE, "Unstorable")
+            assert 'raise RuntimeError("poison")' in caplog.text
         else:
             assert seen.state is awa.JobState.COMPLETED
             assert seen.metadata == ({} if n == 3 else {"poison": n})

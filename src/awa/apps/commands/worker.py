@@ -4,7 +4,7 @@ import atexit
 import gc
 import importlib
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
 from pathlib import Path
@@ -27,7 +27,7 @@ from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db.migrate import wait_for_migration
 from awa.core.errors import AwaError, NoDatabase, ValidationError, nearest, no_database
 from awa.core.metrics import read_metrics
-from awa.toolkit.cli.logs import LogFormatOption, configure_logging
+from awa.toolkit.cli.logs import LogFormatOption, configure_logging, format_python_messages
 from awa.toolkit.cli.options import URL_VARIABLES, options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import Session, database, run_client, set_database_url
@@ -198,9 +198,7 @@ def run(
             supervise(options, processes, health)
             return
         stack.enter_context(report_errors(link, debug=options.debug))
-        found = _load_application(
-            client, partial(configure_logging, log_format, debug=options.debug)
-        )
+        found = _load_application(client, log_format, debug=options.debug)
         specs = _queues(found, given) if "worker" in wanted else []
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
@@ -259,12 +257,15 @@ async def work(
     stop.leave()
 
 
-def _load_application(spec: str, set_up_log: Callable[[], None]) -> AsyncClient:
+def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) -> AsyncClient:
     """Import the client and configure the log, here and in each process of its pool."""
+    before_import = partial(format_python_messages, log_format)
+    set_up_log = partial(configure_logging, log_format, debug=debug)
+    before_import()
     client = load_client(spec)
     set_up_log()
     import_module = partial(importlib.import_module, spec.partition(":")[0])
-    client.tasks.process_setup += [import_module, set_up_log]
+    client.tasks.process_setup += [before_import, import_module, set_up_log]
     return client
 
 

@@ -19,6 +19,7 @@ from awa.callbacks import service as callbacks
 from awa.core.db.pool import Pool, pool_like
 from awa.core.engine import duties as engine
 from awa.core.engine import metrics, results, statistics_duty
+from awa.core.engine.clock import DatabaseClock
 from awa.core.engine.idle import Sleeper
 from awa.core.engine.leases import Duty, LeaseLost
 from awa.core.settings import Settings
@@ -53,13 +54,14 @@ ONCE = sys.maxsize
 
 def duties(settings: Settings) -> tuple[Duty, ...]:
     """Return the duties with their intervals."""
+    clock = DatabaseClock()
     return (
         Duty("promotion", 0.2, engine.BOUND_PROMOTED, engine.promote_due),
         Duty("admission", 0.5, engine.BOUND_KEYS, engine.admission_duty()),
         Duty("unknown-kinds", 10.0, ONCE, engine.check_unknown_kinds),
         Duty("cron", 0.5, cron.BOUND_SCHEDULES, cron.fire),
         Duty("cron-retirement", 10.0, ONCE, cron.retire),
-        Duty("rescue", 1.0, engine.BOUND_ATTEMPTS, engine.rescue_duty(settings)),
+        Duty("rescue", 1.0, engine.BOUND_ATTEMPTS, engine.rescue_duty(settings, clock)),
         Duty("callback-time-outs", 1.0, callbacks.BOUND_TIME_OUTS, callbacks.time_out_due),
         Duty("ageing", 5.0, ONCE, engine.ageing_duty(settings)),
         Duty("cursors", 1.0, engine.BOUND_LANES, engine.advance_some_cursors),
@@ -94,7 +96,7 @@ def duties(settings: Settings) -> tuple[Duty, ...]:
         ),
         Duty("session-retention", 60.0, engine.BOUND_SESSIONS, engine.delete_expired_sessions),
         Duty("runtime-retention", 300.0, engine.BOUND_RUNTIMES, engine.delete_old_runtimes),
-        Duty("restore", 60.0, ONCE, engine.repair_after_restore),
+        Duty("restore", 60.0, ONCE, engine.restore_duty(clock)),
         Duty("gauges", 5.0, ONCE, monitoring.update_periodic_gauges),
         Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
     )

@@ -231,6 +231,7 @@ class Finisher:
             return  # nothing can be left out: a rescue ends it when this process ends
         attempt.changes, attempt.unsaved = None, False
         if error is not None:
+            self._failures.add_unrecorded(_failures(endings, (), {}))
             sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
             ending = ending._replace(error={"error": sentence, "kind": _UNSTORABLE})
         await self._send([_Ended(attempt, ending, endings[0].busy_s)])

@@ -68,7 +68,7 @@ class Listening:
                 retry.succeeded()
                 if works:
                     silent.reset()
-                    await self._listener.lost.wait()
+                    await self._listener.wait_until_lost()
                 self._set_listener(None)
                 await self._listener.close()
                 if not works:

@@ -16,6 +16,7 @@ from awa.apps.worker.runners import Runners
 from awa.apps.worker.slots import SharedSlots, Slots
 from awa.apps.worker.status import QueueStatus
 from awa.apps.worker.unknown_kinds import UnknownKinds, is_missing
+from awa.core.checks import QUEUE_DEFAULT
 from awa.core.db.errors import RuntimeGone, is_lost_connection
 from awa.core.db.pool import connection
 from awa.core.engine import metrics
@@ -57,7 +58,10 @@ class QueueLoop:
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
         self._problem: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
-        self._may_go_ahead = self._rate is None and shared is None
+        once = {
+            t.queue or QUEUE_DEFAULT for t in worker.tasks if t.defaults.get("max_attempts") == 1
+        }
+        self._may_go_ahead = self._rate is None and shared is None and self.queue not in once
         self.slots.goes_ahead = self._may_go_ahead
 
     async def run(self) -> None:

@@ -10,11 +10,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import psycopg
 
 from awa.core.db import run
+from awa.core.db.silence import response_limit
+from awa.core.errors import AwaError
+from awa.core.waiting import wait
+
+PING_INTERVAL_S: Final = 60.0
 
 Connect: TypeAlias = Callable[[], Awaitable[psycopg.AsyncConnection[Any]]]
 OnNotify: TypeAlias = Callable[[str, str], None]
@@ -43,10 +48,21 @@ class Listener:
         self._connection = connection
         connection.add_notify_handler(lambda n: self._on_notify(n.channel, n.payload))
         try:
-            await self.execute(statement)
+            with response_limit(connection):
+                await self.execute(statement)
         except BaseException:
             await self.close()
             raise
+
+    async def wait_until_lost(self) -> None:
+        """Wait until the connection is closed or no longer responds."""
+        while not await wait(self.lost, PING_INTERVAL_S) and self._connection is not None:
+            try:
+                # The ping waits for a running call, so the limit also ends one that hangs.
+                with response_limit(self._connection):
+                    await self.execute("db/now")
+            except (AwaError, psycopg.Error):
+                self.lost.set()
 
     async def execute(
         self, statement: str, params: Mapping[str, Any] | None = None

@@ -1,4 +1,4 @@
-"""A connection pool that knows why it can't connect.
+"""A connection pool that knows why it can't connect, and replaces silent connections.
 
 psycopg's pool logs each failed attempt, and its error only says that no connection became available
 in time. The errors of Awa's pools name the cause, so these log messages become debug messages.
@@ -6,12 +6,18 @@ in time. The errors of Awa's pools name the cause, so these log messages become 
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from functools import cached_property
 from typing import Any, Final
-from weakref import WeakValueDictionary
+from weakref import WeakValueDictionary, ref
 
 import psycopg
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
+
+from awa.core.db import silence
+from awa.core.db.errors import translate
+from awa.core.errors import AwaError
 
 # The first argument of these messages is the pool's name or the connection.
 _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding closed connection")
@@ -25,6 +31,13 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
 
     problem: Exception | None = None
     """Why the latest attempt to connect failed or hasn't ended yet. None after a success."""
+    _checking: asyncio.Task[None] | None = None
+
+    async def close(self, timeout: float = 5.0) -> None:  # noqa: ASYNC109
+        """Stop checking the connections, and close them."""
+        if self._checking is not None:
+            self._checking.cancel()
+        await super().close(timeout)
 
     async def _connect(
         self,
@@ -38,7 +51,29 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
             self.problem = problem
             raise
         self.problem = None
+        if self._checking is None and not self.closed:
+            self._checking = asyncio.create_task(_keep_checking(ref(self)), name="awa-silence")
+        self._silence.connections.add(conn)
         return conn
+
+    @cached_property
+    def _silence(self) -> silence.SilenceCheck:
+        return silence.SilenceCheck()
+
+    async def _check_silence(self) -> None:
+        try:
+            await self._silence.run(super()._connect, self._pool)
+        except (AwaError, psycopg.Error) as problem:
+            silence.log.warning(
+                "a statement has no response yet, and checking on it failed: %s", translate(problem)
+            )
+
+
+async def _keep_checking(weak: ref[OwnPool]) -> None:
+    while (pool := weak()) is not None:
+        await pool._check_silence()
+        del pool  # so that a pool that nobody has closed can be collected
+        await asyncio.sleep(silence.CHECK_INTERVAL_S)
 
 
 class FailFastPool(OwnPool):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import select
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -23,6 +22,7 @@ from awa.core.db import run
 from awa.core.db.errors import mapped_errors, translate
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import FailFastPool, OwnPool
+from awa.core.db.silence import backend_start_s, has_input, response_limit
 from awa.core.errors import ValidationError
 
 CONNECT_TIMEOUT_S = 10.0
@@ -125,10 +125,12 @@ async def _configure(conn: psycopg.AsyncConnection[Any], *, private: bool) -> No
     """
     register_loaders(conn)
     await conn.set_isolation_level(IsolationLevel.READ_COMMITTED)
-    if private:
-        await run.row(conn, "db/pin_search_path", {"pid": conn.info.backend_pid})
-    session = await run.row(conn, "db/begin_session", {"pid": conn.info.backend_pid})
-    if session is not None and session["isolation"] not in READ_COMMITTED:
+    with response_limit(conn):
+        if private:
+            await run.row(conn, "db/pin_search_path", {"pid": conn.info.backend_pid})
+        (session,) = await run.rows(conn, "db/begin_session", {"pid": conn.info.backend_pid})
+    backend_start_s[conn] = session["start_s"]
+    if session["isolation"] not in READ_COMMITTED:
         run.needs_transaction.add(conn)
 
 
@@ -192,7 +194,7 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
                 raise
             raise translate(problem) from timeout
         try:
-            if not _has_input(conn):
+            if not has_input(conn):
                 return conn
             await pool.check_connection(conn)
             return conn
@@ -201,18 +203,6 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
         except BaseException:
             await pool.putconn(conn)
             raise
-
-
-def _has_input(conn: psycopg.AsyncConnection[Any]) -> bool:
-    """Return whether an idle connection has received something, without a round trip.
-
-    Raises psycopg.OperationalError if it is closed.
-    """
-    if not hasattr(select, "poll"):  # Windows
-        return bool(select.select([conn.fileno()], (), (), 0)[0])
-    poller = select.poll()
-    poller.register(conn.fileno(), select.POLLIN)
-    return bool(poller.poll(0))
 
 
 # A worker has a small pool of its own, because handlers may use all connections of the client's

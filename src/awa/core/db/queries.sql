@@ -175,7 +175,7 @@ SELECT to_regclass('awa.schema_migrations') IS NOT NULL AS found
 
 
 -- name: begin_session
--- Sets what the client relies on, and returns the default isolation level.
+-- Sets what the client relies on, and returns the default isolation level and the session's start.
 -- params: pid (the server process, as the driver knows it)
 -- Behind a pooler, the driver knows another process id. PgBouncer restores the first three settings
 -- for each client. It doesn't restore the others, so they would reach other programs. A database
@@ -190,7 +190,32 @@ SELECT set_config('client_encoding', CASE current_setting('server_encoding')
             ELSE current_setting('default_transaction_isolation') END AS isolation,
        CASE WHEN pg_backend_pid() = %(pid)s
             THEN set_config('IntervalStyle', 'postgres', false) || set_config('jit', 'off', false)
-                 || set_config('idle_session_timeout', '0', false) END AS own
+                 || set_config('idle_session_timeout', '0', false) END AS own,
+       (SELECT extract(epoch FROM a.backend_start)::float8
+          FROM pg_stat_get_activity(pg_backend_pid()) a WHERE a.pid = %(pid)s) AS start_s
+
+
+-- name: is_working
+-- Returns whether the server may be running a session's statement, or has only just finished it.
+-- params: pid, start_s (as in begin_session), age_s (the statement is older than this)
+-- Behind a pooler, start_s is null, and any sufficiently old statement of the role may be the one.
+SELECT EXISTS (
+    SELECT FROM pg_stat_activity a, make_interval(secs => %(age_s)s) age
+     WHERE a.datname = current_database() AND a.usename = session_user
+       AND a.pid <> pg_backend_pid() AND a.backend_type IS DISTINCT FROM 'walsender'
+       AND CASE WHEN %(start_s)s::float8 IS NULL
+                THEN coalesce(least(a.xact_start, a.query_start) < now() - age,
+                              a.state IS DISTINCT FROM 'idle')  -- activity isn't visible
+                ELSE a.pid = %(pid)s AND extract(epoch FROM a.backend_start)::float8 = %(start_s)s
+           END
+       AND (a.wait_event_type IS DISTINCT FROM 'Client' OR a.state_change > now() - age))
+
+
+-- name: end_session
+-- Ends the session of a lost connection, so that it keeps no locks and runs no delayed statement.
+-- params: pid, start_s (as in begin_session)
+SELECT pg_terminate_backend(a.pid) FROM pg_stat_activity a
+ WHERE a.pid = %(pid)s AND extract(epoch FROM a.backend_start)::float8 = %(start_s)s
 
 
 -- name: pin_search_path

@@ -12,6 +12,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine import metrics
+from awa.core.engine.clock import DatabaseClock
 from awa.core.engine.leases import RunOnce
 from awa.core.engine.limited import admit_waiting
 from awa.core.settings import Settings
@@ -156,18 +157,28 @@ async def rescue(
     return Rescued(**found)
 
 
-def rescue_duty(settings: Settings) -> RunOnce:
+def rescue_duty(settings: Settings, clock: DatabaseClock) -> RunOnce:
     """Return the duty that rescues attempts."""
 
     async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        done = await rescue(
-            conn, stale_after_s=settings.runtime_stale_s, max_attempts=BOUND_ATTEMPTS, now=now
-        )
+        now = now or await clock.read(conn)
+        stale_s = settings.runtime_stale_s + clock.jumped_s(settings.runtime_stale_s)
+        done = await rescue(conn, stale_after_s=stale_s, max_attempts=BOUND_ATTEMPTS, now=now)
         metrics.rescued(*done)
         if done.attempts_rescued or done.deadlines_passed:
             metrics.rescued_jobs(await run.value(conn, "engine/rescued_jobs") or ())
         # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
         return max(done.attempts_rescued, done.deadlines_passed)
+
+    return run_once
+
+
+def restore_duty(clock: DatabaseClock) -> RunOnce:
+    """Return the duty that repairs a restored database and watches its clock."""
+
+    async def run_once(conn: Connection, now: datetime | None = None) -> int:
+        await clock.read(conn)  # the rescue runs rarely, but needs a reading from before a jump
+        return await repair_after_restore(conn, now)
 
     return run_once
 

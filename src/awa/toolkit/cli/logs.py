@@ -8,9 +8,12 @@ import json
 import logging
 import os
 import sys
+import threading
+import warnings
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from enum import StrEnum
+from functools import partial
 from multiprocessing import current_process
 from typing import Annotated, Any, Final
 
@@ -51,6 +54,7 @@ def configure_logging(log_format: LogFormat | None = None, *, debug: bool = Fals
     AWA_LOG_LEVEL sets the level. If the application has configured handlers, it only changes the
     level of Awa's messages, and `log_format` the format of what goes to the console.
     """
+    format_python_messages(log_format)
     named = os.environ.get(LEVEL_VARIABLE)
     level = logging.getLevelNamesMapping().get((named or "INFO").upper(), logging.INFO)
     root = logging.getLogger()
@@ -70,6 +74,32 @@ def configure_logging(log_format: LogFormat | None = None, *, debug: bool = Fals
         shape = JsonFormatter() if log_format is LogFormat.JSON else _text_formatter()
         for handler in _console_handlers():
             handler.setFormatter(shape)
+
+
+def format_python_messages(log_format: LogFormat | None) -> None:
+    """Format what Python writes to stderr as JSON, such as warnings and the exceptions of threads.
+
+    This adds no handler, so it can be called before importing the application, whose own hooks win.
+    """
+    if log_format is not LogFormat.JSON or (stderr := logging.lastResort) is None:
+        return
+    stderr.setFormatter(JsonFormatter())
+
+    def on_warning(message: object, category: type, filename: str, lineno: int, *_: object) -> None:
+        text = f"{filename}:{lineno}: {category.__name__}: {message}"
+        stderr.handle(logging.LogRecord("py.warnings", logging.WARNING, "", 0, text, (), None))
+
+    def on_exception(text: str, args: Any) -> None:
+        if args.exc_type is not SystemExit:
+            error = args.exc_type, args.exc_value, args.exc_traceback
+            stderr.handle(logging.LogRecord("py.exceptions", logging.ERROR, "", 0, text, (), error))
+
+    if getattr(warnings.showwarning, "__module__", None) in {"warnings", "_py_warnings"}:
+        warnings.showwarning = on_warning  # type: ignore[assignment]
+    if threading.excepthook is threading.__excepthook__:
+        threading.excepthook = partial(on_exception, "a thread ended with an exception")
+    if sys.unraisablehook is sys.__unraisablehook__:
+        sys.unraisablehook = partial(on_exception, "Python ignored an exception")
 
 
 def _text_formatter() -> logging.Formatter:

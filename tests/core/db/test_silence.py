@@ -1,0 +1,159 @@
+"""Connections that stay open but deliver nothing are replaced. Slow statements aren't affected."""
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Any
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+import awa
+from awa.core.db import listener, run, silence
+from awa.core.db.pool import connect, connection, open_pool
+from awa.core.db.run import Connection
+from tests.core.db.test_lost_connections import fill
+
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="needs TCP_INFO"),
+    pytest.mark.timeout(120),
+]
+
+
+class Proxy:
+    """A TCP proxy whose current connections can begin to drop all data."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self.url = ""
+        self.hang_at: bytes | None = None
+        self.writers: list[asyncio.StreamWriter] = []
+        self._server = host, port
+        self._hung: set[asyncio.StreamWriter] = set()
+
+    def hang(self) -> None:
+        self._hung.update(self.writers)
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        host, port = self._server
+        responses, requests = await (
+            asyncio.open_unix_connection(f"{host}/.s.PGSQL.{port}")
+            if host.startswith("/")
+            else asyncio.open_connection(host, port)
+        )
+        self.writers += writer, requests
+        await asyncio.gather(self._copy(reader, requests), self._copy(responses, writer))
+
+    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError):
+            while data := await reader.read(65536):
+                if self.hang_at and self.hang_at in data:
+                    self.hang()
+                if writer not in self._hung:
+                    writer.write(data)
+        if writer not in self._hung:
+            writer.close()
+
+
+@pytest.fixture
+async def proxy(
+    database_url: str, conn: Connection, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Proxy]:
+    monkeypatch.setattr(silence, "CHECK_INTERVAL_S", 0.1)
+    monkeypatch.setattr(silence, "SILENT_AFTER_S", 0.2)
+    made = Proxy(conn.info.host, conn.info.port)
+    server = await asyncio.start_server(made.serve, "127.0.0.1", 0)
+    port = server.sockets[0].getsockname()[1]
+    made.url = make_conninfo(database_url, host="127.0.0.1", port=port, sslmode="disable")
+    yield made
+    server.close()
+    for writer in made.writers:
+        writer.close()
+
+
+async def test_worker_continues_on_new_connections(proxy: Proxy, database_url: str) -> None:
+    async with awa.AsyncClient(proxy.url, listen=False) as worker:
+
+        @worker.task
+        async def work() -> None:
+            proxy.hang()
+
+        await worker.start(["default"], roles=["worker"])
+        async with awa.AsyncClient(database_url) as client:
+            for _ in range(2):
+                job = await client.wait_job(await client.insert(work.draft()), timeout=60)
+                assert (job.state, job.attempt) == ("completed", 1)
+        await worker.shutdown()
+
+
+@pytest.mark.parametrize("pooler", [False, True])
+async def test_one_call_fails_and_idle_connections_are_replaced(
+    proxy: Proxy, conn: Connection, caplog: pytest.LogCaptureFixture, pooler: bool
+) -> None:
+    async with open_pool(proxy.url) as pool:
+        await fill(pool, 3)
+        async with connection(pool) as lost:
+            await lost.execute("SELECT pg_advisory_lock(1)")
+            if pooler:
+                silence.backend_start_s[lost] = None
+            proxy.hang()
+            with pytest.raises(awa.DatabaseError):
+                await run.rows(lost, "db/now")
+        assert "hasn't responded" in caplog.text
+        async with connection(pool) as new:
+            await new.execute("SELECT")
+        if not pooler:  # the lost session has ended
+            await conn.execute("SELECT pg_advisory_lock(1)")
+
+
+@pytest.mark.parametrize("pooler", [False, True])
+async def test_statement_that_waits_for_a_lock_continues(
+    proxy: Proxy, conn: Connection, monkeypatch: pytest.MonkeyPatch, pooler: bool
+) -> None:
+    decide, decisions = silence._is_lost, asyncio.Queue[bool]()
+
+    async def recorded(*args: Any) -> bool:
+        decisions.put_nowait(lost := await decide(*args))
+        return lost
+
+    monkeypatch.setattr(silence, "_is_lost", recorded)
+    monkeypatch.setattr(silence, "SILENT_AFTER_S", 3600)
+    await conn.execute("SELECT pg_advisory_lock(1)")
+    async with open_pool(proxy.url) as pool, connection(pool) as slow:
+        if pooler:
+            silence.backend_start_s[slow] = None
+        blockers = f"SELECT unnest(pg_blocking_pids({slow.info.backend_pid}))"
+        waiting = asyncio.create_task(slow.execute("SELECT pg_advisory_lock(1)"))
+        while not await run.rows_of(conn, blockers):
+            pass
+        monkeypatch.setattr(silence, "SILENT_AFTER_S", 0.2)
+        assert not await decisions.get()
+        await conn.execute("SELECT pg_advisory_unlock(1)")
+        await waiting
+
+
+async def test_session_with_a_reused_process_id_is_not_ended(conn: Connection) -> None:
+    earlier = {"pid": conn.info.backend_pid, "start_s": 1.0}
+    assert await run.rows(conn, "db/end_session", earlier) == []
+
+
+async def test_connecting_fails_if_only_the_login_succeeds(
+    proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(silence, "RESPONSE_MAX_S", 0.1)
+    proxy.hang_at = b"begin_session"
+    with pytest.raises(awa.DatabaseError):
+        await connect(proxy.url)
+
+
+async def test_idle_listener_notices_the_silence(
+    proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    idle = listener.Listener(lambda: connect(proxy.url), lambda *_: None)
+    await idle.open("worker/listen")
+    monkeypatch.setattr(listener, "PING_INTERVAL_S", 0.1)
+    monkeypatch.setattr(silence, "RESPONSE_MAX_S", 0.1)
+    proxy.hang()
+    await idle.wait_until_lost()
+    assert not idle.connected
+    await idle.close()
