@@ -60,7 +60,7 @@ async def test_fast_completion_ends_unique_jobs_with_the_general_function(world:
 async def test_fast_completion_reports_lost_attempts_of_unique_jobs(world: World) -> None:
     jobs = await claimed(world, 4, 0, 1)
     await world.cancel_running([jobs[0].job_id, jobs[2].job_id])
-    attempts = [(job.lane_id, job.lane_seq, job.claim_no) for job in jobs]
+    attempts = [(job.lane_id, job.claim_no, job.lane_seq) for job in jobs]
     lost = await complete(world.conn, world.runtime_id, *zip(*attempts, strict=True))
     assert lost == {jobs[0].lane_seq, jobs[2].lane_seq}
 
