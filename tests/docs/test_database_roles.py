@@ -41,7 +41,9 @@ ACTIONS = {
     ],
     "read the secret of plan tokens": ["TABLE awa.plan_secret"],
     "truncate old partitions": ["TRUNCATE awa.job_results_0"],
+    "rewrite the items of operations": ["UPDATE awa.batch_operation_items SET reason = 'x'"],
     "rewrite the audit trail": [
+        "UPDATE awa.batch_operations SET max_jobs = 1",
         "UPDATE awa.batch_operation_events SET actor = 'eve'",
         "DELETE FROM awa.batch_operation_events",
         "TRUNCATE awa.batch_operation_events",
@@ -118,6 +120,34 @@ async def test_recent_events_outlive_a_purge_and_name_the_real_login(granted: st
             "SELECT to_state, login = session_user FROM awa.batch_operation_events ORDER BY id"
         )
         assert await found.fetchall() == [("pending", True), ("forged", True), ("purged", True)]
+
+
+async def test_operator_cannot_change_an_operation_without_a_trace(granted: str) -> None:
+    async with as_role(granted, "jobs_operator") as client, client.connection() as conn:
+        await client.insert(NOTHING, kind="a")
+        assert await client.drain_queue("default") == 1
+        assert not may(granted, "operator", "UPDATE awa.batch_operations SET processed = 0")
+        assert (await conn.execute("UPDATE awa.pending_items SET reason = 'x'")).rowcount == 0
+        await conn.execute("""
+            DELETE FROM awa.batch_operation_items;
+            SELECT awa.submit_batch_operation('cancel', '{"queue": "q"}', '{}');
+            UPDATE awa.batch_operations SET state = 'cancelling' WHERE state = 'pending';
+            INSERT INTO awa.batch_operation_events (id, operation_id, actor, to_state, reason)
+            OVERRIDING SYSTEM VALUE VALUES (-1, gen_random_uuid(), 'ada', 'pending', 'first');
+            INSERT INTO awa.batch_operation_holds (held_by, held_login) VALUES ('ada', 'ada')""")
+        found = await conn.execute("""
+            SELECT array_agg(reason ORDER BY id) FILTER (WHERE reason !~ 'drained'),
+                   (SELECT held_login = session_user FROM awa.batch_operation_holds)
+              FROM awa.batch_operation_events""")
+        assert await found.fetchone() == (["deleted items", "changed with SQL", "first"], True)
+
+
+def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:
+    with psycopg.connect(granted, autocommit=True) as owner:
+        owner.execute("ALTER ROLE jobs_viewer PASSWORD 'viewer'")
+        with psycopg.connect(granted, user="jobs_viewer", password="viewer") as viewer:
+            viewer.execute("SELECT pg_advisory_lock(4719, 0) FROM awa.ring")
+            assert owner.execute("SELECT class FROM awa.foreign_locks()").fetchall() == [(4719,)]
 
 
 async def test_runtime_can_delete_expired_sessions(granted: str) -> None:

@@ -1,5 +1,6 @@
 """The number of shards never changes between two unfinished jobs of an ordering key."""
 
+import psycopg
 import pytest
 
 import awa
@@ -35,3 +36,10 @@ async def test_change_is_refused_if_it_races_with_an_enqueue(database_url: str) 
             await refused("open transaction")
         async with operator.stopped_at("shards.before_lock", refused("order")):
             await producer.enqueue(ordering_key="k")
+
+
+async def test_deleting_the_settings_of_a_queue_counts_as_a_change(world: World) -> None:
+    await set_enqueue_shards(world.conn, "default", 4)
+    await world.enqueue(ordering_key="k")
+    with pytest.raises(psycopg.errors.ObjectInUse, match="order"):
+        await world.conn.execute("DELETE FROM awa.queue_meta")

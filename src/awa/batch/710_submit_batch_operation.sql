@@ -24,17 +24,17 @@ BEGIN
     IF max_jobs < 1 THEN
         RAISE EXCEPTION 'max_jobs must be at least 1, got %', max_jobs USING ERRCODE = '22023';
     END IF;
-    INSERT INTO awa.batch_operations AS o
-           (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-            idempotency_key, not_before, max_jobs)
-    VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
-            idempotency_key, not_before, max_jobs)
-    ON CONFLICT DO NOTHING RETURNING o.id INTO submitted;
-    IF submitted IS NOT NULL THEN
-        INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
-        VALUES (submitted, session_user, 'pending', reason);
-        RETURN submitted;
-    END IF;
+    WITH stored AS (
+        INSERT INTO awa.batch_operations AS o
+               (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
+                idempotency_key, not_before, max_jobs)
+        VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
+                idempotency_key, not_before, max_jobs)
+        ON CONFLICT DO NOTHING RETURNING o.id
+    )
+    INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
+    SELECT s.id, session_user, 'pending', reason FROM stored s RETURNING operation_id INTO submitted;
+    IF submitted IS NOT NULL THEN RETURN submitted; END IF;
     SELECT o.id, o.op_kind = op_kind AND o.filter = filter AND o.spec = spec AS same INTO existing
       FROM awa.batch_operations o WHERE o.idempotency_key = idempotency_key;
     IF existing.same IS NOT TRUE THEN
@@ -55,7 +55,7 @@ DECLARE
     fields constant text[]
         := '{kind,queue,ids,tag,state,created_at_gte,created_at_lt,kinds,kind_prefix,queues,priority,'
         'tags_any,tags_all,tags_none,attempt_gte,attempt_lt,run_at_gte,run_at_lt,finalized_at_gte,finalized_at_lt,'
-        'error_contains,args_contains,args_match,states,tag_prefix,text,error_fingerprint,'
+        'error_contains,args_contains,args_match,large_args,states,tag_prefix,text,error_fingerprint,'
         'failed_at_gte,failed_at_lt,dlq_reason,dlq_at_gte,dlq_at_lt}';
     unknown text;
 BEGIN
@@ -79,7 +79,7 @@ BEGIN
         RAISE EXCEPTION 'unknown field % in the filter', quote_literal(unknown)
             USING ERRCODE = '22023',
                 HINT = 'Expected one of ' || array_to_string(fields, ', ') || '.';
-    ELSIF NOT p_allow_all AND p_filter - 'ids' = '{}'
+    ELSIF NOT p_allow_all AND p_filter - 'ids' - 'large_args' = '{}'
         AND coalesce(p_filter -> 'ids', '[]') = '[]' THEN
         RAISE EXCEPTION 'the filter is empty; without a filter, every job is changed'
             USING ERRCODE = '22023',

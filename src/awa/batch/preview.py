@@ -143,7 +143,7 @@ async def preview(
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": operation.spec.warnings(),
+        "warnings": operation.spec.warnings() + operation.filter.warnings(),
     }
 
 

@@ -71,7 +71,7 @@ SELECT id, op_kind = %(op_kind)s AND filter = %(filter)s::jsonb AND spec = %(spe
 -- index: batch_operation_events (operation_id, id)
 -- bound: one row per transition
 -- params: id
-SELECT id, operation_id, at, actor, from_state, to_state, reason, changes
+SELECT id, operation_id, at, actor, login, from_state, to_state, reason, changes
   FROM awa.batch_operation_events
  WHERE operation_id = %(id)s
  ORDER BY id
@@ -321,9 +321,7 @@ SELECT id FROM awa.batch_operations WHERE idempotency_key = %(idempotency_key)s
 -- name: switch_alone
 -- Locks the switch that holds all operations. Waits for running steps.
 -- bound: waits for the current chunk of each running operation
-SELECT pg_advisory_xact_lock(4719, 0)
-  -- Reading a table locks it, which marks the advisory lock as ours: see awa.foreign_locks.
-  FROM awa.ring
+SELECT awa.lock_gate(4719, 0, 'alone')
 
 
 -- name: transition

@@ -277,3 +277,8 @@ def bounded(count: Count | int | None) -> str:
         return "0"
     before, after = {"exact": ("", ""), "at_least": ("", "+"), "about": ("~", "")}[count.bound]
     return f"{before}{number(count.rounded)}{after}"
+
+
+def with_login(actor: str, login: str | None) -> str:
+    """Return the name that a program gave, with the database user if that differs."""
+    return actor if login in (None, actor) else f"{actor} (database user {login})"

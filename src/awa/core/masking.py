@@ -5,6 +5,7 @@ is hidden if the name of its field, or consecutive words of it, is in the list. 
 `cards`, `card_number` and `creditCard`, but not `discarded`. Hidden values are never sent.
 """
 
+import asyncio
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -43,6 +44,10 @@ DEFAULT_MASKED_KEYS: Final = (
     "dsn",
     "accesstoken",
     "authtoken",
+    "refreshtoken",
+    "apitoken",
+    "clientsecret",
+    "secretkey",
 )
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")
@@ -107,25 +112,30 @@ class Mask:
                 hidden = hidden or here
         return shown, hidden
 
+    async def rows(self, rows: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+        """Return a page of rows with hidden secrets. Uses a thread, because it can take seconds."""
+        return await asyncio.to_thread(lambda: [self.row(row)[0] for row in rows])
+
     def _container(self, given: dict[str, Any] | list[Any]) -> tuple[Any, bool]:
-        """Copy iteratively, because a document may be deeper than Python's recursion limit."""
         hidden = False
-        result: list[Any] = [given]
-        stack: list[tuple[Any, Any, int]] = [(result, 0, 0)]
-        while stack:
-            holder, place, depth = stack.pop()
+
+        def copy(part: Any, depth: int) -> Any:
+            nonlocal hidden
+            if not part or not isinstance(part, (dict, list)):
+                return part
             if depth == DEPTH_MAX:
-                holder[place] = CUT
-                continue
-            copy = holder[place].copy()
-            if isinstance(copy, dict):
-                secret = [name for name in copy if copy[name] is not None and self.hides(name)]
-                copy |= dict.fromkeys(secret, MASKED)
-                hidden = hidden or bool(secret)
-            holder[place] = copy
-            parts = copy.items() if isinstance(copy, dict) else enumerate(copy)
-            stack += [(copy, at, depth + 1) for at, v in parts if isinstance(v, dict | list)]
-        return result[0], hidden
+                return CUT
+            if isinstance(part, list):
+                return [copy(one, depth + 1) for one in part]
+            shown = {}
+            for name, one in part.items():
+                if one is not None and self.hides(name):
+                    shown[name], hidden = MASKED, True
+                else:
+                    shown[name] = copy(one, depth + 1)
+            return shown
+
+        return copy(given, 0), hidden
 
 
 def _words(name: str) -> list[str]:

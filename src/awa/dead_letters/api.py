@@ -109,9 +109,7 @@ async def list_letters(  # noqa: PLR0917 -- each is a query parameter
     async with reading(request) as conn:
         rows, next_cursor = await service.page(conn, chosen, limit=limit, cursor=cursor)
     mask = Mask.of(served(request).settings.masked_keys)
-    return with_etag(
-        request, {"items": [mask.row(row)[0] for row in rows], "next_cursor": next_cursor}
-    )
+    return with_etag(request, {"items": await mask.rows(rows), "next_cursor": next_cursor})
 
 
 @router.get(

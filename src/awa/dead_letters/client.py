@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from awa import batch
+from awa.core.db.reading import PYTHON_FACTOR, omitting_large
 from awa.core.errors import NotConfirmed
 from awa.core.job import Job
 from awa.dead_letters import service
@@ -66,7 +67,7 @@ class DeadLetterMethods(ClientBase):
         chosen = service.which(
             queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=before
         )
-        async with self.connection() as conn:
+        async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
             return await service.page(conn, chosen, limit=limit, cursor=cursor)
 
     async def dlq_depth(self) -> list[dict[str, Any]]:

@@ -55,9 +55,9 @@ SELECT d.kind, d.fingerprint, count(*) AS depth, min(d.dlq_at) AS oldest_at,
 -- params: queue, kind, fingerprint, reason (null: any), before (dlq_at before this; null: any),
 --         after_at and after_id (the last row shown), max_rows
 SELECT d.job_id AS id, d.dlq_at, d.reason, d.fingerprint, d.error, f.kind, f.queue, f.state,
-       f.priority, f.attempt, f.max_attempts, unless_large(f.args, 64) AS args,
+       f.priority, f.attempt, f.max_attempts, unless_large(f.args, per_row) AS args,
        coalesce(f.tags, '{}') AS tags,
-       coalesce(unless_large(f.metadata, 64), '{}') AS metadata,
+       coalesce(unless_large(f.metadata, per_row), '{}') AS metadata,
        coalesce(f.errors, '[]') AS errors,
        coalesce(f.run_at, f.created_at) AS run_at, f.created_at, f.attempted_at, f.finalized_at
   FROM awa.dlq_entries d JOIN awa.finished_jobs f ON f.job_id = d.job_id

@@ -16,6 +16,7 @@ from psycopg.rows import dict_row
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
+from awa.core.db.reading import PYTHON_FACTOR, omitting_large
 from awa.core.engine import change as engine
 from awa.core.engine.insert import insert_job, insert_jobs
 from awa.core.errors import Conflict
@@ -133,9 +134,13 @@ class JobMethods(ClientBase):
             finally:
                 transaction._connection = None
 
-    async def get_job(self, job_id: int) -> Job[Any]:
-        """Return the job with this id. Raises NotFound."""
-        async with self.connection() as conn:
+    async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+        """Return the job with this id. Raises NotFound.
+
+        Arguments above 16 MiB are replaced by `{"_awa_omitted": …}`, unless `large_args` is set.
+        """
+        factor = None if large_args else PYTHON_FACTOR
+        async with self.connection() as conn, omitting_large(conn, factor):
             return await engine.get_job(conn, job_id)
 
     async def list_jobs(
@@ -148,12 +153,15 @@ class JobMethods(ClientBase):
         limit: int = PAGE_DEFAULT_ROWS,
         before_id: int | None = None,
     ) -> list[Job[Any]]:
-        """Return jobs, newest first. Pass the last id as `before_id` for the next page."""
+        """Return jobs, newest first. Pass the last id as `before_id` for the next page.
+
+        Large arguments are replaced by `{"_awa_omitted": …}`. Use `get_job` to read them.
+        """
         given = {"state": state, "kind": kind, "queue": queue, "tag": tag}
         wanted = JobFilter.parse(
             {name: value for name, value in given.items() if value is not None}
         )
-        async with self.connection() as conn:
+        async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
             results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}

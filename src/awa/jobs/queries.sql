@@ -2,7 +2,7 @@
 -- Returns who changed this job outside of batch operations, newest first.
 -- index: job_changes primary key
 -- params: id, max_rows
-SELECT c.at, c.change, c.actor FROM awa.job_changes c WHERE c.job_id = %(id)s
+SELECT c.at, c.change, c.actor, c.login FROM awa.job_changes c WHERE c.job_id = %(id)s
  ORDER BY c.at DESC LIMIT %(max_rows)s
 
 
@@ -13,7 +13,9 @@ SELECT c.at, c.change, c.actor FROM awa.job_changes c WHERE c.job_id = %(id)s
 -- params: id, looked_max, max_rows
 SELECT o.id, o.op_kind, o.spec, o.submitted_by, o.submitted_at, o.reason, i.state AS outcome,
        i.reason AS item_reason, i.error,
-       i.processed_at, i.before
+       i.processed_at, i.before,
+       (SELECT e.login FROM awa.batch_operation_events e WHERE e.operation_id = o.id
+         ORDER BY e.id LIMIT 1) AS login
   FROM (SELECT b.* FROM awa.batch_operations b ORDER BY b.submitted_at DESC, b.id DESC
          LIMIT %(looked_max)s) o
  CROSS JOIN LATERAL (SELECT k.* FROM awa.batch_operation_items k WHERE k.operation_id = o.id

@@ -161,6 +161,6 @@ async def list_jobs(
     async with bounded(conn, "listing jobs", NARROW_HINT):
         await walk.go()
     more = len(walk.rows) > limit
-    rows = [mask.row(row)[0] for row in walk.rows[:limit]]
+    rows = await mask.rows(walk.rows[:limit])
     below = rows[-1]["id"] if more else walk.below
     return Page(rows, BY_JOB.encode(below) if below > 1 else None, walk.waiting)

@@ -11,6 +11,7 @@ from uuid import UUID
 
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
+from awa.core.formatting import with_login
 
 _ENDS: Final[Mapping[str, tuple[str, str]]] = {
     "completed": ("completed", "Completed"),
@@ -173,7 +174,7 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[dict[str, Any]]:
     for operation in operations:
         why = operation["error"] or operation["item_reason"]
         text = f"{_ITEM_TEXTS[operation['outcome']]} ({operation['op_kind']})"
-        text += f" that {operation['submitted_by']} submitted"
+        text += f" that {with_login(operation['submitted_by'], operation['login'])} submitted"
         yield _event(
             operation["processed_at"] or operation["submitted_at"],
             "operation",
@@ -183,8 +184,8 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[dict[str, Any]]:
 
 
 def _of_change(row: Row) -> dict[str, Any]:
-    change = row["change"]
-    return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {row['actor']}")
+    change, who = row["change"], with_login(row["actor"], row["login"])
+    return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {who}")
 
 
 def _of_callbacks(callbacks: Sequence[Row]) -> Iterator[dict[str, Any]]:

@@ -30,11 +30,13 @@ END $$;
 
 CREATE OR REPLACE FUNCTION awa.keep_order() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    queue constant text := coalesce(new.queue, old.queue);
 BEGIN
-    IF new.enqueue_shards = coalesce(old.enqueue_shards, 1) THEN RETURN NULL; END IF;
-    IF awa.may_change_shards(new.queue) THEN RETURN NULL; END IF;
+    IF coalesce(new.enqueue_shards, 1) = coalesce(old.enqueue_shards, 1) THEN RETURN NULL; END IF;
+    IF awa.may_change_shards(queue) THEN RETURN NULL; END IF;
     RAISE EXCEPTION 'another number of shards would break the order of jobs in the queue %',
-        new.queue USING ERRCODE = '55006',
+        queue USING ERRCODE = '55006',
         HINT = 'Stop enqueueing jobs with an ordering key, wait until they have ended or cancel '
                'them, and try again.';
 EXCEPTION WHEN lock_not_available THEN
@@ -42,5 +44,5 @@ EXCEPTION WHEN lock_not_available THEN
         USING ERRCODE = '55006', HINT = 'Try again after it has ended.';
 END $$;
 
-CREATE OR REPLACE TRIGGER keep_order AFTER INSERT OR UPDATE OF enqueue_shards ON awa.queue_meta
-    FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
+CREATE OR REPLACE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards
+    ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();

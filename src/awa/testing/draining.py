@@ -96,7 +96,7 @@ class _Drainer:
         ending, busy_s, kept = await attempted(attempt, self._client.tasks, self._threads)
         self._finisher.end(attempt, ending, busy_s)
         await self._finisher.run()
-        job = await self._client.get_job(attempt.row.job_id)
+        job = await self._client.get_job(attempt.row.job_id, large_args=True)
         return build_result(attempt, job, ending, kept)
 
     async def hand_back(self, attempt: Attempt) -> None:

@@ -68,7 +68,7 @@ async def test_server_without_tokens_admits_nobody(client: tuple[str, int] | Non
 
 @pytest.mark.parametrize("client", [LOCAL, REMOTE])
 @pytest.mark.parametrize(
-    "host", ["evil.example", "localhost.evil.example:80", "10.0.0.1.example", ""]
+    "host", ["evil.example", "localhost.evil.example:80", "10.0.0.1.example", "", "localhost:1@a"]
 )
 async def test_unknown_host_names_are_refused(host: str, client: tuple[str, int]) -> None:
     received = request("GET", host=host, client=client, token="admin")

@@ -31,6 +31,26 @@ async def test_operations_and_their_events_record_the_token_name(
         "SELECT actor, to_state FROM awa.batch_operation_events ORDER BY id"
     )
     assert await events.fetchall() == [("deploy", "pending"), ("root", "cancelled")]
+    page = await operator.get(f"/operations/{found['id']}")
+    assert f"root (database user {conn.info.user})" in page.text
+
+
+async def test_operator_can_only_stop_an_operation_that_deletes_jobs(new_api: NewApi) -> None:
+    operator, admin = (new_api(tokens=TOKENS, token=role) for role in ("operator", "admin"))
+    found = (await admin.post("/api/batch-ops", json={"op_kind": "discard", "all": True})).json()
+    path, page = f"/api/batch-ops/{found['id']}", f"/operations/{found['id']}"
+    assert (await operator.patch(path, json={"state": "paused"})).is_success
+    refused = [
+        await operator.patch(path, json={"state": "running"}),
+        await operator.patch(path, json={"max_rows_per_second": None}),
+        await operator.post(f"{page}/resume", data={"reason": ""}),
+        await operator.post(f"{page}/pace", data={"priority": "1"}),
+    ]
+    assert [one.status_code for one in refused] == [403] * 4
+    assert f"{page}/resume" not in (await operator.get(page)).text
+    assert f"{page}/resume" in (await admin.get(page)).text
+    assert (await admin.patch(path, json={"state": "running"})).is_success
+    assert (await operator.patch(path, json={"state": "cancelling"})).is_success
 
 
 async def test_changes_of_queues_and_jobs_record_the_token_name(
@@ -83,10 +103,11 @@ async def test_history_of_a_job_names_who_changed_it(
     await api.post(f"{path}/retry")
     await client.cancel(job)
     events = (await api.get(path)).json()["events"]
+    deploy = f"deploy (database user {world.conn.info.user})"
     assert [event["text"] for event in events if event["what"] == "changed"] == [
-        "Given priority 1 by deploy",
-        "Moved to Slow by deploy",
-        "Cancelled by deploy",
-        "Retried by deploy",
+        f"Given priority 1 by {deploy}",
+        f"Moved to Slow by {deploy}",
+        f"Cancelled by {deploy}",
+        f"Retried by {deploy}",
         f"Cancelled by {world.conn.info.user}",
     ]

@@ -103,6 +103,7 @@ async def test_session_is_looked_up_once_per_interval(
 async def test_expired_session_is_refused(new_server: NewServer, conn: Conn) -> None:
     browser = new_server()
     await log_in(browser)
+    await conn.execute("ALTER TABLE awa.http_sessions DISABLE TRIGGER stamp")
     await conn.execute("UPDATE awa.http_sessions SET expires_at = now()")
     error_of(await browser.get("/api/queues"), 401, "unauthorized")
 
@@ -144,6 +145,7 @@ async def test_session_cannot_be_forged_by_writing_to_the_table(
     viewer, admin = new_server(), new_server()
     await log_in(viewer, "viewer-token-0123456789")
     await log_in(admin, "admin-token-0123456789")
+    await conn.execute("ALTER TABLE awa.http_sessions DISABLE TRIGGER stamp")
     await conn.execute(
         "UPDATE awa.http_sessions v SET actor = a.actor, role = a.role, api_token_hmac = "
         "a.api_token_hmac "
@@ -151,6 +153,15 @@ async def test_session_cannot_be_forged_by_writing_to_the_table(
     )
     error_of(await viewer.get("/api/queues"), 401, "unauthorized")
     assert (await admin.get("/api/queues")).status_code == 200
+
+
+async def test_ended_session_cannot_be_inserted_again(new_server: NewServer, conn: Conn) -> None:
+    browser = new_server()
+    cookie = await cookie_of(browser)
+    await conn.execute("CREATE TEMP TABLE copied AS TABLE awa.http_sessions")
+    await log_out(browser)
+    await conn.execute("INSERT INTO awa.http_sessions TABLE copied")
+    error_of(await browser.get("/api/queues", headers=cookie), 401, "unauthorized")
 
 
 async def test_console_redirects_to_the_login_page_when_the_session_has_ended(

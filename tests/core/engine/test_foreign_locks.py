@@ -43,14 +43,31 @@ async def test_worker_runs_jobs_and_names_the_holder(
 
 
 @pytest.mark.parametrize("leads", [True, False])
-async def test_maintenance_logs_the_holder_of_its_gate(
+async def test_maintenance_and_operations_bypass_the_holder_of_their_gates(
     world: World, pool: Pool, caplog: pytest.LogCaptureFixture, leads: bool
 ) -> None:
     leader = Leader(pool, lambda: world.runtime_id, Timing(600, 1, 1, 1))
     term = await leader.try_to_lead() if leads else None
     await world.conn.execute("SELECT pg_advisory_lock(4715, hashtext('maintenance'))")
+    await world.conn.execute("SELECT pg_advisory_lock(4719, 0)")
     await (leader.renew(term) if term else leader.try_to_lead())
-    assert "blocks maintenance" in caplog.text
+    assert f"process {world.conn.info.backend_pid} " in caplog.text
+    term = term or await leader.try_to_lead()
+    assert term is not None
+    async with pool.connection() as step, step.transaction(), pool.connection() as other:
+        await LeaseGuard(term.holder, term.fence).enter(step)
+        await run.row(step, "runner/switch_shared")
+        # The gates still exclude a new leader and a hold.
+        candidate = {"name": "maintenance", "holder": term.holder}
+        assert not await run.value(other, "maintenance/close_gate", candidate)
+        await other.execute("SET lock_timeout = 10")
+        with pytest.raises(awa.DatabaseError, match="lock timeout"):
+            await run.row(other, "batch/switch_alone")
+
+
+async def test_holder_of_the_migration_lock_is_reported(connect: Connect) -> None:
+    await (await connect()).execute("SELECT pg_advisory_lock(4711, 0)")
+    assert any("blocks migrations" in one.detail for one in await examine(await connect()))
 
 
 async def test_own_locks_are_not_foreign(world: World, connect: Connect, pool: Pool) -> None:

@@ -272,6 +272,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "tags_none": LISTS,
     "error_contains": NAMES,
     "args_contains": JSON,
+    "large_args": st.just("include"),
     "args_match": st.sampled_from(["$.a>1", '$.items[*]."a b" == "c"']),
     **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), NAMES),
 }

@@ -8,7 +8,7 @@ from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
 LOCK = "\n   FOR NO KEY UPDATE"
-SHARED = "pg_advisory_xact_lock_shared(4719, 0)"
+SHARED = "awa.lock_gate(4719, 0, 'shared')"
 PACE = "greatest(o.wait_until, o.paced_until,"
 PACED = (
     "paced_until = transaction_timestamp() + make_interval(secs => p_taken::float8 / "

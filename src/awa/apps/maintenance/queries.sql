@@ -38,7 +38,7 @@ SELECT extract(epoch FROM (
 -- is alive.
 -- params: name, holder (the new leader)
 -- 4715 is the class of these locks. They belong to the transaction, so they work behind a pooler.
-SELECT pg_try_advisory_xact_lock(4715, hashtext(%(name)s))
+SELECT awa.lock_gate(4715, hashtext(%(name)s), 'try')
    AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(holder)s::uuid
                       AND r.state <> 'alive') AS closed
 

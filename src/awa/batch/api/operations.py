@@ -20,10 +20,14 @@ from awa.batch.api.models import (
     SubmitRequest,
     UndoRequest,
 )
+from awa.batch.kinds.base import KINDS
 from awa.batch.operation import OperationState, operation_changes
 from awa.batch.runner import retention
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.toolkit.fleet import Target
+from awa.toolkit.http.forms import off_loop
 from awa.core.errors import invalid_field
+from awa.core.query.filter import JobFilter
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, served, with_etag
 from awa.toolkit.http.fleet import changing_all, reading_all, with_gaps
@@ -97,6 +101,13 @@ def check_may_submit(request: Request, op_kind: str) -> None:
         served(request).access.check_right(actor_of(request), Right.ADMIN)
 
 
+async def check_may_continue(request: Request, target: Target, operation_id: str) -> None:
+    """Raise Forbidden if the caller may only stop the operation, not resume it or set its pace."""
+    op_kind = (await service.get(target, operation_id))["op_kind"]
+    if op_kind in KINDS:
+        check_may_submit(request, op_kind)
+
+
 @router.post(
     "/preview",
     summary="Preview an operation",
@@ -106,11 +117,12 @@ def check_may_submit(request: Request, op_kind: str) -> None:
 @needs(Right.PREVIEW)
 async def preview_operation(request: Request, body: PreviewRequest) -> dict[str, Any]:
     """Count and sample the jobs that an operation would change. Changes nothing."""
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with reading_all(request, search=True) as target:
         return await service.preview(
             target,
             body.op_kind,
-            body.filter,
+            wanted,
             body.spec,
             plan_limits=served(request).settings.plan_limits,
         )
@@ -132,11 +144,12 @@ async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, A
     require the role admin.
     """
     check_may_submit(request, body.op_kind)
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with changing_all(request) as target:
         return await service.submit(
             target,
             body.op_kind,
-            body.filter,
+            wanted,
             body.spec,
             actor=actor_of(request).name,
             allow_all=body.allow_all,
@@ -190,6 +203,8 @@ async def change_operation(
     changes = _pace(body)
     who: dict[str, Any] = {"actor": actor_of(request).name, "reason": body.reason}
     async with changing_all(request, urgent=True) as target:
+        if changes or body.state == "running":
+            await check_may_continue(request, target, id)
         if changes:
             await service.change(target, id, changes, **who)
         match body.state:

@@ -21,7 +21,7 @@ from awa.batch.operation import (
     throttle_in_words,
 )
 from awa.core.errors import AwaError
-from awa.core.formatting import format_span, quantity, rate
+from awa.core.formatting import format_span, quantity, rate, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
 from awa.toolkit.cli.progress import progress
@@ -223,7 +223,7 @@ def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
     lines = [
         f"{cell(event['at'])}  {event['database'] + ': ' if 'database' in event else ''}"
         f"{changes_in_words(event['changes']) or event['to_state']} by "
-        f"{event['actor']}" + (f": {event['reason']}" if event["reason"] else "")
+        f"{with_login(event['actor'], event['login'])}" + (f": {event['reason']}" if event["reason"] else "")
         for event in events
     ]
     return [Text("\n".join(lines), style="dim")] if lines else []

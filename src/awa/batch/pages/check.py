@@ -86,10 +86,11 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Row]
     for name, texts in (await each(target, lambda conn: _warnings(conn, spec))).items():
         for text in texts:
             places.setdefault(text, []).append(name)
-    warnings = spec.warnings() + [
+    warnings = [
         f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()
     ]
     seen = await preview()
+    warnings = seen["warnings"] + warnings
     jobs = seen["total_matched"] - seen["noop"]
     return Check(
         seen, spec.command(jobs), spec.icon, warnings, wording.effects(spec, jobs), spec.undoable

@@ -7,6 +7,8 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import service, wording
+from awa.batch.api.operations import check_may_continue
+from awa.batch.kinds.base import KINDS
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, operation_changes
 from awa.batch.pages.check import Command, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
@@ -178,6 +180,7 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "op_status": status_of(request, found, led, active, held),
         "events": await service.events(target, operation_id),
         "title": wording.headline(found),
+        "deletes": found["op_kind"] in KINDS and not KINDS[found["op_kind"]].undoable,
         "why_not_undoable": why_not_undoable(found, found["undos"]),
     }
 
@@ -253,6 +256,7 @@ async def resume(request: Request, operation_id: str) -> Response:
     """Resume a paused operation."""
     form = await read_form(request)
     async with changing_all(request, urgent=True) as target:
+        await check_may_continue(request, target, operation_id)
         after = await service.resume(target, operation_id, **_who(request, form))
     return go(request, "/operations/{}", operation_id, notice=_GOES_ON[after["state"]])
 
@@ -265,6 +269,7 @@ async def pace(request: Request, operation_id: str) -> Response:
     wanted = read_pace(form)
     changes = operation_changes(wanted.max_rows_per_second, wanted.priority)
     async with changing_all(request, urgent=True) as target:
+        await check_may_continue(request, target, operation_id)
         after = await service.change(target, operation_id, changes, **_who(request, form))
     notice = f"Changed: {wording.pace(after)}."
     return go(request, "/operations/{}", operation_id, notice=notice)

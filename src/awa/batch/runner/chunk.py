@@ -145,7 +145,7 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
 
 
 def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
-    predicate = compile_filter(parsed.filter, recheck=True, ids=False)
+    predicate = compile_filter(parsed.filter, recheck=True, ids=False, stored=True)
     waiting, ended = PLACES if predicate.asks_for_places_only else ROWS
     sources = [waiting, ended] if parsed.spec.jobs.ended else [waiting]
     statement = run.statement("runner/change").format(

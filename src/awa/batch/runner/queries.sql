@@ -56,7 +56,7 @@ WITH picked AS MATERIALIZED (
 ), changed AS MATERIALIZED (
     {apply}
 ), noted AS (
-    UPDATE awa.batch_operation_items i
+    UPDATE awa.pending_items i
        SET state = CASE o.outcome WHEN 'moved' THEN 'processed'
                         WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
                         ELSE 'skipped' END,
@@ -78,7 +78,7 @@ WITH picked AS MATERIALIZED (
      -- operation, and may make a join by key quadratic.
      WHERE i.ctid = (SELECT addresses FROM picked)[width_bucket(o.job_id,
                                                                 (SELECT items FROM picked))]
-       AND i.job_id IS NOT DISTINCT FROM o.job_id AND i.state = 'pending'
+       AND i.job_id IS NOT DISTINCT FROM o.job_id
        -- An open transaction holds the job or its unique key, so the item waits for a later pass.
        AND o.outcome <> 'locked'
     RETURNING i.job_id, i.state, i.reason
@@ -98,10 +98,10 @@ SELECT (a.operation).*, a.locked_s, a.awaited_s, s.sums, p.taken
 -- bound: one item
 -- params: id, job_id, reason, error, cursor, runner
 WITH noted AS (
-    UPDATE awa.batch_operation_items
+    UPDATE awa.pending_items
        SET state = 'errored', reason = %(reason)s, error = %(error)s,
            processed_at = clock_timestamp()
-     WHERE operation_id = %(id)s AND job_id = %(job_id)s AND state = 'pending'
+     WHERE operation_id = %(id)s AND job_id = %(job_id)s
     RETURNING job_id
 ), totals AS (
     INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
@@ -287,6 +287,4 @@ SELECT set_config('synchronous_commit', 'off', true),
 -- Prevents changes of the switch that holds all operations, until the transaction ends.
 -- bound: waits for a transaction that is changing the switch
 -- Steps share this lock. A transaction that changes the switch waits for them.
-SELECT pg_advisory_xact_lock_shared(4719, 0)
-  -- Reading a table locks it, which marks the advisory lock as ours: see awa.foreign_locks.
-  FROM awa.ring
+SELECT awa.lock_gate(4719, 0, 'shared')

@@ -29,12 +29,16 @@ STORAGES: Final[tuple[Storage, ...]] = (LANES, CANONICAL)
 KEPT_COLUMNS: Final = ("unique_key", "route_key", "concurrency_key", "concurrency_limit")
 
 # `unless_large(j.args, 64)` expands to the column, or to a placeholder if the value exceeds 64 KiB
-# and the transaction has set awa.omit_large. Only the stored size is known without reading a value,
-# and compression can shrink it 250 times, so compressed values have a lower limit.
-_UNLESS_LARGE = re.compile(r"\bunless_large\(([\w.]+), (\d+)\)")
-_SIZE_CHECK = r"""CASE WHEN current_setting('awa.omit_large', true) = 'on' AND CASE
-        WHEN pg_column_compression(\1) IS NULL THEN pg_column_size(\1) > \2 * 1024
-        WHEN pg_column_size(\1) > \2 * 256 THEN true ELSE octet_length(\1::text) > \2 * 1024 END
+# times the transaction's awa.omit_large, if set. Only the stored size is known without reading a
+# value, and compression can shrink it 250 times, so compressed values have a lower limit.
+# Instead of a number, `per_row` divides 4 MiB among the rows of a page.
+_UNLESS_LARGE = re.compile(r"\bunless_large\(([\w.]+), (\w+)\)")
+_PER_ROW = "least(64, 4096 / greatest(%(max_rows)s, 1))"
+_KIB = r"(SELECT nullif(current_setting('awa.omit_large', true), '')::int * \2)"
+_SIZE_CHECK = rf"""CASE WHEN CASE WHEN {_KIB} IS NULL THEN false
+        WHEN pg_column_compression(\1) IS NULL THEN pg_column_size(\1) > {_KIB} * 1024
+        WHEN pg_column_size(\1) > {_KIB} * 256 THEN true
+        ELSE octet_length(\1::text) > {_KIB} * 1024 END
     THEN json_build_object('_awa_omitted', 'too large to show', 'stored_bytes', pg_column_size(\1))
     ELSE \1::json END"""
 
@@ -100,8 +104,12 @@ def _statements() -> dict[str, str]:
         if not _NUMBERED.fullmatch(file.name):
             _, *parts = _NAME.split(_read(file))
             for name, source in zip(parts[::2], parts[1::2], strict=True):
-                found[f"{folder}/{name}"] = _UNLESS_LARGE.sub(_SIZE_CHECK, _without_header(source))
+                found[f"{folder}/{name}"] = _UNLESS_LARGE.sub(_size_check, _without_header(source))
     return found
+
+
+def _size_check(call: re.Match[str]) -> str:
+    return call.expand(_SIZE_CHECK).replace("per_row", _PER_ROW)
 
 
 @cache

@@ -247,7 +247,8 @@ SELECT clock_timestamp() AS now
 
 -- name: omit_large
 -- Makes this transaction read jobs without their large arguments.
-SELECT set_config('awa.omit_large', 'on', true)
+-- params: factor (of the limits; null: no limits)
+SELECT set_config('awa.omit_large', %(factor)s::int::text, true)
 
 
 -- name: unbound

@@ -57,6 +57,8 @@ def only(rows: list[Row]) -> Row:
 
 STATEMENT_CANCELLED: Final = "57014"
 QUERY_MAX_MS: Final = 2_000
+# Programs can use larger arguments than people can read. See `omitting_large`.
+PYTHON_FACTOR: Final = 64
 
 
 @asynccontextmanager
@@ -80,10 +82,13 @@ async def bounded(
 
 
 @asynccontextmanager
-async def omitting_large(conn: Connection) -> AsyncIterator[None]:
-    """Begin a transaction that reads a placeholder instead of large arguments and metadata."""
+async def omitting_large(conn: Connection, factor: int | None = 1) -> AsyncIterator[None]:
+    """Begin a transaction that reads a placeholder instead of large arguments and metadata.
+
+    `factor` multiplies the limits. None removes them.
+    """
     async with conn.transaction():
-        await run.row(conn, "db/omit_large")
+        await run.row(conn, "db/omit_large", {"factor": factor})
         yield
 
 

@@ -17,11 +17,7 @@ CHECK_INTERVAL_S: Final = 2.0
 LOG_INTERVAL_S: Final = 600
 
 # The classes of locks that can't be bypassed, and the work that each one blocks.
-BLOCKS: Final = {
-    4715: "maintenance",
-    4718: "jobs with a concurrency key",
-    4719: "batch operations",
-}
+BLOCKS: Final = {4711: "migrations", 4718: "jobs with a concurrency key"}
 
 
 def describe(holder: Row) -> str:
@@ -31,7 +27,7 @@ def describe(holder: Row) -> str:
         application = f", application {holder['application']!r}" if holder["application"] else ""
         who = f"Database process {holder['pid']} (role {holder['role']!r}{application})"
     blocked = ", ".join(BLOCKS[one] for one in holder["classes"] if one in BLOCKS)
-    effect = f"This blocks {blocked}" if blocked else "Workers use row locks instead"
+    effect = f"This blocks {blocked}" if blocked else "Awa switches to other locks"
     return f"{who} holds advisory locks with the first key {holder['classes'][0]}. {effect}."
 
 

@@ -9,9 +9,7 @@ SELECT set_config('statement_timeout', %(statement_ms)s::text, true),
        set_config('lock_timeout', %(lock_ms)s::text, true),
        set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true),
        set_config('jit', 'off', true), set_config('search_path', 'pg_catalog, pg_temp', true),
-       pg_advisory_xact_lock_shared(4715, hashtext(%(name)s))
-  -- Reading a table locks it, which marks the advisory lock as ours: see awa.foreign_locks.
-  FROM awa.ring
+       awa.lock_gate(4715, hashtext(%(name)s), 'shared')
 
 
 -- name: lock_holders

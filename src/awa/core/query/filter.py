@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Any, Final, Literal, Self
 
 import orjson
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
@@ -159,6 +159,7 @@ class JobFilter(BaseModel):
     error_contains: Needle | None = None
     args_contains: Annotated[Any, BeforeValidator(_json_container)] = None
     args_match: Annotated[Needle, checked_by(check_predicate)] | None = None
+    large_args: Literal["include"] | None = None
     states: list[State] | None = Names
     tag_prefix: Tag | None = None
     text: Needle | None = None
@@ -220,9 +221,20 @@ class JobFilter(BaseModel):
         """True if the arguments of each job have to be parsed, which is slow."""
         return self.args_contains is not None or self.args_match is not None
 
+    def warnings(self) -> list[str]:
+        """Return what a preview should point out about this filter."""
+        if self.large_args or not self.reads_args:
+            return []
+        return [
+            (
+                "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check them, add "
+                'large:include to the search, or "large_args": "include" to the filter.'
+            )
+        ]
+
     def is_empty(self) -> bool:
         """Return whether the filter selects all jobs. `ids: []` counts as empty too."""
-        return not any(name != "ids" or value for name, value in self.given().items())
+        return not self.ids and self.given().keys() <= {"ids", "large_args"}
 
     def matches_nothing(self) -> bool:
         """Return whether the filter contains `ids: []`."""

@@ -79,7 +79,8 @@ SELECT {columns}
 -- name: listed_columns
 -- The {columns} of a page of jobs, for the alias k.
 k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.max_attempts,
-       unless_large(k.args, 64) AS args, k.tags, unless_large(k.metadata, 64) AS metadata, k.errors,
+       unless_large(k.args, per_row) AS args, k.tags,
+       unless_large(k.metadata, per_row) AS metadata, k.errors,
        k.run_at, k.created_at, k.ready_at, k.attempted_at, k.finalized_at, k.deadline_at,
        k.runtime_id, k.enqueue_shard, k.progress
 

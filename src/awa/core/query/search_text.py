@@ -20,6 +20,7 @@ _PHRASES: Final = {
     "error_contains": "with an error that contains “{}”",
     "error_fingerprint": "whose last error has the cause {}",
     "args_match": "whose arguments satisfy {}",
+    "large_args": "including those with large arguments",
     "dlq_reason": "that are dead letters for the reason “{}”",
 }
 

@@ -55,6 +55,7 @@ WORDS: Final = (
     Word("error", "text", 'error:"timed out"', "with an error that contains this text"),
     Word("args", "json", 'args:{"customer":"acme"}', "whose arguments contain this JSON"),
     Word("match", "text", 'match:"$.amount > 100"', "whose arguments satisfy this JSON path"),
+    Word("large", "text", "large:include", "also with large arguments, which args and match skip"),
     Word("cause", "text", "cause:3f2a9c1b7d40", "whose last error has this fingerprint"),
     Word("dlq", "text", "dlq:terminal_error", "that are dead letters for this reason"),
     Word("dead", "moment", "dead:>7d", "that have been dead letters for longer than this"),
@@ -64,6 +65,7 @@ WORDS: Final = (
 TEXTS: Final = {
     "error": "error_contains",
     "match": "args_match",
+    "large": "large_args",
     "cause": "error_fingerprint",
     "dlq": "dlq_reason",
     "text": "text",

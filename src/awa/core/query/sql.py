@@ -62,7 +62,7 @@ PLACE_FIELDS: Final = frozenset({"ids", "queue", "queues", "priority", "state", 
 
 _EACH_ROW: Final = "no index; each job that matches the other fields is checked"
 _ERRORS: Final = "reads the errors of each row that the other fields leave"
-_ARGS: Final = "parses the arguments of each row that the other fields leave; slow with large ones"
+_ARGS: Final = "parses the arguments of each row that the other fields leave, unless they are large"
 _FAILED_AT: Final = (
     "CASE j.state WHEN 'failed' THEN j.finalized_at"
     " WHEN 'retryable' THEN (j.errors -> -1 ->> 'at')::timestamptz END"
@@ -118,6 +118,7 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "args_match": Condition(
         "awa.args_match(j.args, awa.json_predicate(%(f_args_match)s))", "scan", _ARGS
     ),
+    "large_args": Condition("true", "scan", "also parses large arguments, which is slow"),
     "states": Condition("j.state = ANY (%(f_states)s::text[])", "index", "reads their places"),
     "tag_prefix": Condition(
         "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, %(f_tag_prefix)s))",
@@ -150,12 +151,22 @@ _PROMOTED: Final = Condition(
 )
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
+# Values that may be secret, and how a statement reads them from the operation %(id)s instead.
+_STORED: Final = {
+    "%(f_args_contains)s": "o.filter -> 'args_contains'",
+    "awa.json_predicate(%(f_args_match)s)": "awa.json_predicate(o.filter ->> 'args_match')",
+    "%(f_error_contains)s": "o.filter ->> 'error_contains'",
+}
 
-def compile_filter(given: JobFilter, *, recheck: bool = False, ids: bool = True) -> Predicate:
+
+def compile_filter(
+    given: JobFilter, *, recheck: bool = False, ids: bool = True, stored: bool = False
+) -> Predicate:
     """Compile a filter. With `recheck`, deferred jobs that became due since the scan still match.
 
     `ids=False` omits the ids, for statements that only see jobs of that set. Otherwise, 100,000 ids
-    would be sent with every chunk.
+    would be sent with every chunk. `stored` is for `run.together`, which puts values into the
+    statement's text, and so into the server's log.
     """
     refuse_hidden_fields(given)
     if given.matches_nothing():
@@ -170,13 +181,24 @@ def compile_filter(given: JobFilter, *, recheck: bool = False, ids: bool = True)
         condition = CONDITIONS[name]
         if recheck and name == "state" and value in _DEFERRED:
             condition = _PROMOTED
+        text = _with_stored_values(condition.text) if stored else condition.text
+        if name in {"args_contains", "args_match"} and not given.large_args:
+            text = f"CASE WHEN awa.args_are_small(j.args) THEN {text} ELSE false END"
         # The texts are constants of this module; values are parameters.
-        parts.append(sql.SQL(condition.text))
+        parts.append(sql.SQL(text))
         params[f"f_{name}"] = _parameter(name, value)
         if recheck and name == "states" and _DEFERRED.intersection(value):
             params["f_states"] = [*value, JobState.AVAILABLE]
         costs.append(FieldCost(name, condition.cost, condition.note))
     return Predicate(sql.SQL(" AND ").join(parts), params, tuple(costs))
+
+
+def _with_stored_values(text: str) -> str:
+    for sent, read in _STORED.items():
+        text = text.replace(
+            sent, f"(SELECT {read} FROM awa.batch_operations o WHERE o.id = %(id)s)"
+        )
+    return text
 
 
 def _parameter(name: str, value: Any) -> Any:
@@ -204,6 +226,7 @@ RAW_FIELDS = frozenset(
         "run_at_lt",
         "args_contains",
         "args_match",
+        "large_args",
         "tag_prefix",
         "error_fingerprint",
         "error_contains",

@@ -63,9 +63,10 @@ def _json_type(hint: Any) -> Any:
             return StrictStr
         case types.UnionType:
             return reduce(or_, map(_json_type, get_args(hint)))
-    return dict[str, Any] if get_origin(hint) is Mapping else list[StrictStr]
+    return dict[str, Any] if get_origin(hint) is Mapping else _Texts
 
 
+_Texts = Annotated[list[StrictStr], Field(fail_fast=True)]
 _JSON_TYPES: Final[dict[Any, Any]] = {
     types.NoneType: types.NoneType,
     bool: StrictBool,

@@ -145,10 +145,13 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     job, and 409 with `details.job_id` if another job has the unique key and `on_conflict` is
     reject.
     """
-    given = [one.model_dump(exclude={"jobs"}, exclude_none=True) for one in body.jobs or [body]]
+    given = [
+        one.model_dump(exclude={"jobs", "args"}, exclude_none=True) | {"args": one.args}
+        for one in body.jobs or [body]
+    ]
     async with changing(request) as conn:
         inserted = await jobs_change.enqueue(conn, given, several=body.jobs is not None)
-    rows = [{**_shown(request, job), "insertion": job.insertion} for job in inserted]
+    rows = await _mask(request).rows({**_row(job), "insertion": job.insertion} for job in inserted)
     status = 201 if any(job.insertion == "inserted" for job in inserted) else 200
     return _json_response(rows[0] if body.jobs is None else {"items": rows}, status)
 
@@ -261,8 +264,11 @@ def _mask(request: Request) -> Mask:
 
 
 def _shown(request: Request, job: Job[Any]) -> dict[str, Any]:
-    row = {name: getattr(job, name) for name in ShownJob.model_fields}
-    return _mask(request).row(row)[0]
+    return _mask(request).row(_row(job))[0]
+
+
+def _row(job: Job[Any]) -> dict[str, Any]:
+    return {name: getattr(job, name) for name in ShownJob.model_fields}
 
 
 def _json_response(payload: Any, status: int = 200) -> Response:

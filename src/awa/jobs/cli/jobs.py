@@ -61,10 +61,11 @@ def job_page(job: Job[Any], unique: dict[str, Any] | None = None, **more: str) -
     document["id"] = str(document["id"])
     document["attempt"] = f"{document.pop('attempt')} of {document.pop('max_attempts')}"
     known = {name: value for name, value in document.items() if value not in (None, {}, ())}
+    is_omitted = isinstance(args, dict) and "_awa_omitted" in args
     parts: list[RenderableType] = [
         fields_table(known),
         Text("arguments", style="bold"),
-        _json(args),
+        Text("  Too large to show. Add --large-args.") if is_omitted else _json(args),
     ]
     if job.result is not None:
         parts += [Text("result", style="bold"), _json(job.result)]
@@ -150,11 +151,20 @@ def _list(out: Output, jobs: Sequence[Job[Any]], limit: int) -> None:
 
 
 @app.command("show")
-def show(context: typer.Context, job_id: JobId) -> None:
+def show(
+    context: typer.Context,
+    job_id: JobId,
+    large_args: Annotated[
+        bool, typer.Option("--large-args", help="Also read arguments above 256 KiB.")
+    ] = False,
+) -> None:
     """Show a job with all details."""
 
     async def work(session: Session[JobMethods]) -> None:
-        async with session.client.connection() as conn:
+        async with (
+            session.client.connection() as conn,
+            omitting_large(conn, None if large_args else 1),
+        ):
             job = await engine.get_job(conn, job_id)
             key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
         where = {"database": session.out.database} if session.out.database else {}

@@ -31,6 +31,7 @@ from awa.core.formatting import (
     share,
     size,
     span,
+    with_login,
 )
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
@@ -218,6 +219,7 @@ FILTERS: Final = {
     "pct": share,
     "plural": plural,
     "quantity": quantity,
+    "with_login": with_login,
     "counted": counted,
     "bounded": bounded,
     "exact": exact_instant,

@@ -53,6 +53,11 @@ async def parsed(request: Request, body: bytes, parse: Callable[[bytes], T]) -> 
         return await asyncio.to_thread(parse, body)
 
 
+async def off_loop(request: Request, work: Callable[[], T]) -> T:
+    """Run `work`, whose cost grows with the request's JSON body, as `parsed` does."""
+    return await parsed(request, await request.body(), lambda _: work())
+
+
 def media_type(request: Request) -> str:
     """Return the media type of the body in lower case, without parameters."""
     return request.headers.get("content-type", "").partition(";")[0].strip().lower()

@@ -5,6 +5,7 @@ Origin (except for plain GETs). Programs send neither.
 """
 
 import ipaddress
+import re
 
 from starlette.requests import HTTPConnection
 
@@ -97,7 +98,7 @@ def host_name(host: str) -> str:
     """Return the name in a Host header or origin, without port and brackets."""
     if host.startswith("["):
         return host[1:].partition("]")[0]
-    return host.partition(":")[0].lower().rstrip(".")
+    return re.sub(r":\d*$", "", host).lower().rstrip(".")
 
 
 def _follows_link(request: HTTPConnection) -> bool:

@@ -13,7 +13,7 @@ VALUES (%(digest)s, %(actor)s, %(role)s, %(api_token_hmac)s,
 SELECT set_config('transaction_read_only',
                   coalesce(%(read_only)s, current_setting('transaction_read_only')), true),
        set_config('statement_timeout', %(statement_ms)s::text, true),
-       set_config('awa.omit_large', 'on', true),
+       set_config('awa.omit_large', '1', true),
        set_config('lock_timeout', %(lock_ms)s::text, true),
        set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true)
 
@@ -28,7 +28,12 @@ DELETE FROM awa.http_sessions s WHERE s.digest = %(digest)s
 -- name: find_session
 -- Returns a browser session that hasn't expired.
 -- params: digest (of the session token)
-SELECT s.actor, s.role, s.api_token_hmac, s.expires_at
+SELECT s.actor, s.role, s.api_token_hmac, s.created_at, s.expires_at
   FROM awa.http_sessions s
  WHERE s.digest = %(digest)s
    AND s.expires_at > now()
+
+
+-- name: session_start
+-- Returns the created_at of a session that this transaction inserts.
+SELECT now()

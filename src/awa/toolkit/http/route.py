@@ -12,13 +12,14 @@ from fastapi import Header, Path, Query, Request, Response
 from fastapi.dependencies.models import Dependant
 from fastapi.routing import APIRoute
 from pydantic import AliasChoices, BaseModel
+from pydantic import ValidationError as PydanticError
 from starlette.convertors import StringConvertor, register_url_convertor
 from starlette.exceptions import HTTPException
 
 from awa.core.checks import JOB_ID_MAX, PAGE_MAX_ROWS
 from awa.core.errors import FieldProblem, NotFound, ValidationError, invalid_fields
 from awa.core.json import loads_strictly
-from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, unknown_field
+from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
 from awa.toolkit.http.context import served
@@ -26,6 +27,8 @@ from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
 
 BODY_MAX_BYTES = 4 * 1024 * 1024
+BODY_MAX_VALUES = 200_000
+FIELD_NAME_MAX_CHARS = 200
 
 
 class GuardedRoute(APIRoute):
@@ -35,8 +38,8 @@ class GuardedRoute(APIRoute):
         handle = super().get_route_handler()
         right = right_of(self.endpoint)
         known = _query_names(self.dependant)
-        fields = _field_names(self)
         is_of_job = self.endpoint.__annotations__.get("id") == JobId
+        model = _body_model(self)
 
         async def guarded(request: Request) -> Response:
             await admit(request, right)
@@ -50,7 +53,7 @@ class GuardedRoute(APIRoute):
             if self.body_field is not None:
                 _require_json(request)
             bounded = _as_json(request)
-            await bounded.read(fields)
+            await bounded.read(model)
             return await handle(bounded)
 
         return guarded
@@ -59,7 +62,7 @@ class GuardedRoute(APIRoute):
 class _BoundedRequest(Request):
     """A request whose body is read and checked before FastAPI parses it."""
 
-    async def read(self, fields: list[str]) -> None:
+    async def read(self, model: type[BaseModel] | None) -> None:
         """Read the body. Raises an error unless it is empty, or JSON with no unknown fields or NUL
         characters.
         """
@@ -67,7 +70,7 @@ class _BoundedRequest(Request):
         if not body.strip():
             self._body = b""  # FastAPI reports what is missing
             return
-        self._json = await parsed(self, body, lambda body: _parse(body, fields))
+        self._json = await parsed(self, body, lambda body: _parse(body, model))
 
     async def body(self) -> bytes:
         if not hasattr(self, "_body"):
@@ -75,17 +78,24 @@ class _BoundedRequest(Request):
         return self._body
 
 
-def _parse(body: bytes, fields: list[str]) -> Any:
+def _parse(body: bytes, model: type[BaseModel] | None) -> Any:
     try:
         value = loads_strictly(body)
     except ValueError as problem:
         raise _refused("body", f"is not JSON: {problem}") from None
-    if not fields and value not in ({}, None):
+    if model is None and value not in ({}, None):
         raise _refused("body", "is not supported by this endpoint")
+    _refuse_countless_values(value)
     if b"\\u0000" in body:
         _refuse_nul(value)
-    _refuse_unknown_fields(value, fields)
-    return value
+    if model is None or not isinstance(value, dict):
+        return value  # FastAPI reports the wrong type
+    _refuse_unknown_fields(value, _field_names(model))
+    try:
+        return model.model_validate(value)  # FastAPI doesn't validate an instance again
+    except PydanticError as problem:
+        problems = field_problems(problem.errors(), show_values=False)
+        raise invalid_fields("request", problems) from None
 
 
 def _refuse_unknown_query(request: Request, known: list[str]) -> None:
@@ -127,13 +137,16 @@ def _query_names(dependant: Dependant) -> list[str]:
     return names
 
 
-def _field_names(route: APIRoute) -> list[str]:
-    """Return the allowed field names of the route's body."""
+def _body_model(route: APIRoute) -> type[BaseModel] | None:
     if route.body_field is None:
-        return []
+        return None
     model = route.body_field.field_info.annotation
     if not (isinstance(model, type) and issubclass(model, BaseModel)):
         raise TypeError(f"{route.path}: a body is described by a model")
+    return model
+
+
+def _field_names(model: type[BaseModel]) -> list[str]:
     names: list[str] = []
     for name, field in model.model_fields.items():
         alias = field.validation_alias
@@ -142,12 +155,20 @@ def _field_names(route: APIRoute) -> list[str]:
     return names
 
 
-def _refuse_unknown_fields(value: Any, known: list[str]) -> None:
-    if not isinstance(value, dict):
-        return  # the model reports the wrong type
+def _refuse_unknown_fields(value: dict[str, Any], known: list[str]) -> None:
     unknown = [name for name in value if name not in known][:PROBLEMS_MAX_COUNT]
     if unknown:
         raise invalid_fields("request", [unknown_field(name, known) for name in unknown])
+
+
+def _refuse_countless_values(value: Any) -> None:
+    """Limit the later work on a body, which a thread can't isolate while it holds the GIL."""
+    values = [value]
+    for part in values:
+        if isinstance(part, (dict, list)):
+            values += part.values() if isinstance(part, dict) else part
+            if len(values) > BODY_MAX_VALUES:
+                raise HTTPException(413, f"the body has more than {BODY_MAX_VALUES:,} JSON values")
 
 
 def _refuse_nul(value: Any) -> None:
@@ -155,6 +176,7 @@ def _refuse_nul(value: Any) -> None:
     stack: list[tuple[str, Any]] = [("", value)]
     while stack:
         name, part = stack.pop()
+        name = name[:FIELD_NAME_MAX_CHARS]  # it is copied for each value below it
         if isinstance(part, str) and "\0" in part:
             raise _refused(name or "body", "contains a NUL character")
         if isinstance(part, dict):

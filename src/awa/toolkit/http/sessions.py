@@ -127,14 +127,19 @@ def _logout_marker(digest: bytes) -> bytes:
 
 async def _begin_stored(request: Request, token: Token, keep_s: float) -> str:
     session_token = secrets.token_urlsafe(32)
-    session = {
-        "digest": hash_token(session_token),
-        "actor": token.actor.name,
-        "role": token.actor.role.label,
-        "api_token_hmac": _link(session_token, token),
-        "keep_s": keep_s,
-    }
-    await _write(request, lambda conn: run.count(conn, "http/begin_session", session))
+
+    async def begin(conn: Connection) -> int:
+        created_at = await run.value(conn, "http/session_start")
+        session = {
+            "digest": hash_token(session_token),
+            "actor": token.actor.name,
+            "role": token.actor.role.label,
+            "api_token_hmac": _link(session_token, token, created_at),
+            "keep_s": keep_s,
+        }
+        return await run.count(conn, "http/begin_session", session)
+
+    await _write(request, begin)
     return session_token
 
 
@@ -171,17 +176,18 @@ def _belongs_to(session: Row, session_token: str, token: Token) -> bool:
     """Return whether the session was created with this API token, which hasn't changed since."""
     holder = (token.actor.name, token.actor.role.label)
     return holder == (session["actor"], session["role"]) and hmac.compare_digest(
-        session["api_token_hmac"], _link(session_token, token)
+        session["api_token_hmac"], _link(session_token, token, session["created_at"])
     )
 
 
-def _link(session_token: str, token: Token) -> bytes:
-    """Link a session to an API token.
+def _link(session_token: str, token: Token, created_at: datetime) -> bytes:
+    """Link a session to an API token and to the time of its row, which no role can choose.
 
     The session token is the HMAC key. So the table can't be used to test guessed API tokens, and
     nobody can forge a session without the API token.
     """
-    return hmac.digest(session_token.encode(), token.digest, "sha256")
+    stamp = created_at.astimezone(UTC).isoformat().encode()
+    return hmac.digest(session_token.encode(), token.digest + stamp, "sha256")
 
 
 def _cache_key(digest: bytes) -> tuple[str, bytes]:

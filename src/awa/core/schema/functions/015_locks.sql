@@ -23,8 +23,33 @@ BEGIN
     RETURN FOUND;
 END $$;
 
+-- Locks the gate of maintenance (class 4715) or of operations (4719) until the transaction ends, and
+-- returns whether it did.
+-- params: mode: shared, alone, or try (alone, without waiting)
+-- The table lock excludes other transactions. The advisory lock is only for the previous release.
+CREATE OR REPLACE FUNCTION awa.lock_gate(p_class int, p_key int, p_mode text) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    EXECUTE format('LOCK TABLE awa.%s_gate IN %s',
+                   CASE p_class WHEN 4715 THEN 'maintenance' WHEN 4719 THEN 'operations' END,
+                   CASE p_mode WHEN 'shared' THEN 'ROW SHARE MODE' WHEN 'alone' THEN 'EXCLUSIVE MODE'
+                               WHEN 'try' THEN 'EXCLUSIVE MODE NOWAIT' END);
+    PERFORM FROM awa.bypassed_locks b WHERE b.class = p_class AND b.key = p_key;
+    IF FOUND THEN RETURN true; END IF;
+    CASE p_mode
+        WHEN 'shared' THEN PERFORM pg_advisory_xact_lock_shared(p_class, p_key);
+        WHEN 'alone' THEN PERFORM pg_advisory_xact_lock(p_class, p_key);
+        WHEN 'try' THEN RETURN pg_try_advisory_xact_lock(p_class, p_key);
+    END CASE;
+    RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+    IF p_mode <> 'try' THEN RAISE; END IF;
+    RETURN false;
+END $$;
+
 -- Returns the advisory locks of Awa that other programs hold. Awa holds these only in transactions
--- that also have a lock on one of its tables. Locks that only cause notifications are left out.
+-- that also have a lock on one of its tables, and viewers and producers hold only class 4718. Locks
+-- that only cause notifications are left out.
 -- bound: reads pg_locks once, or three times if it finds one: the view isn't a consistent snapshot
 CREATE OR REPLACE FUNCTION awa.foreign_locks() RETURNS TABLE (pid int, class int, key int)
 LANGUAGE plpgsql VOLATILE AS $$
@@ -40,21 +65,25 @@ BEGIN
             )
             SELECT one FROM held h, jsonb_build_array(h.pid, h.classid::int, h.objid::int) one
              WHERE h.locktype = 'advisory' AND h.objsubid = 2 AND h.granted
-               AND h.classid IN (4712, 4715, 4717, 4718, 4719)
+               AND h.classid IN (4711, 4712, 4715, 4717, 4718, 4719)
                AND (reading = 1 OR one IN (SELECT unnest(seen)))
-               AND (h.virtualtransaction, h.classid IN (4712, 4717)) NOT IN (
+               AND ((h.virtualtransaction, h.classid IN (4712, 4717)) NOT IN (
                    SELECT t.virtualtransaction,
                           c.relname = 'bypassed_locks' AND t.mode = 'RowShareLock'
                      FROM held t JOIN pg_class c ON c.oid = t.relation
-                    WHERE c.relnamespace = 'awa'::regnamespace));
+                    WHERE c.relnamespace = 'awa'::regnamespace)
+                 OR (h.classid <> 4718 AND EXISTS (
+                   SELECT FROM pg_stat_get_activity(h.pid) a WHERE a.pid = h.pid AND NOT EXISTS (
+                       SELECT FROM pg_roles r WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')
+                          AND has_table_privilege(r.oid, 'awa.bypassed_locks', 'UPDATE'))))));
         EXIT WHEN seen = '{}' OR reading = 3;
         PERFORM pg_sleep(0.05);
     END LOOP;
     RETURN QUERY SELECT (s ->> 0)::int, (s ->> 1)::int, (s ->> 2)::int FROM unnest(seen) s;
 END $$;
 
--- Switches lanes and queues to row locks if another program holds their advisory lock. They switch
--- back after an hour if it is free, because a row lock makes even an idle claim write.
+-- Stops using the advisory lock of a lane, queue or gate if another program holds it. It is used
+-- again after an hour if it is free, because a row lock makes even an idle claim write.
 -- bound: delays claims for at most the lock_timeout, and only if there is something to switch
 CREATE OR REPLACE FUNCTION awa.bypass_foreign_locks() RETURNS void
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '500ms' AS $$
@@ -63,7 +92,8 @@ DECLARE
         SELECT ROW(class, key, b.since)::awa.bypassed_locks
           FROM (SELECT l.class, l.key FROM awa.foreign_locks() l
                 INTERSECT (SELECT 4712, l.lane_id FROM awa.lanes l
-                           UNION ALL SELECT 4717, hashtext(m.queue) FROM awa.queue_meta m)) f
+                           UNION ALL SELECT 4717, hashtext(m.queue) FROM awa.queue_meta m
+                           UNION ALL VALUES (4715, hashtext('maintenance')), (4719, 0))) f
           FULL JOIN awa.bypassed_locks b USING (class, key)
          WHERE b.since IS NULL OR (f.key IS NULL AND b.since < now() - interval '1 hour'));
 BEGIN

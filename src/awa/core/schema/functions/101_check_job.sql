@@ -48,7 +48,7 @@ BEGIN
         RAISE EXCEPTION 'metadata must be a JSON object, got %',
             jsonb_typeof(o.metadata) USING ERRCODE = '22023';
     ELSIF NOT awa.is_valid_metadata(o.metadata) THEN
-        RAISE EXCEPTION 'metadata must not be nested more than 250 levels deep'
+        RAISE EXCEPTION 'metadata must not be nested more than 250 levels deep, or exceed 2 MiB'
             USING ERRCODE = '22023';
     ELSIF length(o.concurrency_key) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'a concurrency key must have 1 to 200 characters, this one has %',
@@ -89,7 +89,9 @@ LANGUAGE sql IMMUTABLE
 CREATE OR REPLACE FUNCTION awa.is_valid_metadata(p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN p_metadata IS NULL OR (jsonb_typeof(p_metadata) = 'object'
-                                  AND NOT jsonb_path_exists(p_metadata, '$.**{250}'));
+                                  AND NOT jsonb_path_exists(p_metadata, '$.**{250}')
+                                  -- As text, because 1e100000 takes a few bytes to store.
+                                  AND octet_length(p_metadata::text) <= 2097152);
 
 -- Returns whether a name contains control characters or is surrounded by white space, because no
 -- filter could select it. The Unicode characters are listed, so that the locale doesn't matter.

@@ -18,6 +18,14 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN false;
 END $$;
 
+-- Returns whether filters parse these arguments by default. See unless_large in core/db/catalog.py.
+CREATE OR REPLACE FUNCTION awa.args_are_small(p_args json) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN CASE WHEN pg_column_size(p_args) <= 4096 THEN true
+                WHEN pg_column_compression(p_args) IS NULL THEN pg_column_size(p_args) <= 1048576
+                WHEN pg_column_size(p_args) > 262144 THEN false
+                ELSE octet_length(p_args::text) <= 1048576 END;
+
 -- Parses the value of args_match. Rejects other paths than predicates, which would match nothing.
 CREATE OR REPLACE FUNCTION awa.json_predicate(p_text text) RETURNS jsonpath
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$

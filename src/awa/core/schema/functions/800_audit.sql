@@ -21,6 +21,9 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     new.at := clock_timestamp();
     new.login := session_user;
+    IF tg_table_name = 'batch_operation_events' THEN
+        new.id := nextval('awa.batch_operation_events_id_seq');  -- decides the order
+    END IF;
     RETURN new;
 END $$;
 
@@ -41,15 +44,76 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE TRIGGER append_only
-    BEFORE TRUNCATE OR UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason
+    BEFORE TRUNCATE OR UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason,
+                                 max_jobs, not_before, undo_of
     ON awa.batch_operations WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER append_only
-    BEFORE DELETE OR TRUNCATE OR UPDATE OF held_at, held_by, reason
+    BEFORE DELETE OR TRUNCATE OR UPDATE OF held_at, held_by, held_login, reason
     ON awa.batch_operation_holds WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds
     FOR EACH ROW WHEN (old.released_at IS NOT NULL) EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE FUNCTION awa.stamp_hold() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF tg_op = 'INSERT' THEN
+        new.held_at := clock_timestamp();
+        new.held_login := session_user;
+    END IF;
+    IF new.released_at IS NOT NULL THEN
+        new.released_at := clock_timestamp();
+        new.released_login := session_user;
+    END IF;
+    RETURN new;
+END $$;
+
+CREATE OR REPLACE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds
+    FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.stamp_hold();
+
+CREATE OR REPLACE TRIGGER end_once
+    BEFORE UPDATE OF state, finalized_at, total_matched, processed, skipped, errored
+    ON awa.batch_operations FOR EACH ROW WHEN (old.finalized_at IS NOT NULL AND NOT awa.is_owner())
+    EXECUTE FUNCTION awa.refuse_change();
+
+-- Adds the event of a change of state that was made without one.
+CREATE OR REPLACE FUNCTION awa.note_state() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, reason)
+    SELECT new.id, session_user, old.state, new.state, 'changed with SQL'
+     WHERE NOT EXISTS (SELECT FROM awa.batch_operation_events e
+                        WHERE e.operation_id = new.id AND e.to_state = new.state
+                          AND e.login = session_user AND e.at >= now());
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations
+    FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.note_state();
+
+-- Operators run the steps of an operation if there is no leader. They may update items only through
+-- this view, so a recorded result is final. Unlike a trigger, a view costs nothing per row.
+CREATE OR REPLACE VIEW awa.pending_items AS
+    SELECT i.ctid, i.* FROM awa.batch_operation_items i WHERE i.state = 'pending';
+
+-- Records who deletes items of a recent operation, once per database user.
+CREATE OR REPLACE FUNCTION awa.note_deleted_items() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, reason)
+    SELECT o.id, session_user, o.state, o.state, 'deleted items' FROM awa.batch_operations o
+     WHERE o.id IN (SELECT operation_id FROM deleted)
+       AND coalesce(o.finalized_at, now()) >= awa.audit_horizon()
+       AND NOT EXISTS (SELECT FROM awa.batch_operation_events e
+                        WHERE e.operation_id = o.id AND e.login = session_user
+                          AND e.reason = 'deleted items');
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items
+    REFERENCING OLD TABLE AS deleted
+    FOR EACH STATEMENT WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.note_deleted_items();
 
 -- Deletes a deleted operation's events, where the role is allowed to. If some stay, a final event
 -- records what the operation was. Later calls delete them when they are old enough.
