@@ -57,7 +57,6 @@ PATIENCE = {
     "awa.core.engine.leases.IDLE_IN_TRANSACTION_MAX_MS": 60_000,
     "awa.batch.preview.INELIGIBLE_MAX_MS": 60_000,
     "awa.core.db.reading.QUERY_MAX_MS": 60_000,
-    "awa.core.query.count.COMPLETED_WALK_S": 60.0,
     "awa.core.query.walk.WALK_BUDGET_S": 60.0,
     "awa.jobs.waiting.FIRST_READ_MAX_S": 60.0,
     "awa.jobs.change.LOCKED_TIMEOUT_S": 60.0,

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from awa.core.engine import statistics_duty
-from awa.core.formatting import STATES, Count, total
+from awa.core.formatting import STATES, Count, bounded, total
 from awa.core.query import count as query_count
-from awa.core.query import walk
+from awa.core.query import sample, walk
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.jobs import read as jobs
@@ -74,16 +74,22 @@ async def test_count_agrees_with_the_filter(mixed: World, given: dict[str, Any])
     assert count.jobs == len(await truth(mixed, given))
 
 
-async def test_count_of_completed_jobs_reads_a_limited_number_of_jobs(
-    world: World, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("outcome", ["completed", "recorded"])
+async def test_completed_jobs_behind_a_backlog_are_counted_or_estimated(
+    world: World, monkeypatch: pytest.MonkeyPatch, outcome: str
 ) -> None:
-    monkeypatch.setattr(query_count, "COMPLETED_WALK_JOBS", 5)
-    await world.enqueue(9, tags=["t"])
-    await world.finish(await world.claim())
+    for _ in range(10):
+        await world.enqueue(150, tags=["t"])
+        await world.enqueue(50)
+        await world.finish(await world.claim(200), outcome)
+    await world.enqueue(500, tags=["t"])
     wanted = JobFilter.parse({"tag": "t", "state": "completed"})
-    assert await query_count.count(world.conn, wanted) == Count(5, "at_least")
-    monkeypatch.setattr(query_count, "COMPLETED_WALK_JOBS", 9)
-    assert await query_count.count(world.conn, wanted) == Count(9)
+    assert await query_count.count(world.conn, wanted) == Count(1_500)
+    monkeypatch.setattr(sample, "COMPLETED_SAMPLE_JOBS", 500)
+    found = await query_count.count(world.conn, wanted)
+    assert found == Count(pytest.approx(1_500, rel=0.35), "about")  # type: ignore[arg-type]
+    none = await query_count.count(world.conn, wanted.model_copy(update={"tag": "u"}))
+    assert (bounded(none), (none + Count(7)).words()) == ("~0", "about 7")
 
 
 def test_count_states_whether_it_is_exact() -> None:

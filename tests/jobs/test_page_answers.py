@@ -7,6 +7,7 @@ import pytest
 
 import awa
 from awa.core.formatting import STATES
+from awa.dead_letters import service as dead_letters
 from awa.jobs import pages, table
 from awa.queues import service
 from tests.core.query.test_causes import fail
@@ -134,3 +135,63 @@ async def test_worker_reports_the_stack_of_a_handler(
             await client.cancel(job.id)
             await client.shutdown()
     await console.send(page, "/stack", 409)
+
+
+async def test_failing_queue_has_no_time_to_empty(console: Visitor, world: World) -> None:
+    await world.enqueue(30)
+    await record_minute(world, "default", started=60, retried=60)
+    queue, overview = await console.get("/queues/default"), await console.get("/")
+    assert queue.says("Most attempts fail")
+    assert overview.says("because most attempts fail: default")
+    assert not queue.says("empty by")
+    assert not overview.says("empty by")
+
+
+async def test_retry_of_a_cause_includes_due_jobs_and_quotes_the_error(
+    console: Visitor, world: World
+) -> None:
+    await fail(world, 1, "host is down", "failed")
+    await fail(world, 2, "host is down", "retried")
+    await world.promote(later_s=700)
+    await world.enqueue(4)
+    links = {a.text: a.attributes["href"] for a in (await console.get("/queues/default")).all("a")}
+    for name in "Retry all…", "Retry…":
+        preview = await console.get(f"{links[name]}&check=1")
+        assert preview.says("3 jobs will be retried")
+    assert "host is down" in preview.one(class_="op-summary").text
+    assert "host is down" in (await console.get(links["3 jobs"])).one(class_="lede").text
+
+
+async def test_only_changes_that_apply_are_offered(console: Visitor, world: World) -> None:
+    await world.enqueue()
+    kinds = (await console.get("/operations/new", q="queue:default")).all(class_="op-kind")
+    shown = {one.one("strong").text for one in kinds if "hidden" not in one.attributes}
+    assert shown & {"Cancel", "Discard"} == {"Cancel"}
+
+
+async def test_preview_ignores_a_silent_worker(console: Visitor, world: World) -> None:
+    await world.enqueue()
+    await world.enqueue(queue="b")
+    path = "/operations/new?op_kind=move_queue&move_queue.queue=b&check=1"
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"b": 2}'""")
+    assert not (await console.get(path)).says("has no worker")
+    await world.conn.execute("UPDATE awa.runtimes SET heartbeat_at = now() - interval '1 h'")
+    assert (await console.get(path)).says("has no worker")
+
+
+async def test_tag_without_its_field_is_suggested(console: Visitor) -> None:
+    assert (await console.get("/jobs", 422, q="customer:acme")).says("tag:customer:acme")
+
+
+async def test_other_tables_sort_by_each_column(console: Visitor, world: World) -> None:
+    await World.on(world.conn)
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"a": 2}'""")
+    for name in "ab":
+        await dead_letters.enable(world.conn, name, enabled=True)
+        await fail(world, 1, "no", "failed", name, kind=name)
+    for path in "/queues/a", "/kinds", "/runtimes", "/dead-letters", "/dead-letters/list":
+        for head in (await console.get(path)).all("thead"):
+            for cell in head.all("th"):
+                if cell.text != "Actions":
+                    await console.get(cell.one("a").attributes["href"])
+    assert names(await console.get("/dead-letters", sort="-queue"))[-2:] == ["b", "a"]

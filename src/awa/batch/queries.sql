@@ -372,5 +372,8 @@ SELECT m.queue IS NOT NULL
        EXISTS (
            SELECT FROM awa.runtimes r
             WHERE r.state = 'alive' AND 'worker' = ANY (r.roles) AND r.queues ? %(queue)s
+              -- As in queues/servers: without a leader, nobody declares a silent worker dead.
+              AND (r.heartbeat_at > now() - interval '1 minute'
+                   OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
        ) AS served
   FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s

@@ -62,6 +62,10 @@ def _retriable_phases(given: JobFilter) -> tuple[str, ...]:
     return ("deferred",) if given.state is JobState.RETRYABLE else ("ended",)
 
 
+def _available_phases(given: JobFilter) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(_waiting_phases(given) + _retriable_phases(given)))
+
+
 def _statement(name: str, **holes: sql.Composable) -> sql.Composed:
     return sql.SQL("({})").format(run.statement(name).format(**holes))
 
@@ -94,6 +98,12 @@ FAILED_OR_CANCELLED: Final = _ended("failed", "cancelled")
 DEAD_LETTERS: Final = _ended("failed", letters=True)
 _RETRIABLE: Final = _statement("batch/retriable", jobs=FAILED_OR_CANCELLED.by_id)
 RETRIABLE: Final = JobSource(_RETRIABLE, _RETRIABLE, _retriable_phases, ended=True)
+RETRIABLE_OR_AVAILABLE: Final = JobSource(
+    _statement("batch/or_available", jobs=_RETRIABLE, waiting=WAITING.by_id),
+    _statement("batch/or_available", jobs=_RETRIABLE, waiting=WAITING.by_walk),
+    _available_phases,
+    ended=True,
+)
 UNDONE: Final = JobSource(
     _statement("batch/undone_by_id"),
     _statement("batch/undone_by_walk"),

@@ -8,6 +8,14 @@ SELECT f.*, NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS sl
    AND {negation} EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = f.id)
 
 
+-- name: or_available
+-- Returns the jobs of {jobs}, and the available ones of {waiting}.
+-- bound: that of {jobs}, and the backlog
+SELECT * FROM {jobs} r
+UNION ALL
+SELECT * FROM {waiting} w WHERE w.state = 'available'
+
+
 -- name: retriable
 -- Returns the jobs of {jobs}, and the retryable ones.
 -- bound: that of {jobs}, and the deferred jobs

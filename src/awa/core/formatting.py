@@ -79,7 +79,7 @@ class Count:
 
     def words(self) -> str:
         """Format the number: `1,234`, `at least 100,000`, `about 901,000`."""
-        return f"{_WORDS[self.bound]}{self.rounded:,}"
+        return "about 0" if self == NONE_SAMPLED else f"{_WORDS[self.bound]}{self.rounded:,}"
 
     def json(self) -> dict[str, Any]:
         """Return the number as the API returns it."""
@@ -87,6 +87,8 @@ class Count:
 
     def __add__(self, other: Self) -> Count:
         """Return the sum, with the less exact of the two bounds."""
+        if NONE_SAMPLED in (self, other) and (jobs := self.jobs + other.jobs):
+            return Count(jobs, "at_least" if self.bound == other.bound else "about")
         bounds = {self.bound, other.bound}
         bound: Bound = "about" if "about" in bounds else "exact"
         if "at_least" in bounds:
@@ -95,11 +97,8 @@ class Count:
 
 
 ZERO: Final = Count(0)
-
-
-def capped(found: int, at_most: int) -> Count:
-    """Return a count, marked as a lower bound if counting stopped at `at_most`."""
-    return Count(at_most, "at_least") if found > at_most else Count(found)
+NONE_SAMPLED: Final = Count(0, "at_least")
+"""No job in a sample matched, but a few others may."""
 
 
 def total(counts: Iterable[Count]) -> Count:
@@ -275,6 +274,8 @@ def bounded(count: Count | int | None) -> str:
         return number(count)
     if not count.jobs and count.bound == "about":
         return "0"
+    if count == NONE_SAMPLED:
+        return "~0"
     before, after = {"exact": ("", ""), "at_least": ("", "+"), "about": ("~", "")}[count.bound]
     return f"{before}{number(count.rounded)}{after}"
 

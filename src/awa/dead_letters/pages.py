@@ -14,6 +14,7 @@ from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
 from awa.toolkit.console.pages import PageRoute, go, is_typed, must_be_typed
 from awa.toolkit.console.render import render
+from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading
 from awa.toolkit.http.forms import read_form
@@ -54,7 +55,9 @@ async def letters(
     """Show the dead letters of a group, newest first."""
     chosen = _chosen({"queue": queue, "kind": kind, "fingerprint": fingerprint})
     async with reading(request) as conn:
-        rows, next_cursor = await service.page(conn, chosen, cursor=cursor)
+        rows, next_cursor = await service.page(
+            conn, chosen, limit=page_rows(request), cursor=cursor
+        )
         total = await service.count(conn, chosen)
     return render(
         request,

@@ -261,7 +261,7 @@ _STATS_EXAMPLE: dict[str, Any] = {
     "series": [],
     "backlog": [{"queue": "email", "available": COUNT, "oldest_age_s": 12.5, "paused": False}],
     "totals": {"available": COUNT},
-    "outlook": {"empty_in_s": 244.8, "growing": [], "stalled": ["reports"]},
+    "outlook": {"empty_in_s": 244.8, "growing": [], "stalled": ["reports"], "failing": []},
     "oldest_waiting": {"queue": "email", "age_s": 12.5, "at": "2026-06-01T09:29:47Z"},
     "pickup": {"p50_ms": 4.2, "p95_ms": 11.0, "p99_ms": 19.0, "jobs": 270000},
     "operations": [],

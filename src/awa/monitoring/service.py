@@ -131,7 +131,7 @@ def _backlog(
 
 
 def _outlook(backlog: Sequence[Row]) -> dict[str, Any]:
-    """Return when the last queue will be empty, and the queues that are growing or stalled."""
+    """Return when the last queue will be empty, and the queues that this doesn't cover."""
     moving = [row for row in backlog if row["worked_off_in_s"] and not row["paused"]]
     return {
         "empty_in_s": max(
@@ -144,6 +144,7 @@ def _outlook(backlog: Sequence[Row]) -> dict[str, Any]:
             if row["empty_in_s"] is None and row["worked_off_in_s"] > KEEPING_UP_S
         ],
         "stalled": [row["queue"] for row in backlog if row["paused"] or row["started_per_s"] == 0],
+        "failing": [row["queue"] for row in backlog if row["trend"] == "failing"],
     }
 
 

@@ -75,7 +75,7 @@ async def detail(conn: Connection, queue: str) -> dict[str, Any]:
     unknown = [one for one in seen["unknown_kinds"] if one.pop("queue") == queue]
     return {
         **row,
-        "runtimes": serving,
+        "runtimes": [{**one, "slots": one["queues"].get(queue)} for one in serving],
         "operations": mask_filters(seen["operations"]),
         "unknown_kinds": unknown,
         "series": series,
@@ -227,7 +227,10 @@ def flow(
 
     into, out_of = per_s("arrived"), per_s("started")
     net = out_of - into
-    if not waiting:
+    is_failing = per_s("failed", "retried") > per_s("completed")
+    if is_failing and (waiting or per_s("retried")):
+        empty_in_s, trend = None, "failing"
+    elif not waiting:
         empty_in_s, trend = 0.0, "empty"
     elif abs(net) <= STEADY_SHARE * max(into, out_of):
         empty_in_s, trend = None, "steady"
@@ -241,7 +244,7 @@ def flow(
         "started_per_s": out_of,
         "failed_per_s": per_s("failed", "retried"),
         "empty_in_s": empty_in_s,
-        "worked_off_in_s": waiting / out_of if out_of else None,
+        "worked_off_in_s": waiting / out_of if out_of and not is_failing else None,
         "trend": trend,
     }
 

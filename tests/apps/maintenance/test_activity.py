@@ -244,3 +244,15 @@ async def test_duty_reads_only_the_newest_pages(world: World, beat: StatisticsDu
     )
     (top,) = plan[0]["QUERY PLAN"]
     assert top["Plan"]["Shared Hit Blocks"] + top["Plan"]["Shared Read Blocks"] < 100
+
+
+async def test_due_jobs_count_as_arrivals_and_reprioritised_ones_do_not(
+    world: World, beat: StatisticsDuty
+) -> None:
+    ids = await world.enqueue(5, "a")
+    await beat()
+    await world.finish(await world.claim(1, "a"), "retried", delay_s=600)
+    await world.promote(later_s=700)
+    await world.move(ids[1:], priority=1)
+    await beat()
+    assert (await sums(world, "queue"))["a"]["arrived"] == 6

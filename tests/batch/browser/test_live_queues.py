@@ -18,8 +18,6 @@ async def test_newer_jobs_can_be_left_out(site: Site) -> None:
     async with browser_of(site) as browser:
         form = await form_of(browser)
         await site.enqueue(30, queue="email")
-        refused = await browser.post("operations/new", data=form)
-        assert 'name="no_newer" value="1" checked' in refused.text
         for _ in range(2):
             response = await browser.post("operations/new", data=form | {"no_newer": "1"})
             assert response.status_code == 303
@@ -45,8 +43,8 @@ async def test_spread_retry_offers_to_spread_available_jobs(site: Site, page: Pa
     await site.work()
     await page.set_viewport_size({"width": 390, "height": 800})
     await page.goto("operations/new?q=queue:email&op_kind=retry&retry.spread_seconds=90m&check=1")
-    await follow(page, page.get_by_role("link", name="Spread the available jobs"))
-    await expect(submit_button(page, "5 jobs")).to_contain_text("when due, spread over 1 h 30 min")
+    await follow(page, page.get_by_role("link", name="Include the available jobs"))
+    await expect(submit_button(page, "5 jobs")).to_contain_text("spread over 1 h 30 min")
     assert await page.evaluate("document.documentElement.scrollWidth") <= 390
     await submit_button(page, "5 jobs").click()
     await all_accounted_for(page, "5")

@@ -4,6 +4,8 @@ from datetime import timedelta
 from itertools import pairwise
 from typing import Any
 
+import pytest
+
 from awa.batch.preview import preview
 from awa.batch.runner.runner import Runner
 from awa.batch.submit import submit
@@ -136,3 +138,20 @@ async def test_jobs_retried_by_others_after_the_scan_are_skipped(
         "processed": {"changed": 1},
         "skipped": {"filter_drift": 1},
     }
+
+
+@pytest.mark.parametrize("by_id", [False, True])
+async def test_available_jobs_are_spread_on_request(
+    conn: Conn, runner: Runner, by_id: bool
+) -> None:
+    await add_one_in_each_state(conn)
+    await add_jobs(conn, 2, concurrency_key="one at a time")
+    before = await pictures(conn)
+    where = {"ids": list(range(1, 100))} if by_id else WORK
+    spec = {"available": True, "spread_seconds": 60_000}
+    assert (await preview(conn, "retry", where, spec))["total_matched"] == 6
+    done = await operate(conn, runner, "retry", spec, where)
+    assert done["totals"] == {"processed": {"changed": 6}}
+    assert await jobs_by(conn, "state") == {"available": 1, "scheduled": 6}
+    await undone(conn, runner, done)
+    assert await pictures(conn) == before

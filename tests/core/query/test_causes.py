@@ -75,3 +75,14 @@ async def test_large_old_incident_does_not_hide_a_small_ongoing_one(
     await fail(world, 2, "new", "failed", kind="other")
     found = [(one["error"], one["jobs"]) for one in await causes.causes(world.conn)]
     assert found == [("new", Count(2)), ("old", Count(200, "about"))]
+
+
+async def test_cause_starts_with_its_first_attempt_whatever_the_numbers(world: World) -> None:
+    await fail(world, 1, "replaced below", "failed")
+    errors = [
+        {"kind": "OSError", "error": message, "at": f"{year}-06-01T00:00Z"}
+        for year, message in enumerate(["disk full", "host 1 is down", "host 2 is down"], 2020)
+    ]
+    await world.conn.execute("UPDATE awa.finished_jobs SET errors = %s", [Jsonb(errors)])
+    (cause,) = await causes.causes(world.conn)
+    assert cause["since"].year == 2021

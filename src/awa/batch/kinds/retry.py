@@ -5,7 +5,7 @@ from typing import Any
 from pydantic import Field
 
 from awa.batch.kinds.base import Kind, MaxAttempts, Spread, register, spread_words
-from awa.batch.sources import RETRIABLE
+from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.states import JobState
 
 
@@ -35,9 +35,32 @@ class Retry(Kind):
         description="Leave it empty to retry all jobs at once.",
         examples=[600],
     )
+    available: bool | None = Field(
+        default=None,
+        title="Jobs that are already due",
+        description="Retryable jobs become available when they are due, even in a paused queue.",
+        json_schema_extra={
+            "oneOf": [
+                {"const": False, "title": "Leave them as they are"},
+                {"const": True, "title": "Include them"},
+            ]
+        },
+    )
+
+    @property
+    def states(self) -> frozenset[JobState]:
+        return self.eligible | {JobState.AVAILABLE} if self.available else self.eligible
+
+    @property
+    def jobs(self) -> JobSource:
+        return RETRIABLE_OR_AVAILABLE if self.available else self.source
 
     def params(self) -> dict[str, Any]:
-        return {"to_max_attempts": self.max_attempts, "spread_s": self.spread_seconds}
+        return {
+            "to_max_attempts": self.max_attempts,
+            "spread_s": self.spread_seconds,
+            "available": bool(self.available),
+        }
 
     def target(self) -> str:
         limit = "" if self.max_attempts is None else f"with at most {self.max_attempts} attempts"

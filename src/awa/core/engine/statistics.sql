@@ -23,12 +23,16 @@ SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the jobs that arrived since; one probe per lane and partition
 -- params: after_position, upto_position
+-- Counts new jobs, and those that have just become due or been admitted by their concurrency key.
+-- Jobs that an operator moves are left out, because they say nothing about the rate to expect.
 SELECT l.queue, sum(k.jobs)::bigint AS jobs
   FROM awa.lanes l
  CROSS JOIN LATERAL (SELECT count(*) AS jobs
                        FROM (SELECT FROM awa.ready_entries r
                               WHERE r.lane_id = l.lane_id AND r.lane_seq > %(after_position)s
                                 AND r.lane_seq <= %(upto_position)s
+                                AND (r.lane_seq = r.job_id OR r.concurrency_key IS NOT NULL
+                                     OR r.run_at > r.ready_at - interval '1 minute')
                              OFFSET 0) r) k
  GROUP BY l.queue
 HAVING sum(k.jobs) > 0

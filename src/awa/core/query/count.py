@@ -1,22 +1,20 @@
 """Count the jobs that match a filter, by state, within limits.
 
 Waiting, running and failed jobs are counted up to a limit, and then estimated from a sample.
-Completed jobs are too many for that. For whole queues and kinds, the leader's statistics give
-"about", and for narrower filters a short search gives "at least".
+Completed jobs of whole queues and kinds come from the leader's statistics, others from a sample.
 """
 
 from collections.abc import Iterable
 from typing import Any, Final
 
-from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import STATES, ZERO, Count, capped, total
+from awa.core.formatting import NONE_SAMPLED, STATES, ZERO, Count, total
 from awa.core.query import sample
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import Split, compile_filter
-from awa.core.query.walk import NARROW_HINT, Walk
+from awa.core.query.walk import NARROW_HINT
 from awa.core.states import JobState
 
 AT_MOST_JOBS: Final = 100_000
@@ -26,9 +24,6 @@ AT_MOST_PARSED_JOBS: Final = 20_000
 # exceeds the limit by more than this factor.
 SAMPLE_HITS_MIN: Final = 400
 RECOUNT_FACTOR: Final = 4
-# The row limit and the time limit for searching completed jobs.
-COMPLETED_WALK_JOBS: Final = 1_000
-COMPLETED_WALK_S: Final = 0.02
 _KEPT_BY_NAME: Final = {"queue": "queue", "queues": "queue", "kind": "kind", "kinds": "kind"}
 
 Counts = dict[str, Count]
@@ -55,7 +50,7 @@ async def counts_by_state(
         counts = merged((known, *(await run_queries(conn, queries)).values()))
         counts = await counting.estimated(conn, counts)
         if not counting.is_noted:
-            counts["completed"] = await _walked(conn, anywhere)
+            counts["completed"] = await sample.completed(conn, anywhere)
     return {str(state): counts[str(state)] for state in STATES}
 
 
@@ -69,7 +64,7 @@ async def count(conn: Connection, given: JobFilter, *, at_most: int = AT_MOST_JO
     counting = Counting(given.model_copy(update={"state": None}), at_most)
     async with bounded(conn, "this count", NARROW_HINT):
         if given.state is JobState.COMPLETED and not counting.is_noted:
-            return await _walked(conn, given)
+            return await sample.completed(conn, given)
         found = await run_query(conn, counting.of_state(state))
         return (await counting.estimated(conn, {state: found[state]}))[state]
 
@@ -82,15 +77,6 @@ async def _by_id(conn: Connection, given: JobFilter) -> Counts:
         for row in await run.rows_of(conn, statement, predicate.params)
     }
     return {str(state): found.get(str(state), ZERO) for state in STATES}
-
-
-async def _walked(conn: Connection, given: JobFilter) -> Count:
-    wanted = given.model_copy(update={"state": JobState.COMPLETED})
-    walk = Walk(conn, wanted, COMPLETED_WALK_JOBS + 1, JOB_ID_MAX, COMPLETED_WALK_S)
-    await walk.go()
-    if walk.below > 1 and len(walk.rows) <= COMPLETED_WALK_JOBS:
-        return Count(len(walk.rows), "at_least")
-    return capped(len(walk.rows), COMPLETED_WALK_JOBS)
 
 
 class Counting:
@@ -139,7 +125,7 @@ class Counting:
             found = (await run_query(conn, thorough.of_state(state)))[state]
             if found.exact:
                 return found
-        return estimate if estimate.jobs else Count(0, "at_least")
+        return estimate if estimate.jobs else NONE_SAMPLED
 
     def of_state(self, state: str) -> Query[Counts]:
         """Return the query that counts the jobs in a state."""

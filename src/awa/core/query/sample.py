@@ -5,11 +5,12 @@ from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import Count
+from awa.core.formatting import NONE_SAMPLED, Count
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import Split
 
 SAMPLE_JOBS: Final = 30_000
+COMPLETED_SAMPLE_JOBS: Final = 5_000
 DEFERRED_STATES: Final = ("scheduled", "retryable", "waiting_external")
 FINISHED_STATES: Final = ("failed", "cancelled")
 
@@ -25,6 +26,17 @@ async def groups(
     statement = run.statement("query/estimate").format(rows=split.rows.sql)
     params = {**split.params, "states": list(states), "sample": jobs or SAMPLE_JOBS}
     return await run.rows_of(conn, statement, params)
+
+
+async def completed(conn: Connection, given: JobFilter) -> Count:
+    """Return the number of matching completed jobs. It is exact if few jobs have completed."""
+    split = Split.of(given)
+    statement = run.statement("query/estimate_completed").format(
+        places=split.places.sql, rows=split.rows.sql
+    )
+    params = {**split.params, "sample": COMPLETED_SAMPLE_JOBS}
+    found = count_of(await run.rows_of(conn, statement, params))
+    return found if found.exact or found.jobs else NONE_SAMPLED
 
 
 def in_queues(queues: Iterable[str] | None) -> JobFilter:

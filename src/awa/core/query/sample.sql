@@ -13,6 +13,33 @@ SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exa
  GROUP BY 1, 2, 3, 4, 5
 
 
+-- name: estimate_completed
+-- Returns the number of matching completed jobs, and whether all of them were read.
+-- index: those of awa.completed_sample; finished_jobs (finalized_at) of completed jobs
+-- bound: about `sample` rows in lanes, and as many in finished_jobs
+-- params: sample, and those of query/count_backlog
+WITH pages AS MATERIALIZED (
+    SELECT CASE WHEN EXISTS (SELECT FROM awa.finished_jobs WHERE state = 'completed'
+                             OFFSET %(sample)s)
+                THEN awa.sample_share('awa.finished_jobs', %(sample)s::int) ELSE 1 END AS share
+)
+SELECT coalesce(sum(j.weight) FILTER (WHERE {places} AND {rows}), 0)::bigint AS jobs,
+       count(*) = count(*) FILTER (WHERE j.weight = 1) AND (SELECT share = 1 FROM pages) AS exact
+  FROM (SELECT c.*, l.queue, l.priority, 'completed' AS state
+          FROM awa.completed_sample(ARRAY(SELECT j.lane_id FROM awa.lanes j WHERE {places}),
+                                    %(sample)s::int) c
+          LEFT JOIN awa.lanes l ON l.lane_id = c.lane_id
+        UNION ALL
+        SELECT f.job_id, f.kind, NULL, f.attempt, f.args, coalesce(f.tags, '{{}}'),
+               coalesce(f.errors, '[]'), coalesce(f.run_at, f.created_at), f.created_at,
+               f.finalized_at, 1 / p.share, f.queue, f.priority, f.state
+          FROM pages p CROSS JOIN LATERAL (
+               SELECT * FROM awa.finished_jobs WHERE p.share = 1 AND state = 'completed'
+               UNION ALL
+               SELECT * FROM awa.finished_jobs TABLESAMPLE SYSTEM (100 * p.share) REPEATABLE (0)
+                WHERE p.share < 1 AND state = 'completed' OFFSET 0) f) j
+
+
 -- name: causes
 -- Returns jobs whose last attempt failed, by cause, queue, kind and state. Dead letters have the
 -- state `dead`. Available jobs are retryable ones that have become due.
@@ -35,8 +62,13 @@ WITH failing AS MATERIALIZED (
     SELECT f.queue, f.kind, f.weight * greatest(1, f.peers::float8 / q.quota) AS weight,
            f.exact AND f.peers <= q.quota AS exact, e.last ->> 'kind' AS error_kind,
            left(e.last ->> 'error', 300) AS error, (e.last ->> 'at')::timestamptz AS last_at,
-           (jsonb_path_query_first(e.errors, '$[*] ? (@.error == $error).at', jsonb_build_object(
-               'error', e.last -> 'error')) #>> '{}')::timestamptz AS first_at,
+           -- Earlier attempts may have failed with other numbers or quoted values.
+           (jsonb_path_query_first(
+               e.errors, '$[*] ? (@.error == $last.error
+                                  || @.kind == $last.kind && @.error starts with $start).at',
+               jsonb_build_object('last', e.last - 'traceback', 'start',
+                                  substring(left(e.last ->> 'error', 60), '^[^0-9"'']*')))
+            #>> '{}')::timestamptz AS first_at,
            coalesce((SELECT 'dead' FROM awa.dlq_entries d WHERE d.job_id = f.id), f.state) AS state
       FROM share q JOIN failing f ON f.place <= q.quota
      CROSS JOIN LATERAL (

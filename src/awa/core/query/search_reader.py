@@ -106,7 +106,10 @@ def _known(name: str, text: str, start: int, at: int) -> Word:
         message = f"only tags can be excluded (-tag:…), not {name[1:]!r}"
         raise Unreadable(end, message)
     meant = NEARBY.get(name.lower()) or nearest(name, BY_NAME)
-    if meant is None:
+    # A much longer name is more likely the start of a tag: `customer:acme` doesn't mean `cause`.
+    if meant is None or (
+        len(name) > len(meant) + 2 and meant not in name.lower() and name.lower() not in NEARBY
+    ):
         raise Unreadable(
             end,
             f"unknown search field {name!r}; expected one of {', '.join(w.name for w in WORDS)}",

@@ -37,4 +37,6 @@ def _value(value: Any, path: str) -> Any:
         value = value[name]
     if isinstance(value, Count):
         return value.jobs
+    if isinstance(value, Mapping):
+        return sorted(map(str, value.items()))
     return value.casefold() if isinstance(value, str) else value

@@ -28,8 +28,9 @@ OPERATION_WAIT_MS = 120_000
 class Operator:
     """Uses the console and counts the clicks. Typing isn't counted."""
 
-    def __init__(self, page: Page, unit: int) -> None:
+    def __init__(self, page: Page, site: Site, unit: int) -> None:
         self.page = page
+        self.site = site
         self.unit = unit
         self.clicks = 0
 
@@ -44,6 +45,8 @@ class Operator:
 
     async def submit(self, verb: str) -> None:
         """Confirm the preview, and wait until the title reports the end."""
+        # A person takes a while to read the preview, and the customer keeps sending mails.
+        await self.site.enqueue(50, queue="mail", kind="send_mail", tags=["customer:acme"])
         for label in await self.page.locator("label[for=f-typed]").all_inner_texts():
             await self.fill("typed", label.split()[1])
         await self.click(verb, self.page.locator("#go"))
@@ -120,11 +123,17 @@ async def retry_one_cause(user: Operator, site: Site) -> None:
     await user.click("Pause this queue")
     await expect(user.page.get_by_text("“gateway is down”")).to_be_visible()
     await shoot(user.page, "incident-failing-queue")
-    await user.click("Resume this queue")
+    # Jobs with attempts left become due during the pause.
+    for job in await site.client.list_jobs(queue="billing", limit=100):
+        if job.id % 10:
+            await site.client.retry(job.id)
     await user.click("Retry…", causes.first)
     await user.fill("retry.spread_seconds", "600")
     await user.click("Preview")
     await user.submit("Retry 270 jobs")
+    await expect(user.page.locator("[data-part=since]")).to_contain_text("270")
+    await shoot(user.page, "incident-retried")
+    await user.click("Resume this queue")
     assert await site.count(queue="billing", state="failed") == 30
     assert await spread_of(site, "billing") > timedelta(minutes=9)
 
@@ -196,7 +205,7 @@ async def test_everyday_incidents_take_at_most_six_clicks(
             find_a_slow_job,
         ):
             await visit(page, "")
-            user = Operator(page, unit)
+            user = Operator(page, site, unit)
             await incident(user, site)
             assert user.clicks <= CLICKS_MAX, incident.__name__
         traffic.cancel()

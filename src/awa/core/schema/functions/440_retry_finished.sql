@@ -28,18 +28,23 @@ BEGIN
                            ARRAY[jsonb_build_object('state', 'available')]) c;
 END $$;
 
+DROP FUNCTION IF EXISTS awa.retry_locked(
+    bigint[], int[], bigint[], smallint[], int, float8, bigint, bigint, timestamptz);
+
 -- Retries locked jobs of a batch operation.
--- moves: failed | cancelled | retryable -> available | scheduled
+-- moves: failed | cancelled | retryable -> available | scheduled; available -> scheduled
 -- index: finished_jobs, dlq_entries and deferred_jobs primary keys, then those of awa.change_jobs
 -- bound: the given rows
 -- params: the result of awa.lock_jobs_set in this transaction (null positions: not in a lane); the
 --         new maximum number of attempts (null: unchanged); the seconds over which awa.spread
---         distributes the jobs from p_start on, and its other parameters
+--         distributes the jobs from p_start on, and its other parameters; whether to include
+--         available jobs
 -- Returns the same as awa.change_jobs, or filter_drift for jobs that are dead letters or in another
 -- state.
 CREATE OR REPLACE FUNCTION awa.retry_locked(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_max_attempts int,
-    p_spread_s float8, p_done bigint, p_total bigint, p_start timestamptz)
+    p_spread_s float8, p_done bigint, p_total bigint, p_start timestamptz,
+    p_available boolean DEFAULT false)
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
 LANGUAGE sql VOLATILE AS $$
@@ -47,8 +52,8 @@ LANGUAGE sql VOLATILE AS $$
       FROM (SELECT array_agg(k.id) AS ids, array_agg(k.lane_id) AS lanes,
                    array_agg(k.lane_seq) AS seqs, array_agg(k.slot) AS slots,
                    array_agg(CASE
-                       WHEN NOT k.eligible THEN jsonb_build_object('skip', 'filter_drift')
-                       WHEN k.run_at <= clock_timestamp()
+                       WHEN NOT (k.eligible OR k.due) THEN jsonb_build_object('skip', 'filter_drift')
+                       WHEN NOT k.due AND k.run_at <= clock_timestamp()
                             THEN jsonb_build_object('state', 'available') || more.changes
                        ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at)
                             || more.changes END) AS changes
@@ -62,7 +67,10 @@ LANGUAGE sql VOLATILE AS $$
                                                        WHERE q.job_id = u.id) OFFSET 0)
                            OR EXISTS (SELECT FROM awa.deferred_jobs d
                                        WHERE d.job_id = u.id AND d.state = 'retryable' OFFSET 0)
-                               AS eligible
+                               AS eligible,
+                           p_available AND (u.lane_id IS NOT NULL OR EXISTS (
+                               SELECT FROM awa.deferred_jobs d
+                                WHERE d.job_id = u.id AND d.state = 'available')) AS due
                       FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot))
                    k
              CROSS JOIN (SELECT jsonb_strip_nulls(jsonb_build_object(

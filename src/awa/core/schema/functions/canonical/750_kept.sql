@@ -16,3 +16,30 @@ LANGUAGE sql VOLATILE AS $$
              GROUP BY 1) k
      GROUP BY 1;
 $$;
+
+-- Returns about p_rows of the completed jobs in some lanes. weight is the number of jobs that a row
+-- stands for. If jobs may have been left out, there is also a row of nulls.
+-- index: ready_entries_completed
+-- bound: about p_rows rows
+CREATE OR REPLACE FUNCTION awa.completed_sample(p_lanes int[], p_rows int)
+RETURNS TABLE (id bigint, kind text, lane_id int, attempt int, args json, tags text[], errors jsonb,
+               run_at timestamptz, created_at timestamptz, finalized_at timestamptz, weight float8)
+LANGUAGE sql VOLATILE AS $$
+    WITH pages AS MATERIALIZED (
+        SELECT CASE WHEN EXISTS (SELECT FROM awa.ready_entries WHERE closed_at IS NOT NULL
+                                 OFFSET p_rows)
+                    THEN awa.sample_share('awa.ready_entries', p_rows) ELSE 1 END AS share
+    )
+    SELECT r.job_id, r.kind, r.lane_id, r.attempt + 1, r.args, coalesce(r.tags, '{}'),
+           coalesce(r.errors, '[]'), coalesce(r.run_at, r.created_at), r.created_at,
+           r.closed_at, 1 / p.share
+      FROM pages p CROSS JOIN LATERAL (
+           SELECT * FROM awa.ready_entries WHERE p.share = 1 AND closed_at IS NOT NULL
+           UNION ALL
+           SELECT * FROM awa.ready_entries TABLESAMPLE SYSTEM (100 * p.share) REPEATABLE (0)
+            WHERE p.share < 1 AND closed_at IS NOT NULL OFFSET 0) r
+     WHERE r.lane_id = ANY (p_lanes)
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+      FROM pages WHERE share < 1;
+$$;

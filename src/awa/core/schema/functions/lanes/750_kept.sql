@@ -24,3 +24,39 @@ LANGUAGE sql VOLATILE AS $$
              GROUP BY 1) d
      GROUP BY 1;
 $$;
+
+-- Returns about p_rows of the completed jobs in some lanes. weight is the number of jobs that a row
+-- stands for. If jobs may have been left out, there is also a row of nulls.
+-- index: ready_entries (lane_id, lane_seq)
+-- bound: p_rows jobs, and a page of closures for every 25 of them
+CREATE OR REPLACE FUNCTION awa.completed_sample(p_lanes int[], p_rows int)
+RETURNS TABLE (id bigint, kind text, lane_id int, attempt int, args json, tags text[], errors jsonb,
+               run_at timestamptz, created_at timestamptz, finalized_at timestamptz, weight float8)
+LANGUAGE sql VOLATILE AS $$
+    WITH pages AS MATERIALIZED (
+        SELECT least(1, (p_rows / 25 + 1) / greatest(1, sum(n)))::float8 AS share
+          FROM unnest(awa.closure_lengths()) n
+    ), closures AS MATERIALIZED (
+        SELECT x.slot, x.lane_id, x.seqs, x.jobs, x.closed_at,
+               sum(x.jobs) OVER (ORDER BY hashint8(lower(x.seqs)) ROWS UNBOUNDED PRECEDING) AS upto,
+               (sum(x.jobs) OVER () - 1) / p_rows + 1 AS step
+          FROM awa.attempt_closures x
+               TABLESAMPLE SYSTEM ((SELECT 100 * share FROM pages)) REPEATABLE (0)
+         WHERE x.outcome = 'completed' AND x.lane_id = ANY (p_lanes)
+    )
+    SELECT r.job_id, r.kind, r.lane_id, r.attempt + 1, r.args, coalesce(r.tags, '{}'),
+           coalesce(r.errors, '[]'), coalesce(r.run_at, r.created_at), r.created_at,
+           c.closed_at, c.step / (SELECT share FROM pages)
+      FROM (SELECT *, upto / step - (upto - jobs) / step AS quota FROM closures) c
+     CROSS JOIN LATERAL (
+           SELECT e.* FROM awa.ready_entries e
+            WHERE e.slot = c.slot AND e.lane_id = c.lane_id AND e.lane_seq <@ c.seqs
+              -- The offset varies, so that periodic producers don't bias the sample.
+              AND e.lane_seq >= lower(c.seqs) + abs(hashint8(c.upto) % (c.jobs - c.quota + 1))
+              AND e.lane_seq < upper(c.seqs)
+            ORDER BY e.lane_seq LIMIT c.quota) r
+     WHERE c.quota > 0
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+      FROM pages WHERE share < 1;
+$$;
