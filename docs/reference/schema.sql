@@ -43,6 +43,52 @@ CREATE TYPE awa.job_options AS (
 	concurrency_key text,
 	concurrency_limit integer
 );
+CREATE TABLE awa.batch_operations (
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    op_kind text NOT NULL,
+    filter jsonb NOT NULL,
+    spec jsonb NOT NULL,
+    state text DEFAULT 'pending'::text NOT NULL,
+    submitted_by text,
+    submitted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    started_at timestamp with time zone,
+    finalized_at timestamp with time zone,
+    cursor jsonb,
+    total_matched bigint,
+    processed bigint DEFAULT 0 NOT NULL,
+    skipped bigint DEFAULT 0 NOT NULL,
+    errored bigint DEFAULT 0 NOT NULL,
+    last_error text,
+    runner_instance uuid,
+    retention_until timestamp with time zone,
+    updated_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    reason text,
+    priority smallint DEFAULT 2 NOT NULL,
+    max_rows_per_second integer,
+    scan_bound bigint,
+    idempotency_key text,
+    wait_until timestamp with time zone,
+    chunks integer[],
+    paused_from text,
+    paused_by text,
+    paused_at timestamp with time zone,
+    paused_reason text,
+    paced_until timestamp with time zone,
+    not_before timestamp with time zone,
+    max_jobs bigint,
+    undo_of uuid,
+    keeps_places boolean DEFAULT true NOT NULL,
+    purge_began_at timestamp with time zone,
+    throttle jsonb,
+    spread_from timestamp with time zone,
+    CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
+    CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
+    CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
+    CONSTRAINT batch_operations_paused_from_check CHECK ((paused_from = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text]))),
+    CONSTRAINT batch_operations_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
+    CONSTRAINT batch_operations_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.callbacks (
     callback_id uuid DEFAULT gen_random_uuid() NOT NULL,
     job_id bigint NOT NULL,
@@ -534,6 +580,8 @@ CREATE TABLE awa.batch_operation_holds (
     released_at timestamp with time zone,
     released_by text,
     released_reason text,
+    held_login text,
+    released_login text,
     CONSTRAINT batch_operation_holds_check CHECK (((released_at IS NULL) = (released_by IS NULL)))
 );
 ALTER TABLE awa.batch_operation_holds ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
@@ -552,51 +600,6 @@ CREATE TABLE awa.batch_operation_totals (
     outcome text NOT NULL,
     reason text NOT NULL,
     items bigint NOT NULL
-)
-WITH (fillfactor='50');
-CREATE TABLE awa.batch_operations (
-    id uuid DEFAULT gen_random_uuid() NOT NULL,
-    op_kind text NOT NULL,
-    filter jsonb NOT NULL,
-    spec jsonb NOT NULL,
-    state text DEFAULT 'pending'::text NOT NULL,
-    submitted_by text,
-    submitted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    started_at timestamp with time zone,
-    finalized_at timestamp with time zone,
-    cursor jsonb,
-    total_matched bigint,
-    processed bigint DEFAULT 0 NOT NULL,
-    skipped bigint DEFAULT 0 NOT NULL,
-    errored bigint DEFAULT 0 NOT NULL,
-    last_error text,
-    runner_instance uuid,
-    retention_until timestamp with time zone,
-    updated_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    reason text,
-    priority smallint DEFAULT 2 NOT NULL,
-    max_rows_per_second integer,
-    scan_bound bigint,
-    idempotency_key text,
-    wait_until timestamp with time zone,
-    chunks integer[],
-    paused_from text,
-    paused_by text,
-    paused_at timestamp with time zone,
-    paused_reason text,
-    paced_until timestamp with time zone,
-    not_before timestamp with time zone,
-    max_jobs bigint,
-    undo_of uuid,
-    keeps_places boolean DEFAULT true NOT NULL,
-    purge_began_at timestamp with time zone,
-    throttle jsonb,
-    CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
-    CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
-    CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
-    CONSTRAINT batch_operations_paused_from_check CHECK ((paused_from = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text]))),
-    CONSTRAINT batch_operations_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
-    CONSTRAINT batch_operations_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.bypassed_locks (
@@ -619,6 +622,12 @@ CREATE TABLE awa.dlq_entries (
     kind text NOT NULL,
     fingerprint text NOT NULL,
     error text
+);
+CREATE TABLE awa.fleet_operations (
+    operation_id uuid NOT NULL,
+    databases text[] NOT NULL,
+    left_out text[] NOT NULL,
+    max_jobs bigint
 );
 CREATE TABLE awa.granted_roles (
     name text NOT NULL,
@@ -909,12 +918,20 @@ CREATE TABLE awa.leases (
     fence bigint DEFAULT 1 NOT NULL
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.maintenance_gate (
+    unused boolean
+);
+ALTER TABLE ONLY awa.maintenance_gate REPLICA IDENTITY FULL;
 CREATE TABLE awa.operation_notices (
     operation_id uuid NOT NULL,
     attempts integer DEFAULT 1 NOT NULL,
     retry_at timestamp with time zone,
     error text
 );
+CREATE TABLE awa.operations_gate (
+    unused boolean
+);
+ALTER TABLE ONLY awa.operations_gate REPLICA IDENTITY FULL;
 CREATE TABLE awa.owed_follow_ups (
     id bigint NOT NULL,
     owed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -942,6 +959,21 @@ ALTER TABLE awa.owed_follow_ups ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY
     NO MAXVALUE
     CACHE 1
 );
+CREATE VIEW awa.pending_items AS
+ SELECT ctid,
+    operation_id,
+    job_id,
+    state,
+    error,
+    processed_at,
+    reason,
+    lane_id,
+    lane_seq,
+    slot,
+    before,
+    attempt
+   FROM awa.batch_operation_items i
+  WHERE (state = 'pending'::text);
 CREATE TABLE awa.plan_secret (
     single boolean DEFAULT true NOT NULL,
     secret bytea DEFAULT sha256((uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()))) NOT NULL,
@@ -1213,6 +1245,8 @@ ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.finished_jobs
     ADD CONSTRAINT finished_jobs_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.fleet_operations
+    ADD CONSTRAINT fleet_operations_pkey PRIMARY KEY (operation_id);
 ALTER TABLE ONLY awa.granted_roles
     ADD CONSTRAINT granted_roles_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.handler_stacks
@@ -1293,16 +1327,25 @@ CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON ONLY awa.ready_entries U
 CREATE INDEX ready_tombstones_lane_id_first_seq_last_seq_idx ON ONLY awa.ready_tombstones USING btree (lane_id, first_seq) INCLUDE (last_seq);
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER cascade_to_items AFTER DELETE OR UPDATE OF id ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.keep_items_with_operation();
+CREATE TRIGGER check_operation AFTER INSERT ON awa.batch_operation_items REFERENCING NEW TABLE AS added FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
+CREATE TRIGGER end_once BEFORE UPDATE OF state, finalized_at, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER keep_order AFTER INSERT OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
+CREATE TRIGGER keep_operation BEFORE UPDATE OF operation_id ON awa.batch_operation_items FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
+CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
+CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
+CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
 CREATE TRIGGER purge_events AFTER DELETE ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.purge_events();
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.http_sessions FOR EACH ROW EXECUTE FUNCTION awa.stamp_session();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.job_changes FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
+CREATE TRIGGER truncate_items AFTER TRUNCATE ON awa.batch_operations FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF expires_at ON awa.callbacks FOR EACH ROW WHEN ((new.expires_at < (clock_timestamp() + '00:01:00'::interval))) EXECUTE FUNCTION awa.wake_leader();
@@ -1310,12 +1353,12 @@ CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF next_fire_at, paused_at, re
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, run_at ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state <> 'waiting_external'::text) AND (new.run_at < (clock_timestamp() + '00:01:00'::interval)))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
-ALTER TABLE ONLY awa.batch_operation_items
-    ADD CONSTRAINT batch_operation_items_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.batch_operation_totals
     ADD CONSTRAINT batch_operation_totals_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_job_id_fkey FOREIGN KEY (job_id) REFERENCES awa.finished_jobs(job_id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.fleet_operations
+    ADD CONSTRAINT fleet_operations_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.handler_stacks
     ADD CONSTRAINT handler_stacks_runtime_id_fkey FOREIGN KEY (runtime_id) REFERENCES awa.runtimes(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.operation_notices

@@ -24,13 +24,13 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.operation import OperationState, operation_changes
 from awa.batch.runner import retention
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.toolkit.fleet import Target
-from awa.toolkit.http.forms import off_loop
 from awa.core.errors import invalid_field
 from awa.core.query.filter import JobFilter
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, served, with_etag
 from awa.toolkit.http.fleet import changing_all, reading_all, with_gaps
+from awa.toolkit.http.forms import off_loop
 from awa.toolkit.http.openapi import AUTHORIZED, ReasonBody, problems
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
 

@@ -223,7 +223,8 @@ def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
     lines = [
         f"{cell(event['at'])}  {event['database'] + ': ' if 'database' in event else ''}"
         f"{changes_in_words(event['changes']) or event['to_state']} by "
-        f"{with_login(event['actor'], event['login'])}" + (f": {event['reason']}" if event["reason"] else "")
+        f"{with_login(event['actor'], event['login'])}"
+        + (f": {event['reason']}" if event["reason"] else "")
         for event in events
     ]
     return [Text("\n".join(lines), style="dim")] if lines else []

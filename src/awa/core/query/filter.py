@@ -227,8 +227,8 @@ class JobFilter(BaseModel):
             return []
         return [
             (
-                "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check them, add "
-                'large:include to the search, or "large_args": "include" to the filter.'
+                "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check "
+                'them, add large:include to the search, or "large_args": "include" to the filter.'
             )
         ]
 
