@@ -23,13 +23,6 @@ from awa.cron import service as cron
 log = logging.getLogger("awa.node")
 
 
-def worker_of(client: RunMethods) -> Worker:
-    """Return the worker that the client has started."""
-    node = client._node
-    assert isinstance(node, Node)
-    return node.worker
-
-
 class Node:
     """The roles that a client has started."""
 

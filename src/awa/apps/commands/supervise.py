@@ -72,6 +72,10 @@ def _command(options: Options) -> Sequence[str]:
     """Return the command line of a worker process. The database is in the environment."""
     flags = {"--json": options.as_json, "--debug": options.debug}
     given = [flag for flag, is_given in flags.items() if is_given]
+    if options.database_url or options.embedded:
+        given.append("--database-url=inherited")  # the URL would show its password in `ps`
+    if options.database is not None:
+        given.append(f"--database={options.database}")
     # -P keeps files of the working directory from hiding installed modules.
     return sys.executable, "-P", "-m", "awa", *given, *options.arguments
 

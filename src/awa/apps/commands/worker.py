@@ -5,7 +5,7 @@ import gc
 import importlib
 import sys
 from collections.abc import Sequence
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -16,21 +16,19 @@ from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.apps.commands.supervise import STOPPING, report_errors, stopped_words, supervise
 from awa.apps.commands.worker_check import check
-from awa.apps.commands.worker_replies import replies
-from awa.apps.node import worker_of
+from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
+from awa.apps.commands.worker_replies import limit_lifetime, replies
+from awa.apps.fleet.fleet import Fleet
 from awa.apps.supervisor.link import Place, SupervisorLink
 from awa.apps.worker.event_loop import run_worker_loop
-from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.stacks import line_of_import_error
 from awa.core.checks import QUEUE_DEFAULT, check_queue
-from awa.core.db.migrate import wait_for_migration
-from awa.core.errors import AwaError, NoDatabase, ValidationError, nearest, no_database
+from awa.core.errors import AwaError, ValidationError, nearest, no_database
 from awa.core.metrics import read_metrics
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging, format_python_messages
 from awa.toolkit.cli.options import URL_VARIABLES, options_of
-from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Session, database, run_client, set_database_url
+from awa.toolkit.cli.session import Session, run_client
 from awa.toolkit.cli.signals import stop_on_sigterm, until_stopped
 from awa.toolkit.cli.values import memory_bytes, queue_spec, wrong
 from awa.toolkit.sockets import listen
@@ -150,7 +148,7 @@ def run(
         str,
         typer.Argument(
             metavar="MODULE:CLIENT",
-            help="The module and the name of its client, such as myapp.jobs:client.",
+            help="The module and the name of its client or fleet, such as myapp.jobs:client.",
         ),
     ],
     *,
@@ -189,16 +187,15 @@ def run(
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
     link = SupervisorLink.from_environment()
-    with ExitStack() as stack:
-        with suppress(NoDatabase):  # the client may have a URL of its own
-            set_database_url(stack.enter_context(database(options)))
-        if link is None:
+    if link is None:
+        with exported_url(options):
             configure_logging(log_format, debug=options.debug)
             health = None if health_port is None else listen(health_host, health_port)
             supervise(options, processes, health)
-            return
-        stack.enter_context(report_errors(link, debug=options.debug))
+        return
+    with report_errors(link, debug=options.debug):
         found = _load_application(client, log_format, debug=options.debug)
+        found = select_databases(found, options)
         specs = _queues(found, given) if "worker" in wanted else []
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
@@ -232,17 +229,16 @@ async def work(
     out, client = session.out, session.client
 
     async def start() -> None:
-        await wait_for_migration(client.connection)
+        await wait_for_schema(client)
         await client.start(queues, max_workers=max_workers, roles=roles)
         if link is not None and any(limits):  # the queues claim after the next await
-            worker = worker_of(client)
-            worker.lifetime = Lifetime(*limits, worker.processes.pids, partial(link.send, "limit"))
+            limit_lifetime(client, limits, link)
 
     with nullcontext(stop_on_sigterm(out)) if link else until_stopped(out, STOPPING) as stop:
         if await stop.begun(start()):
             if link is None or link.place.announce:
                 place = None if link is None else link.place
-                _announce(out, queues, roles, max_workers, place)
+                _announce(session, queues, roles, max_workers, place)
             if link is not None:
                 link.started(client.settings.shutdown_timeout_s, replies(client))
             await stop.wait()
@@ -296,7 +292,7 @@ def _queues(client: AsyncClient, given: list[dict[str, Any]]) -> list[dict[str, 
 
 
 def _announce(
-    out: Output,
+    session: Session[AsyncClient],
     queues: Sequence[QueueOptions],
     roles: Sequence[str],
     max_workers: int | None,
@@ -310,10 +306,13 @@ def _announce(
     if place is not None and place.processes > 1:
         running["processes"] = place.processes
         words = f"{place.processes} processes, each {words[:1].lower()}{words[1:]}"
+    if isinstance(session.client, Fleet):
+        running["databases"] = list(session.client._served)
+        words = f"Databases: {', '.join(running['databases'])}. {words}"
     if place is not None and place.health_url is not None:
         running["health_url"] = place.health_url
         words = f"{words} Health checks and metrics: {place.health_url}"
-    out.event({"running": running}, words)
+    session.out.event({"running": running}, words)
 
 
 def _words(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: int | None) -> str:

@@ -6,60 +6,107 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import asdict
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 
 from awa.apps.client.client import RunMethods
-from awa.apps.node import worker_of
+from awa.apps.fleet.fleet import Fleet
+from awa.apps.fleet.node import FleetNode
+from awa.apps.node import Node
+from awa.apps.supervisor.link import SupervisorLink
+from awa.apps.worker.lifetime import Lifetime
+from awa.apps.worker.runtime import Worker
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect_like
 from awa.core.errors import AwaError
+from awa.core.fleet.gather import TimedBorrow, for_each
 from awa.core.metrics import Family, read_metrics
 from awa.monitoring import service as monitoring
+from awa.monitoring.fleet import read_gauges
+from awa.toolkit.cli.session import connections
+from awa.toolkit.fleet import without_name
 
 DATABASE_TIMEOUT_S: Final = 5.0
+# Leaves time to report the other databases of a fleet if one doesn't respond.
+MEMBER_TIMEOUT_S: Final = 2.0
 
 log = logging.getLogger("awa.supervisor")
 
 
 def replies(client: RunMethods) -> Mapping[str, Callable[[], Any]]:
     """Return a function for each request. They run in threads, while the event loop is blocked."""
-    worker, loop = worker_of(client), asyncio.get_running_loop()
+    running, loop = _running(client), asyncio.get_running_loop()
+
+    def workers() -> Mapping[str, Worker]:
+        return running.workers if isinstance(running, FleetNode) else {"": running}
 
     def stop_claiming() -> None:
-        loop.call_soon_threadsafe(worker.stop_claiming)
+        loop.call_soon_threadsafe(running.stop_claiming)
 
     def stopping() -> None:
-        worker.ledger.stopping = True
+        for worker in workers().values():
+            worker.ledger.stopping = True
 
     def metrics() -> list[Family]:
-        worker.report_held()
+        next(iter(workers().values())).report_held()  # in a fleet, each reports the totals
         return read_metrics()
 
     def database() -> list[Family] | None:
         try:
-            asyncio.run(_update_gauges(client))
+            return asyncio.run(_database_gauges(client))
         except (AwaError, TimeoutError) as problem:
             log.debug("the metrics of the database can't be read: %s", problem)
             return None
-        return read_metrics(of_database=True)
 
     def sees_database() -> bool:
-        return monotonic() - worker.ledger.confirmed_s < client.settings.stale_after_s
+        confirmed_s = max(worker.ledger.confirmed_s for worker in workers().values())
+        return monotonic() - confirmed_s < client.settings.stale_after_s
 
     return {
-        "status": lambda: asdict(worker.status()),
+        "status": lambda: asdict(running.status()),
         "stop_claiming": stop_claiming,
         "stopping": stopping,
-        "handed_back": lambda: asyncio.run(worker.watchdog.hand_back_if_blocked()),
+        "handed_back": lambda: asyncio.run(_hand_back_if_blocked(workers())),
         "metrics": metrics,
         "database": database,
         "sees_database": sees_database,
     }
 
 
-async def _update_gauges(client: RunMethods) -> None:
+def limit_lifetime(
+    client: RunMethods, limits: tuple[int | None, int | None], link: SupervisorLink
+) -> None:
+    """Stop claiming at these limits of jobs and bytes, and ask the supervisor for a replacement."""
+    running = _running(client)
+    lifetime = Lifetime(*limits, running.processes.pids, partial(link.send, "limit"))
+    if isinstance(running, FleetNode):
+        running.set_lifetime(lifetime)
+    else:
+        running.lifetime = lifetime
+
+
+def _running(client: RunMethods) -> Worker | FleetNode:
+    node = client._node
+    assert isinstance(node, Node | FleetNode)
+    return node.worker if isinstance(node, Node) else node
+
+
+async def _hand_back_if_blocked(workers: Mapping[str, Worker]) -> int:
+    found = await for_each(workers, lambda name: workers[name].watchdog.hand_back_if_blocked())
+    for error in found.errors.values():
+        log.warning("running jobs can't be requeued: %s", without_name(error.message, ""))
+    return sum(found.results.values())
+
+
+async def _database_gauges(client: RunMethods) -> list[Family]:
     async with asyncio.timeout(DATABASE_TIMEOUT_S):
+        if isinstance(client, Fleet):
+            direct = connections({name: one._url for name, one in client._served.items()})
+            return await read_gauges(
+                {name: TimedBorrow(borrow, MEMBER_TIMEOUT_S) for name, borrow in direct.items()}
+            )
         with mapped_errors():
             async with await connect_like(client.pool) as conn:
                 await monitoring.update_gauges(conn)
+    return read_metrics(of_database=True)

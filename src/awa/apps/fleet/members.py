@@ -192,6 +192,11 @@ class FleetBase(AsyncClient):
         return {name: TimedBorrow(one.connection, limit_s) for name, one in self.databases.items()}
 
     @cached_property
+    def _served(self) -> Mapping[str, AsyncClient]:
+        """The databases whose jobs this process runs. `--database` limits them to one."""
+        return self.databases
+
+    @cached_property
     def _placement(self) -> Placement:
         return Placement(self._connections, self._citus_table, self._rule)
 

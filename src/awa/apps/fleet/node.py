@@ -37,7 +37,7 @@ class FleetNode:
     ) -> None:
         """Raises ValidationError for invalid queues or roles."""
         self._fleet = fleet
-        self._shared = Shared(fleet.tasks, fleet.settings, len(fleet.databases), max_workers)
+        self._shared = Shared(fleet.tasks, fleet.settings, len(fleet._served), max_workers)
         self._new_node = partial(
             Node,
             queues=queues,
@@ -45,7 +45,7 @@ class FleetNode:
             max_workers=max_workers,
             new_worker=partial(MemberWorker, self._shared),
         )
-        self._nodes = {name: self._new_node(member) for name, member in fleet.databases.items()}
+        self._nodes = {name: self._new_node(member) for name, member in fleet._served.items()}
         self._numbers: dict[str, int | None] = {}
         self._outages = {name: Outage(name) for name in fleet.databases}
         self._joining: list[asyncio.Task[None]] = []
