@@ -263,6 +263,15 @@ LINES: tuple[Line, ...] = (
         "the same if completed jobs keep their keys",
         of="not unique",
     ),
+    *(
+        Line(f"fleet-{key}", "fleet", what, (at_most(ratio, of="plain client"),))
+        for key, what, ratio in (
+            ("insert", "CPU time per single insert into a fleet of one", 1.1),
+            (1, "CPU time per job of a drain, fleet of one", 1.1),
+            (2, "the same with two databases", 1.25),
+            (4, "the same with four databases", 1.25),
+        )
+    ),
     Line("profile-wall", "profile", "elapsed time per job of a drain"),
     Line("profile-database", "profile", "share of the database", of="elapsed time"),
     Line("profile-driver", "profile", "share of the driver's CPU time", of="elapsed time"),

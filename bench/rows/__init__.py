@@ -10,6 +10,7 @@ from bench.rows import (
     drain,
     enqueue,
     far,
+    fleet,
     idle,
     idle_poll,
     latency,
@@ -51,5 +52,6 @@ ROWS: dict[str, Row] = {
     "tasks": tasks.measure,
     "unique": unique.measure,
     "results": results.measure,
+    "fleet": fleet.measure,
     "canonical": canonical.measure,
 }

@@ -19,6 +19,9 @@ CONNECTIONS = 10
 
 
 def _client(order: words.Order, connections: int = CONNECTIONS) -> awa.AsyncClient:
+    if order.fleet:
+        urls = {f"db{number}": url for number, url in enumerate(order.fleet)}
+        return awa.Fleet(urls, pool_max_size=connections, prepare=True)
     return awa.AsyncClient(order.url, pool_max_size=connections, prepare=True)
 
 
@@ -41,12 +44,13 @@ async def enqueue(order: words.Order) -> dict[str, Any]:
 
 async def singles(order: words.Order) -> dict[str, Any]:
     """Enqueue single jobs from several tasks."""
+    place: dict[str, Any] = {"key": "tenant"} if order.fleet else {}
     async with _client(order, order.concurrency) as client:
         watch = words.Stopwatch()
         await words.concurrently(
             order.count,
             order.concurrency,
-            lambda: client.insert(words.SMALL, kind="noop", queue=order.queue),
+            lambda: client.insert(words.SMALL, kind="noop", queue=order.queue, **place),
         )
         return watch.read()
 
@@ -170,6 +174,8 @@ async def stir(order: words.Order) -> dict[str, Any]:
 
 
 async def _unfinished(client: awa.AsyncClient) -> int:
+    if isinstance(client, awa.Fleet):
+        return sum([await _unfinished(member) for member in client.databases.values()])
     async with client.transaction() as tx:
         found = await tx.fetch_one(words.statement(unfinished))
     return int(found["unfinished"]) if found else 0

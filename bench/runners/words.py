@@ -11,7 +11,7 @@ import os
 import resource
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -44,6 +44,8 @@ class Order:
     """Another process runs the maintenance."""
     lead: bool = False
     """Also run the operation, unless another process does."""
+    fleet: Sequence[str] = ()
+    """The URLs of a fleet to use instead of `url`."""
 
 
 def read_order() -> Order:

@@ -1,6 +1,7 @@
 """The pages explain why jobs wait and where they run, sort their tables, and offer changes."""
 
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -152,12 +153,12 @@ async def test_retry_of_a_cause_includes_due_jobs_and_quotes_the_error(
 ) -> None:
     await fail(world, 1, "host is down", "failed")
     await fail(world, 2, "host is down", "retried")
-    await world.promote(later_s=700)
+    await world.promote(datetime.now(UTC) + timedelta(seconds=700))
     await world.enqueue(4)
     links = {a.text: a.attributes["href"] for a in (await console.get("/queues/default")).all("a")}
-    for name in "Retry all…", "Retry…":
-        preview = await console.get(f"{links[name]}&check=1")
-        assert preview.says("3 jobs will be retried")
+    assert (await console.get(f"{links['Retry all…']}&check=1")).says("3 jobs will be retried")
+    preview = await console.get(f"{links['Retry…']}&check=1")
+    assert preview.says("3 jobs will be retried")
     assert "host is down" in preview.one(class_="op-summary").text
     assert "host is down" in (await console.get(links["3 jobs"])).one(class_="lede").text
 

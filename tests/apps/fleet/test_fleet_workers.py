@@ -127,3 +127,11 @@ async def test_schedules_dead_letters_hooks_and_middleware_span_the_fleet(fleet:
     first, cursor = await fleet.dlq_page(limit=2)
     letters = first + await fleet.list_dlq(cursor=cursor)
     assert sorted(letter["database"] for letter in letters) == ["eu", "us", "us"]
+
+
+async def test_queue_of_a_task_with_one_attempt_never_claims_in_advance(fleet: awa.Fleet) -> None:
+    fleet.task(Mail, queue="mail", max_attempts=1)(lambda job: None)
+    await fleet.start(["mail", "other"], roles=["worker"])
+    node: Any = fleet._node
+    loops = node.workers["eu"].queues.values()
+    assert [loop.slots.goes_ahead for loop in loops] == [False, True]

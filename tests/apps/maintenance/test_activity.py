@@ -1,6 +1,6 @@
 """Statistics of the leader: all activity is counted once, in total, by queue and by kind."""
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -252,7 +252,7 @@ async def test_due_jobs_count_as_arrivals_and_reprioritised_ones_do_not(
     ids = await world.enqueue(5, "a")
     await beat()
     await world.finish(await world.claim(1, "a"), "retried", delay_s=600)
-    await world.promote(later_s=700)
+    await world.promote(datetime.now(UTC) + timedelta(seconds=700))
     await world.move(ids[1:], priority=1)
     await beat()
     assert (await sums(world, "queue"))["a"]["arrived"] == 6

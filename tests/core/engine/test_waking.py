@@ -46,13 +46,13 @@ async def test_single_insert_and_notification_are_one_statement(
     world: World, sleeper: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: list[str] = []
-    send = run.tuples
+    send = run.frequent_tuples
 
     async def note(conn: Any, name: str, params: Any, **options: Any) -> Any:
         sent.append(name)
         return await send(conn, name, params, **options)
 
-    monkeypatch.setattr(run, "tuples", note)
+    monkeypatch.setattr(run, "frequent_tuples", note)
     await enqueue_one(world.conn, JOB, alone=True)
     assert sent == ["engine/enqueue_alone"]
     assert await _received(sleeper) == [QUEUE]

@@ -258,7 +258,7 @@ class MemberLoop(QueueLoop):
         self._queue, self._rate = queue, queue.rate
         self.slots = MemberSlots(queue, self._stopping)
         self.runners = MemberRunners(worker, queue, self._ended)
-        self.slots.goes_ahead = self._may_go_ahead = queue.rate is None and queue.total is None
+        self.slots.goes_ahead = self._may_go_ahead = self._may_go_ahead and queue.total is None
 
     async def run(self) -> None:
         """Claim jobs until `stop`."""

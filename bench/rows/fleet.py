@@ -1,0 +1,42 @@
+"""The CPU time per job of one process, with a plain client and with fleets of three sizes."""
+
+from contextlib import ExitStack
+from functools import partial
+
+from bench.arena import Arena
+from bench.figures import in_turns, median
+from bench.peers import AWA, run
+from bench.rows.steps import fill
+from bench.wanted import Figure
+
+SIZES = (1, 2, 4)
+
+
+def measure(arena: Arena) -> dict[str, Figure]:
+    """Compare each fleet with a plain client. All of them run the same number of jobs."""
+    drains = {str(size): partial(_drain_cpu_us, arena, size) for size in (0, *SIZES)}
+    drain = {size: median(runs) for size, runs in in_turns(arena.rounds, drains).items()}
+    inserts = {str(size): partial(_insert_cpu_us, arena, size) for size in (0, 1)}
+    insert = {size: median(runs) for size, runs in in_turns(arena.rounds, inserts).items()}
+    figures = {f"fleet-{size}": Figure(drain[str(size)], "µs/job", drain["0"]) for size in SIZES}
+    return figures | {"fleet-insert": Figure(insert["1"], "µs/job", insert["0"])}
+
+
+def _drain_cpu_us(arena: Arena, size: int) -> float:
+    """Return the CPU time of worker and server per job. Size 0 is a plain client."""
+    jobs = arena.scaled(200_000, 2_000)
+    with ExitStack() as stack:
+        urls = [stack.enter_context(arena.fresh(AWA, f"member_{n}")) for n in range(size or 1)]
+        for url in urls:
+            fill(url, AWA, jobs // len(urls))
+        before_s = max(map(arena.server_cpu_s, urls))
+        worker_s: float = run(AWA, "drain", urls[0], count=jobs, fleet=urls[:size])["cpu_seconds"]
+        return (worker_s + max(map(arena.server_cpu_s, urls)) - before_s) / jobs * 1e6
+
+
+def _insert_cpu_us(arena: Arena, size: int) -> float:
+    """Return the producer's CPU time per single insert, which has a key in a fleet."""
+    jobs = arena.scaled(5_000, 100)
+    with arena.fresh(AWA) as url:
+        seconds: float = run(AWA, "singles", url, count=jobs, fleet=[url] * size)["cpu_seconds"]
+    return seconds / jobs * 1e6
