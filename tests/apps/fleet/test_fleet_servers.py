@@ -140,8 +140,11 @@ async def test_every_job_is_accounted_for_while_citus_moves_a_tenant() -> None:
     binaries = binaries_in(Path(os.environ["AWA_TEST_CITUS_BIN"]))
     async with three_servers(binaries, shared_preload_libraries="citus") as (fleet, servers):
         at = {n: "'{host}', {port}".format(**conninfo_to_dict(s.url())) for n, s in servers.items()}
-        for member in fleet.databases.values():
+        for name, member in fleet.databases.items():
             await sql(member, "CREATE EXTENSION citus")
+            host = conninfo_to_dict(servers[name].url())["host"]
+            await sql(member, f"ALTER SYSTEM SET citus.local_hostname = '{host}'")
+            await sql(member, "SELECT pg_reload_conf()")
         for statement in (
             f"SELECT citus_set_coordinator_host({at['a']})",
             *(f"SELECT citus_add_node({at[name]})" for name in "bc"),
