@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
-from awa.core.metrics import registry
+from awa.core.metrics import _across, registry
 from tests.docs.pages import text_of
 from tests.house.walk import ROOT
 
@@ -67,6 +67,8 @@ def test_metrics_and_labels_exist(expression: str) -> None:
     ]
     assert wrong == []
     common = set.intersection(*(known()[name] for name, _ in metrics))
+    if all(_across.get(name) == "database" for name, _ in metrics):
+        common |= {"database"}  # a fleet adds this label
     grouped = re.findall(r"by \(([^)]*)\)", expression)
     assert {label.strip() for labels in grouped for label in labels.split(",")} - common == set()
 

@@ -152,6 +152,8 @@ async def test_sql_functions_are_documented(conn: Any) -> None:
         "cancel_many",
         "ranges_of",
         "completed_kept",
+        "completed_sample",
+        "sample_share",
         "slot_bytes",
         "closure_lengths",
         "activity_started",

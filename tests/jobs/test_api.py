@@ -52,6 +52,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "ids": "[1]",
         "error_contains": '"a"',
         "args_contains": "{}",
+        "large_args": '"include"',
         "args_match": '"$.a > 1"',
         **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), '"a"'),
     }

@@ -106,7 +106,7 @@ async def test_empty_page_of_an_unfinished_search_offers_to_continue(
     async def out_of_time(*_: object, **__: object) -> jobs.Page:
         return jobs.Page([], "further")
 
-    monkeypatch.setattr(jobs, "list_jobs", out_of_time)
+    monkeypatch.setattr("awa.jobs.fleet.list_jobs", out_of_time)
     page = await console.get("/jobs", q="kind:rare")
     further = page.one("a", class_="primary")
     assert parse_qs(urlsplit(further.attributes["href"]).query)["cursor"] == ["further"]

@@ -144,3 +144,12 @@ async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
     operation = await fleet.bulk.cancel({"priority": 4})
     assert await changed(operation) == {"eu": 0, "us": 1}
     assert await changed(await fleet.undo_batch_operation(operation["id"])) == {"us": 1}
+
+
+async def test_id_from_before_the_fleet_needs_its_database(fleet: awa.Fleet) -> None:
+    job = await fleet.insert({}, kind="mail", database="us")
+    for call in fleet.preview_move_queue, fleet.move_queue:
+        with pytest.raises(awa.ValidationError) as refused:
+            await call("slow", filter={"ids": [job.id, 1]})
+        assert refused.value.fields[0].field == "ids"
+    assert (await fleet.preview_move_queue("slow", filter={"ids": [job.id]}))["total_matched"] == 1

@@ -17,6 +17,8 @@ from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.fleet.nodes import node_of
+from awa.core.query.filter import JobFilter
 
 T = TypeVar("T")
 
@@ -26,11 +28,23 @@ TOKEN_MAX_BYTES: Final = 200_000
 
 async def preview(databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
     """Count and sample the jobs that an operation would change."""
+    refuse_old_ids(databases, filter)
     return _added_up(
         await gather(
             databases, lambda _, conn: single.preview(conn, op_kind, filter, spec, **limits)
         )
     )
+
+
+def refuse_old_ids(databases: Databases, filter: Any) -> None:
+    """Raise ValidationError for an id that may select a different job in each database."""
+    old = [job for job in JobFilter.parse(filter).ids or () if node_of(job) is None]
+    if old and len(databases) > 1:
+        raise invalid_field(
+            "ids",
+            f"job {old[0]} is older than the fleet, so each database may have a job with this id",
+            hint="select the job's database with fleet[name], --database or /db/NAME",
+        )
 
 
 async def preview_undo(databases: Databases, operation_id: UUID | str, **limits: Any) -> Row:

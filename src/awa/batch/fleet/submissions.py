@@ -15,7 +15,13 @@ from uuid import UUID, uuid4, uuid5
 
 from awa.batch import read
 from awa.batch.fleet.operations import get, read_part, whole
-from awa.batch.fleet.previews import has_nothing_to_undo, tokens_in, undoable, with_parts
+from awa.batch.fleet.previews import (
+    has_nothing_to_undo,
+    refuse_old_ids,
+    tokens_in,
+    undoable,
+    with_parts,
+)
 from awa.batch.operation import SubmitOptions
 from awa.batch.preview import PREVIEW_MAX_MS
 from awa.batch.submit import Submission, existing, submission_of
@@ -47,6 +53,7 @@ async def submit(
     **options: Unpack[SubmitOptions],
 ) -> Row:
     """Submit an operation to the reachable databases. A plan covers only the previewed ones."""
+    refuse_old_ids(databases, filter)
     prepare = partial(
         submission_of,
         op_kind=op_kind,
