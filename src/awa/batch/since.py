@@ -12,6 +12,7 @@ from awa.core.formatting import ZERO, Count
 SAMPLE_MAX_JOBS: Final = 1_000
 COUNT_MAX_MS: Final = 5_000
 CAUSES_MAX_COUNT: Final = 10
+PAUSED_MAX_QUEUES: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,8 @@ class Since:
 
     jobs: dict[str, Count]
     causes: list[Row]
+    paused: list[str]
+    """The paused queues in which some of the jobs wait."""
 
 
 async def since(conn: Connection, operation_id: UUID) -> Since:
@@ -38,4 +41,6 @@ async def since(conn: Connection, operation_id: UUID) -> Since:
     for row in rows:
         row["jobs"] = Count(row["jobs"], "exact" if row["exact"] else "about")
         jobs[row["fate"]] = jobs.get(row["fate"], ZERO) + row["jobs"]
-    return Since(jobs, [row for row in rows if row["fate"] == "failed"][:CAUSES_MAX_COUNT])
+    causes = [row for row in rows if row["fate"] == "failed"]
+    paused = [queue for row in rows for queue in row["paused"] or ()]
+    return Since(jobs, causes[:CAUSES_MAX_COUNT], paused[:PAUSED_MAX_QUEUES])

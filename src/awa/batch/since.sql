@@ -7,9 +7,9 @@
 -- sampled one represents.
 WITH placed AS MATERIALIZED (
     SELECT i.job_id, i.processed_at, coalesce(d.state, f.state) AS state,
-           coalesce(d.errors, f.errors) -> -1 AS error
+           coalesce(d.errors, f.errors) -> -1 AS error, d.queue
       FROM awa.batch_operation_items i
-      LEFT JOIN LATERAL (SELECT x.state, x.errors FROM awa.deferred_jobs x
+      LEFT JOIN LATERAL (SELECT x.state, x.errors, x.queue FROM awa.deferred_jobs x
                           WHERE x.job_id = i.job_id OFFSET 0) d ON true
       LEFT JOIN LATERAL (SELECT x.state, x.errors FROM awa.finished_jobs x
                           WHERE x.job_id = i.job_id OFFSET 0) f ON true
@@ -18,13 +18,14 @@ WITH placed AS MATERIALIZED (
     SELECT p.job_id, p.processed_at FROM placed p WHERE p.state IS NULL
      ORDER BY hashint8(p.job_id) LIMIT %(sample_max)s
 ), jobs AS (
-    SELECT p.processed_at, p.state, p.error, 1 AS weight FROM placed p WHERE p.state IS NOT NULL
+    SELECT p.processed_at, p.state, p.error, p.queue, 1 AS weight
+      FROM placed p WHERE p.state IS NOT NULL
     UNION ALL
-    SELECT s.processed_at, j.state, j.errors -> -1,
+    SELECT s.processed_at, j.state, j.errors -> -1, j.queue,
            (SELECT greatest(count(*) / %(sample_max)s::float8, 1) FROM placed WHERE state IS NULL)
       FROM sample s LEFT JOIN LATERAL awa.find_job(s.job_id) j ON true
 ), fates AS (
-    SELECT j.error, j.weight,
+    SELECT j.error, j.queue, j.weight,
            CASE WHEN j.state IN ('running', 'completed', 'failed', 'cancelled') THEN j.state
                 WHEN j.state IS NULL THEN 'deleted'
                 WHEN (j.error ->> 'at')::timestamptz > j.processed_at THEN 'failed'
@@ -33,7 +34,10 @@ WITH placed AS MATERIALIZED (
 )
 SELECT f.fate, CASE f.fate WHEN 'failed' THEN awa.error_fingerprint(f.error) END AS fingerprint,
        min(left(f.error ->> 'error', 300)) AS error, round(sum(f.weight))::bigint AS jobs,
-       max(f.weight) = 1 AS exact
+       max(f.weight) = 1 AS exact,
+       array_agg(DISTINCT f.queue) FILTER (
+           WHERE f.fate = 'waiting' AND f.queue IN (SELECT queue FROM awa.queue_meta WHERE paused)
+       ) AS paused
   FROM fates f
  GROUP BY 1, 2
  ORDER BY jobs DESC, 2

@@ -24,6 +24,7 @@ from awa.jobs.suggest import similar_searches
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import job_url, jobs_url, new_operation_url
+from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
@@ -79,6 +80,7 @@ class _Found:
     by_state: dict[str, Count] | None = None
     slow: TooSlow | None = None
     similar: Sequence[str] = ()
+    error: str | None = None
 
     def matching(self, wanted: search.Search) -> Count | None:
         """The number of jobs that match the search, including its state."""
@@ -135,9 +137,10 @@ async def _find(request: Request, wanted: search.Search, cursor: str | None) -> 
             by_state = await fleet.counts_by_state(target, wanted.filter, waiting=waiting)
         except TooSlow as refusal:
             slow = slow or refusal
-    if page is None:
-        return _Found(by_state=by_state, slow=slow)
-    return _Found(page.rows, page.next_cursor, by_state, slow, similar)
+        if page is None:
+            return _Found(by_state=by_state, slow=slow)
+        error = await example_error(target, wanted.filter, [job["id"] for job in page.rows[:1]])
+    return _Found(page.rows, page.next_cursor, by_state, slow, similar, error)
 
 
 def _page(
@@ -153,11 +156,11 @@ def _page(
         found=found,
         cursor=cursor,
         matching=matching,
-        summary=_summary(wanted, matching) if wanted else "",
+        summary=_summary(wanted, matching, found.error) if wanted else "",
         all_words=_all_words(matching),
         tabs=_tabs(request, wanted, found.by_state) if wanted else (),
         chips=_chips(request, wanted) if wanted else (),
-        sentence=search_text.sentence(wanted.filter) if wanted else "",
+        sentence=search_text.sentence(wanted.filter, found.error) if wanted else "",
         columns=table.columns(wanted.filter.state if wanted else None),
         node_of=node_of,
         why_not=batch.why_not,
@@ -165,9 +168,9 @@ def _page(
     )
 
 
-def _summary(wanted: search.Search, matching: Count | None) -> str:
+def _summary(wanted: search.Search, matching: Count | None, error: str | None) -> str:
     """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
-    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(wanted.filter)))
+    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(wanted.filter, error)))
     many = formatting.counted(matching, "job") if matching else "jobs"
     if matching and not matching.jobs:
         many = "jobs" if matching.bound == "at_least" else "no jobs"

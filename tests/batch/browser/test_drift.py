@@ -10,7 +10,7 @@ import pytest
 from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import expect
 
-from awa.batch.pages import new
+from awa.batch import service
 from awa.core.errors import TooSlow
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.plans import aged
@@ -33,6 +33,7 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
     page = watched.page
     await check_operation(page, "queue:email", "bulk")
     await page.locator("[name=reason]").fill("provider is down")
+    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(300, queue="email")
     watched.expect_status(409)
     await submit_button(page, "900 jobs").click()
@@ -57,6 +58,7 @@ async def test_difference_within_the_tolerance_is_accepted(site: Site, open_page
     await site.work()
     page = (await open_page(site)).page
     await check_operation(page, "queue:email", "bulk")
+    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(10, queue="email")
     await submit_button(page, "900 jobs").click()
     await all_accounted_for(page, "910")
@@ -69,6 +71,7 @@ async def test_difference_is_shown_in_a_table(site: Site, open_page: OpenPage) -
     page = watched.page
     await page.add_init_script(Axe().axe_script)
     await check_operation(page, "tag:acme", "bulk")
+    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(100, queue="email", tags=["acme"])
     await site.enqueue(7, queue="push", tags=["acme"])
     watched.expect_status(409)
@@ -238,7 +241,7 @@ async def test_timeout_of_the_second_count_is_reported(
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
         form = await form_of(browser)
-        monkeypatch.setattr(new, "submit", too_slow)
+        monkeypatch.setattr(service, "submit", too_slow)
         response = await browser.post("operations/new", data=form)
         assert response.status_code == 503
         assert "narrow the filter" in response.text.lower()

@@ -51,6 +51,16 @@ async def test_spread_retry_offers_to_spread_available_jobs(site: Site, page: Pa
     assert await site.count(state="scheduled") >= 4
 
 
+async def test_offered_changes_follow_the_search(site: Site, page: Page) -> None:
+    await site.enqueue(1, queue="email")
+    await site.client.cancel((await site.client.insert({}, kind="a", queue="sms")).id)
+    await page.goto("operations/new?q=queue:email")
+    await expect(page.locator("[value=discard]")).to_be_hidden()
+    await page.locator("#q").fill("queue:sms")
+    await expect(page.locator("[value=discard]")).to_be_visible()
+    await expect(page.locator("[value=move_queue]")).to_be_hidden()
+
+
 async def test_missing_values_are_reported_only_with_the_preview(site: Site) -> None:
     path = "operations/new?q=queue:email&op_kind=reschedule"
     async with browser_of(site) as browser:

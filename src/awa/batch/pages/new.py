@@ -20,11 +20,12 @@ from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.formatting import STATES, Count, total, totals_by_key
+from awa.core.formatting import STATES, ZERO, Count, total, totals_by_key
 from awa.core.query import count as query
 from awa.core.query import search_text, search_words
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
+from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.fleet import Target, each
@@ -104,10 +105,10 @@ async def _page(
         status=refusal.status,
         **which,
         **form_context(request, form, refusal, check),
-        **_third_step(request, operation, check),
+        **_third_step(request, operation, check, which["cause"]),
         slow=slow,
         wanted=wanted,
-        no_newer=refusal.drift is not None or _NO_NEWER_FIELD in (form or ()),
+        no_newer=form is None or refusal.drift is not None or _NO_NEWER_FIELD in form,
         search_words=search_words.WORDS,
     )
 
@@ -128,12 +129,14 @@ async def _check(request: Request, target: Target, spec: Kind, given: JobFilter)
     return await pages.check(target, spec, count)
 
 
-def _third_step(request: Request, form: OperationForm, check: Check | None) -> dict[str, Any]:
+def _third_step(
+    request: Request, form: OperationForm, check: Check | None, cause: str | None
+) -> dict[str, Any]:
     if check is None or form.spec is None or form.filter is None:
         return {}
     operation = {name: check.preview[name] for name in ("op_kind", "filter", "spec")}
     return {
-        "filter_words": search_text.sentence(form.filter),
+        "filter_words": search_text.sentence(form.filter, cause),
         "filter_text": search_text.write(form.filter),
         "result": form.spec.result(),
         "commands": submit_commands(request, operation),
@@ -147,6 +150,8 @@ class MatchCounts:
     matched: Count
     eligible: Count
     rest: Mapping[str, Count]
+    states: frozenset[JobState]
+    """The states in which some jobs match, or might match."""
 
     @property
     def alternatives(self) -> list[type[Kind]]:
@@ -162,7 +167,19 @@ async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
             counts = await _count(target, operation.filter, _states(operation))
         except TooSlow as error:
             slow = error
-    return {"form": operation, "which": counts, "which_slow": slow}
+    return {
+        "form": operation,
+        "which": counts,
+        "which_slow": slow,
+        "offered": _offered(counts),
+        "cause": await example_error(target, operation.filter),
+    }
+
+
+def _offered(counts: MatchCounts | None) -> list[str]:
+    """Return the kinds that apply to some of the jobs, or all kinds if none does."""
+    fitting = [name for name, kind in KINDS.items() if counts and kind.eligible & counts.states]
+    return fitting or list(KINDS)
 
 
 def _states(operation: OperationForm) -> frozenset[JobState]:
@@ -184,6 +201,7 @@ async def _count(target: Target, given: JobFilter, eligible: frozenset[JobState]
     return MatchCounts(
         matched=total(by_state.values()),
         eligible=total(count for state, count in by_state.items() if state in eligible),
+        states=frozenset(state for state, count in by_state.items() if count != ZERO),
         rest={
             state.value: count
             for state, count in by_state.items()

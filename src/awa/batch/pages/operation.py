@@ -19,6 +19,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
+from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -142,7 +143,7 @@ async def operation(
             operation_id,
             outcome=outcome or None,
             reason=reason or None,
-            limit=ITEMS_PAGE_ROWS,
+            limit=page_rows(request, ITEMS_PAGE_ROWS),
             cursor=cursor,
         )
     shown |= {
@@ -159,7 +160,7 @@ async def operation(
         request,
         "batch/operation.html",
         **shown,
-        **_meaning(shown["operation"]),
+        **await _meaning(request, shown["operation"], items),
         commands=_commands(request, shown["operation"]),
     )
 
@@ -199,14 +200,22 @@ def _commands(request: Request, operation: dict[str, Any]) -> list[Command]:
     return undo_commands(request, {"id": operation["undo_of"]})
 
 
-def _meaning(operation: dict[str, Any]) -> dict[str, Any]:
+async def _meaning(
+    request: Request, operation: dict[str, Any], items: list[dict[str, Any]]
+) -> dict[str, Any]:
     """Return the filter and spec in words, or unchanged if this version can't parse them."""
     try:
         given = JobFilter.parse(operation["filter"])
     except ValidationError:
         return {"filter_words": None, "filter_text": None, "result": ""}
+    error = None
+    if given.error_fingerprint:
+        async with reading_all(request) as target:
+            error = await example_error(
+                target, given, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
+            )
     return {
-        "filter_words": search_text.sentence(given),
+        "filter_words": search_text.sentence(given, error),
         "filter_text": search_text.write(given),
         "result": wording.result(operation["op_kind"], operation["spec"]),
     }

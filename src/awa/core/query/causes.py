@@ -1,11 +1,14 @@
 """The causes of failures: jobs grouped by the fingerprint of their last error."""
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from typing import Final
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
+from awa.core.errors import TooSlow
+from awa.core.query.filter import JobFilter
 from awa.core.query.sample import count_of
 
 SAMPLE_JOBS: Final = 10_000
@@ -36,6 +39,21 @@ async def causes(
     return sorted(
         found, key=lambda one: (not one["ongoing"], -one["jobs"].jobs, one["fingerprint"])
     )
+
+
+async def example(conn: Connection, given: JobFilter, job_ids: Sequence[int]) -> str | None:
+    """Return an error message with the filter's cause, from these jobs or else from a sample."""
+    params = {"ids": list(job_ids), "fingerprint": given.error_fingerprint}
+    try:
+        async with bounded(conn, "reading the errors", "try again in a moment"):
+            found = await run.rows(conn, "query/example_error", params)
+        found = found or await causes(conn, queue=given.queue, kind=given.kind)
+    except TooSlow:
+        return None  # the caller shows the fingerprint
+    for one in found:
+        if one["fingerprint"] == given.error_fingerprint:
+            return ": ".join(filter(None, [one["error_kind"], one["error"]]))
+    return None
 
 
 def _cause(rows: list[Row]) -> Row:

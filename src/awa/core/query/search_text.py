@@ -25,16 +25,19 @@ _PHRASES: Final = {
 }
 
 
-def sentence(given: JobFilter | Mapping[str, Any]) -> str:
+def sentence(given: JobFilter | Mapping[str, Any], error: str | None = None) -> str:
     """Return the filter in words: "jobs in the queue email, with the tag acme"."""
-    found = phrases(given)
+    found = phrases(given, error)
     return f"jobs {', '.join(found)}" if found else "all jobs"
 
 
-def phrases(given: JobFilter | Mapping[str, Any]) -> tuple[str, ...]:
-    """Return each field in words. Empty for an empty filter."""
+def phrases(given: JobFilter | Mapping[str, Any], error: str | None = None) -> tuple[str, ...]:
+    """Return each field in words. `error` is a message to show instead of a fingerprint."""
     fields = given.given() if isinstance(given, JobFilter) else JobFilter.parse(given).given()
-    return tuple(_phrase(name, value) for name, value in fields.items())
+    found = {name: _phrase(name, value) for name, value in fields.items()}
+    if error:
+        found["error_fingerprint"] = f"whose last error is like “{_short(error)}”"
+    return tuple(found.values())
 
 
 def _phrase(name: str, value: Any) -> str:

@@ -9,8 +9,10 @@ from markupsafe import Markup
 from awa.core import formatting
 from awa.core.db.run import Row
 from awa.core.errors import TooSlow
-from awa.core.query.causes import causes
+from awa.core.query.causes import causes, example
+from awa.core.query.filter import JobFilter
 from awa.toolkit.console import charts
+from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.shares import Use
 
@@ -33,6 +35,16 @@ async def recent_causes(
             return None
 
     return await context.recent.get(("causes", queue, kind), CACHE_MAX_AGE_S, read)
+
+
+async def example_error(
+    target: Target, given: JobFilter | None, job_ids: Sequence[int] = ()
+) -> str | None:
+    """Return a message to show instead of the filter's fingerprint, if it has one."""
+    if given is None or given.error_fingerprint is None:
+        return None
+    found = await each(target, lambda conn: example(conn, given, job_ids))
+    return next(filter(None, found.values()), None)
 
 
 def failed_attempts(rates: charts.Row) -> float | None:

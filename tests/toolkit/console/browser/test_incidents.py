@@ -1,21 +1,21 @@
 """Seven everyday incidents, each solved from the overview in at most six clicks.
 
-There are 125,000 jobs (fewer outside `make soak`), a worker and new jobs all the time. A refused
-submission fails the test, like every error response that the page receives.
+There are 125,000 jobs, a worker, and 200 new jobs per second (a twentieth of both outside
+`make soak`). A refused submission fails the test, like every error response that the page receives.
 """
 
 import asyncio
 import os
 import re
 from datetime import UTC, datetime, timedelta
-from itertools import count
+from time import monotonic
 from typing import Any
 
 import pytest
 from playwright.async_api import Locator, Page, expect
 
 import awa
-from tests.fixtures.site import Site
+from tests.fixtures.site import Site, eventually
 from tests.fixtures.steps import follow
 from tests.fixtures.watched import shoot, visit
 
@@ -23,6 +23,15 @@ CLICKS_MAX = 6
 HIDE_TAB = """Object.defineProperty(document, "hidden", {value: true});
 document.dispatchEvent(new Event("visibilitychange"))"""
 OPERATION_WAIT_MS = 120_000
+# One round of new jobs, as (queue, kind, tag, jobs). Every selection of the operator keeps growing.
+TRAFFIC = (
+    ("mail", "send_mail", "customer:acme", 4),
+    ("mail", "send_mail", "customer:globex", 4),
+    ("search", "spam", "new", 4),
+    ("reports", "report", "new", 4),
+    ("billing", "charge", "new", 4),
+    ("events", "track", "new", 20),
+)
 
 
 class Operator:
@@ -59,11 +68,13 @@ async def send_mail(job: awa.Job[Any]) -> None:
 
 
 async def charge(job: awa.Job[Any]) -> None:
-    if job.errors:
-        return  # the gateway has been fixed
     if job.id % 10:
         raise ConnectionError(f"gateway refused order 'o-{job.id}' after {job.id % 37} ms")
-    raise ValueError(f"card {job.id} has expired")
+    raise awa.TerminalError(f"card {job.id} has expired")
+
+
+async def track(job: awa.Job[Any]) -> None:
+    pass
 
 
 async def export(job: awa.Job[Any]) -> None:
@@ -72,7 +83,7 @@ async def export(job: awa.Job[Any]) -> None:
 
 
 async def set_up(site: Site, unit: int) -> None:
-    for handler in send_mail, charge, export:
+    for handler in send_mail, charge, track, export:
         site.client.task(dict, kind=handler.__name__)(handler)
     await site.enqueue(74 * unit - 301, queue="mail", kind="send_mail", tags=["customer:globex"])
     await site.enqueue(4 * unit, queue="mail", kind="send_mail", tags=["customer:acme"])
@@ -81,25 +92,34 @@ async def set_up(site: Site, unit: int) -> None:
     await site.enqueue(5 * unit, queue="reports", kind="report")
     await site.enqueue(300, queue="billing", kind="charge", max_attempts=1)
     await site.enqueue(1, queue="exports", kind="export")
-    await site.work(("mail", 2), ("billing", 20), ("exports", 1))
+    await site.work(("mail", 2), ("billing", 20), ("events", 20), ("exports", 1))
     moving = await site.client.move_queue("archive", filter={"kind": "index"}, reason="cleanup")
     await site.client.wait_batch_operation(moving["id"], timeout=OPERATION_WAIT_MS / 1000)
 
 
-async def produce(site: Site) -> None:
-    for number in count():
-        tag = "customer:acme" if number % 20 == 0 else "customer:globex"
-        await site.enqueue(1, queue="mail", kind="send_mail", tags=[tag])
-        await asyncio.sleep(1)
+async def produce(site: Site, unit: int) -> None:
+    due_s = monotonic()
+    while True:
+        await asyncio.gather(
+            *(
+                site.enqueue(n, queue=queue, kind=kind, tags=[tag])
+                for queue, kind, tag, n in TRAFFIC
+            )
+        )
+        due_s += 200 / unit
+        await asyncio.sleep(due_s - monotonic())
+
+
+async def value_of(site: Site, query: str) -> Any:
+    async with site.client.transaction() as tx:
+        row = await tx.fetch_one(f"SELECT ({query}) AS value")
+    assert row is not None
+    return row["value"]
 
 
 async def spread_of(site: Site, queue: str) -> timedelta:
-    async with site.client.transaction() as tx:
-        row = await tx.fetch_one(
-            "SELECT min(run_at), max(run_at) FROM awa.jobs WHERE queue = %s", [queue]
-        )
-    assert row is not None
-    spread: timedelta = row["max"] - row["min"]
+    jobs = f"awa.jobs WHERE queue = '{queue}' AND state = 'scheduled'"
+    spread: timedelta = await value_of(site, f"SELECT max(run_at) - min(run_at) FROM {jobs}")
     return spread
 
 
@@ -117,25 +137,30 @@ async def move_a_customer_ahead(user: Operator, site: Site) -> None:
 
 async def retry_one_cause(user: Operator, site: Site) -> None:
     causes = user.page.locator(".causes > li")
-    await expect(causes).to_contain_text([re.compile(r"270 jobs\s+Conn"), "30 jobs"])
+    await expect(causes).to_contain_text(["gateway refused", "has expired"])
     await user.click("billing", causes.first)
     await user.fill("reason", "gateway is down")
     await user.click("Pause this queue")
     await expect(user.page.get_by_text("“gateway is down”")).to_be_visible()
     await shoot(user.page, "incident-failing-queue")
+    billing = "SELECT count(*) FROM awa.jobs WHERE queue = 'billing'"
+    await eventually(lambda: value_of(site, f"({billing} AND state = 'running') = 0"))
     # Jobs with attempts left become due during the pause.
-    for job in await site.client.list_jobs(queue="billing", limit=100):
-        if job.id % 10:
-            await site.client.retry(job.id)
+    await eventually(lambda: value_of(site, f"{billing} AND state = 'available' AND attempt > 0"))
+    refused = await value_of(site, f"{billing} AND errors -> -1 ->> 'error' ~ 'gateway'")
+    expired = await site.count(queue="billing", state="failed") - 270
     await user.click("Retry…", causes.first)
     await user.fill("retry.spread_seconds", "600")
     await user.click("Preview")
-    await user.submit("Retry 270 jobs")
-    await expect(user.page.locator("[data-part=since]")).to_contain_text("270")
+    await shoot(user.page, "incident-preview")
+    await user.submit(f"Retry {refused:,} jobs")
+    await expect(user.page.locator("[data-part=since]")).to_contain_text(f"{refused:,}")
+    await expect(user.page.locator(".op-words").first).to_contain_text("gateway refused")
     await shoot(user.page, "incident-retried")
-    await user.click("Resume this queue")
-    assert await site.count(queue="billing", state="failed") == 30
+    assert await site.count(queue="billing", state="failed") == expired
     assert await spread_of(site, "billing") > timedelta(minutes=9)
+    await user.click("Resume this queue")
+    await expect(user.page.get_by_role("button", name="Pause this queue")).to_be_visible()
 
 
 async def undo_a_move(user: Operator, site: Site) -> None:
@@ -152,7 +177,7 @@ async def cancel_a_kind(user: Operator, site: Site) -> None:
     for name in "Kinds", "spam", "Cancel all", "Preview":
         await user.click(name)
     await user.submit("Cancel")
-    assert await site.count(state="cancelled", kind="spam") == 2 * user.unit
+    assert await site.count(state="cancelled", kind="spam", tags=[]) == 2 * user.unit
 
 
 async def postpone_to_tomorrow(user: Operator, site: Site) -> None:
@@ -162,7 +187,7 @@ async def postpone_to_tomorrow(user: Operator, site: Site) -> None:
     await user.fill("reschedule.spread_seconds", "3600")
     await user.click("Preview")
     await user.submit("Reschedule")
-    assert await site.count(queue="reports", state="scheduled") == 5 * user.unit
+    assert await site.count(queue="reports", state="scheduled", tags=[]) == 5 * user.unit
     assert timedelta(minutes=59) < await spread_of(site, "reports") <= timedelta(hours=1)
 
 
@@ -194,7 +219,7 @@ async def test_everyday_incidents_take_at_most_six_clicks(
 ) -> None:
     await set_up(site, unit)
     async with asyncio.TaskGroup() as tasks:
-        traffic = tasks.create_task(produce(site))
+        traffic = tasks.create_task(produce(site, unit))
         for incident in (
             move_a_customer_ahead,
             retry_one_cause,

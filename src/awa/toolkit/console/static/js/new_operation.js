@@ -19,6 +19,13 @@ const addressOf = () => {
   return asked;
 };
 
+// Show only the changes that apply to the counted jobs, and the selected one.
+const offer = (names) => {
+  for (const radio of form.elements.op_kind) {
+    radio.closest(".op-kind").hidden = !radio.checked && !names.includes(radio.value);
+  }
+};
+
 const count = async () => {
   asking?.abort();
   asking = new AbortController();
@@ -32,7 +39,10 @@ const count = async () => {
     if (response.redirected) return location.reload();
     const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
     const part = $('[data-part="which"]', fresh);
-    if (part) which.replaceChildren(part);
+    if (part) {
+      which.replaceChildren(part);
+      offer(part.dataset.offered.split(" "));
+    }
     const wrong = $('[role="alert"]', which) !== null;
     if (wrong) search.setAttribute("aria-invalid", "true");
     else search.removeAttribute("aria-invalid");
