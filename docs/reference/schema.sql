@@ -1330,12 +1330,9 @@ CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_even
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER cascade_to_items AFTER DELETE OR UPDATE OF id ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.keep_items_with_operation();
-CREATE TRIGGER check_operation AFTER INSERT ON awa.batch_operation_items REFERENCING NEW TABLE AS added FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, finalized_at, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER keep_operation BEFORE UPDATE OF operation_id ON awa.batch_operation_items FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
 CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
 CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
 CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
@@ -1345,7 +1342,6 @@ CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WH
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.http_sessions FOR EACH ROW EXECUTE FUNCTION awa.stamp_session();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.job_changes FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
-CREATE TRIGGER truncate_items AFTER TRUNCATE ON awa.batch_operations FOR EACH STATEMENT EXECUTE FUNCTION awa.keep_items_with_operation();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF expires_at ON awa.callbacks FOR EACH ROW WHEN ((new.expires_at < (clock_timestamp() + '00:01:00'::interval))) EXECUTE FUNCTION awa.wake_leader();
@@ -1353,6 +1349,8 @@ CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF next_fire_at, paused_at, re
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, run_at ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state <> 'waiting_external'::text) AND (new.run_at < (clock_timestamp() + '00:01:00'::interval)))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
+ALTER TABLE ONLY awa.batch_operation_items
+    ADD CONSTRAINT batch_operation_items_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.batch_operation_totals
     ADD CONSTRAINT batch_operation_totals_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.dlq_entries

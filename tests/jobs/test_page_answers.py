@@ -195,4 +195,5 @@ async def test_other_tables_sort_by_each_column(console: Visitor, world: World) 
             for cell in head.all("th"):
                 if cell.text != "Actions":
                     await console.get(cell.one("a").attributes["href"])
-    assert names(await console.get("/dead-letters", sort="-queue"))[-2:] == ["b", "a"]
+    page = await console.get("/dead-letters", sort="-queue")
+    assert [cell.text for cell in page.all("th", class_="name")][-2:] == ["b", "a"]

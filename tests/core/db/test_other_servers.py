@@ -21,6 +21,10 @@ from tests.fixtures.engine import Place, World
 
 OLD_BIN = Path("/usr/lib/postgresql/15/bin")
 SETTINGS = {**TEST_SETTINGS, "wal_level": "logical", "wal_retrieve_retry_interval": "10ms"}
+# PostgreSQL 15.20 gives every column this option. The embedded 18.6 was released earlier, and its
+# tools can't copy any table that has it.
+FORGET_COLUMN_VERSIONS = """UPDATE pg_attribute SET attoptions = NULL
+                             WHERE attoptions::text ~ '^[{]pg_attver=[0-9]+[}]$'"""
 LARGE = "SELECT awa.enqueue('a', json_build_object('a', repeat('x', 9000)), unique_opts => %s)"
 
 
@@ -45,6 +49,7 @@ def new() -> Iterator[Server]:
 async def migrated(server: Server) -> AsyncIterator[World]:
     async with await AsyncConnection.connect(server.url(), autocommit=True) as conn:
         await migrate(conn, STORAGE)
+        await conn.execute(FORGET_COLUMN_VERSIONS)
         yield await World.on(conn)
 
 

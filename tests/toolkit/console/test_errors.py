@@ -3,8 +3,6 @@
 import pytest
 
 from awa.core.errors import TooSlow
-from awa.jobs import read as jobs
-from awa.queues import read as queues
 from tests.fixtures.api import local_app
 from tests.fixtures.pages import Visit, Visitor
 
@@ -51,8 +49,8 @@ async def test_too_slow_search_suggests_how_to_narrow_it(
     async def slow(*_: object, **__: object) -> None:
         raise TooSlow("this page of jobs would take longer than 2 s", hint="give a queue")
 
-    monkeypatch.setattr(jobs, "list_jobs", slow)
-    monkeypatch.setattr(queues, "page", slow)
+    monkeypatch.setattr("awa.jobs.fleet.list_jobs", slow)
+    monkeypatch.setattr("awa.queues.fleet.page", slow)
     page = await console.get("/jobs", q="kind:rare", status=503)
     assert page.one("input", id="q").attributes["value"] == "kind:rare"
     sentences = [line.text for line in page.one(class_="notice").all("p")]
@@ -66,7 +64,7 @@ async def test_internal_error_shows_only_a_log_reference(
     async def broken(*_: object, **__: object) -> None:
         raise RuntimeError("the secret is hunter2")
 
-    monkeypatch.setattr(queues, "page", broken)
+    monkeypatch.setattr("awa.queues.fleet.page", broken)
     page = await console.get("/queues", status=500)
     assert "hunter2" not in page.html
     (record,) = [

@@ -20,8 +20,10 @@ from tests.fixtures.steps import follow
 from tests.fixtures.watched import shoot, visit
 
 CLICKS_MAX = 6
-HIDE_TAB = """Object.defineProperty(document, "hidden", {value: true});
-document.dispatchEvent(new Event("visibilitychange"))"""
+HIDE_TAB = """(value) => {
+  Object.defineProperty(document, "hidden", {value, configurable: true});
+  document.dispatchEvent(new Event("visibilitychange"));
+}"""
 OPERATION_WAIT_MS = 120_000
 # One round of new jobs, as (queue, kind, tag, jobs). Every selection of the operator keeps growing.
 TRAFFIC = (
@@ -59,8 +61,9 @@ class Operator:
         for label in await self.page.locator("label[for=f-typed]").all_inner_texts():
             await self.fill("typed", label.split()[1])
         await self.click(verb, self.page.locator("#go"))
-        await self.page.evaluate(HIDE_TAB)
+        await self.page.evaluate(HIDE_TAB, True)
         await expect(self.page).to_have_title(re.compile("^✓ Completed"), timeout=OPERATION_WAIT_MS)
+        await self.page.evaluate(HIDE_TAB, False)
 
 
 async def send_mail(job: awa.Job[Any]) -> None:

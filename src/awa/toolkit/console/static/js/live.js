@@ -63,7 +63,9 @@ class Live {
     this.everyMs = 1000 * Number(place.dataset.liveEvery || 3);
     this.failures = 0;
     this.lastAt = 0;
-    document.addEventListener("visibilitychange", () => (this.resting ? this.rest() : this.begin()));
+    document.addEventListener("visibilitychange", () =>
+      this.resting ? this.rest() : this.begin({ stale: true }),
+    );
     this.begin();
   }
 
@@ -71,7 +73,7 @@ class Live {
     return document.hidden && !$("[data-live-background]", this.place);
   }
 
-  begin() {
+  begin({ stale = this.lastAt > 0 } = {}) {
     // Don't replace finished parts, because the user may be clicking a link in them.
     if ($("[data-live-done]", this.place)) {
       this.done = true;
@@ -79,7 +81,7 @@ class Live {
     }
     if (this.done || this.resting) return;
     this.rest();
-    if (this.lastAt) this.soon();
+    if (stale) this.soon();
     // Browsers allow few connections to a server, so hidden tabs don't keep one.
     if (this.events && window.EventSource && !document.hidden) this.listen();
     else this.poll();
