@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request, Response
@@ -12,11 +13,9 @@ from pydantic import BaseModel, Field
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db import catalog
 from awa.core.db.migrate import check_schema
-from awa.core.db.run import Connection
 from awa.core.engine import runtimes
 from awa.core.errors import AwaError, DatabaseError
 from awa.core.fleet.gather import gather
-from awa.core.fleet.nodes import node_number
 from awa.core.metrics import metrics_text, read_metrics, registry
 from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
@@ -234,12 +233,7 @@ async def overview(context: ServerContext) -> dict[str, Any]:
         why = {name: left_out.get(name, "the database is too busy") for name in found.errors}
         return fleet.overview(found.results, why)
 
-    async def read_one(name: str | None, conn: Connection) -> dict[str, Any]:
-        seen = await service.overview(conn, stale_after_s=context.settings.stale_after_s)
-        if name is not None:
-            seen["node"] = await node_number(conn)
-            seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]
-        return seen
+    read_one = partial(fleet.read_overview, stale_after_s=context.settings.stale_after_s)
 
     return await context.recent.get("overview", CACHE_MAX_AGE_S, read)
 

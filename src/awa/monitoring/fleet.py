@@ -5,7 +5,7 @@ from typing import Any
 
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import Databases, gather
-from awa.core.fleet.nodes import problems
+from awa.core.fleet.nodes import node_number, problems
 from awa.core.formatting import STATES, known_sum, total
 from awa.core.metrics import Family, Gauge, capturing
 from awa.monitoring import service
@@ -14,6 +14,15 @@ from awa.monitoring.findings import Finding, Severity, by_severity, report
 _up = Gauge(
     "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"
 )
+
+
+async def read_overview(name: str | None, conn: Connection, *, stale_after_s: float) -> Row:
+    """Return the overview of one database. `name` is its name in a fleet."""
+    seen = await service.overview(conn, stale_after_s=stale_after_s)
+    if name is not None:
+        seen["node"] = await node_number(conn)
+        seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]
+    return seen
 
 
 def overview(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> dict[str, Any]:

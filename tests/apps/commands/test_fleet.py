@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from awa.core.fleet.gather import gather
+from awa.toolkit.cli import session
 from tests.fixtures.commands import Awa, Start
 from tests.fixtures.two_databases import TwoDatabases
 
@@ -84,3 +86,51 @@ def test_operation_is_completed_later_and_undone_as_one(
     assert two.counts("jobs WHERE queue = 'slow'") == [3, 2]
     assert bare("batch-ops", "undo", first.document["id"], "--yes", "--watch").code == 0
     assert two.counts("jobs WHERE queue = 'email'") == [3, 2]
+
+
+def test_status_shows_totals_and_the_health_of_each_database(bare: Awa, two: TwoDatabases) -> None:
+    two.enqueue("us", 2)
+    for option, jobs in [("--database=all", 4), ("--database=us", 3)]:
+        assert bare("--json", "status", option).document["totals"]["available"]["jobs"] == jobs
+    assert bare("status", "--database-url", two.urls["eu"]).code == 0
+    with two.down("eu"):
+        seen = bare("status")
+    _, eu, _, total = (line.split() for line in seen.out.splitlines()[:4])
+    assert (seen.code, eu[:2], total[:4]) == (
+        1,
+        ["eu", "unavailable"],
+        ["total", "without", "eu", "3"],
+    )
+
+
+def test_operations_can_be_held_while_a_database_is_not_migrated(
+    bare: Awa, two: TwoDatabases
+) -> None:
+    two.value("eu", "DELETE FROM awa.schema_migrations RETURNING 1")
+    held = bare("--json", "batch-ops", "hold")
+    assert (held.code, held.document["only_in"]) == (1, ["us"])
+    two.value("us", "DELETE FROM awa.schema_migrations RETURNING 1")
+    assert bare("queue", "list").err.count("0001_common") == 1, "the same error is shown once"
+
+
+async def test_failed_database_is_only_tried_again_after_a_pause(
+    database_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    borrow = session.retried_later(session.connections({"eu": database_url})["eu"], "down")
+    assert (await gather({"eu": borrow}, lambda _, conn: conn.execute(""))).unreachable
+    monkeypatch.setattr(session, "RETRY_DATABASE_S", 0)
+    assert (await gather({"eu": borrow}, lambda _, conn: conn.execute(""))).results
+
+
+def test_finished_operation_is_not_listed_as_running_during_an_outage(
+    bare: Awa, two: TwoDatabases
+) -> None:
+    made = bare("--json", "batch-ops", "submit", *MOVE, "--yes").document
+    bare("batch-ops", "cancel", made["id"])
+    with two.down("eu"):
+        for command in (["list"], ["show", made["id"]]):
+            assert "cancelled (eu unknown)" in bare("batch-ops", *command).out
+
+
+def test_worker_check_refuses_to_check_one_database(bare: Awa) -> None:
+    assert bare("worker", "check", "--database", "eu").code == 2

@@ -41,7 +41,9 @@ def test_missing_database_url_is_reported(bare: Awa, command: tuple[str, ...]) -
     assert "--embedded" in ran.err
 
 
-@pytest.mark.parametrize("command", [*COMMANDS, ("migrate",), ("doctor",)], ids=" ".join)
+@pytest.mark.parametrize(
+    "command", [*COMMANDS, ("migrate",), ("doctor",), ("status",)], ids=" ".join
+)
 def test_unreachable_database_is_reported(bare: Awa, command: tuple[str, ...]) -> None:
     ran = bare("--database-url", "postgresql://ann:s3cret@127.0.0.1:1/app", *command)
     assert ran.code == 1, ran.err

@@ -180,3 +180,23 @@ async def test_api_submits_one_plan_and_streams_its_totals(
     assert (await api.patch(path, json={"state": "cancelling"})).json()["state"] == "cancelled"
     whole, part = await asyncio.gather(api.get(f"{path}/events"), api.get(f"/db/eu{path}/events"))
     assert ('"databases"' in whole.text, '"databases"' in part.text) == (True, False)
+
+
+async def test_console_undoes_a_finished_operation_while_a_database_is_down(
+    two: TwoDatabases, fleet_app: FastAPI, visit: Visit
+) -> None:
+    two.enqueue("eu", 3)
+    two.enqueue("us", 2)
+    async with awa.Fleet(two.urls) as client:
+        made = await client.move_queue("slow", filter={"queue": "email"})
+        await client.start(roles=["maintenance"])
+        await client.wait_batch_operation(made["id"])
+    user, path = visit(app=fleet_app), f"/operations/{made['id']}"
+    await user.log_in("operator")
+    with two.down("eu"):
+        assert (await user.get("/operations")).says("unknown in eu")
+        page = await user.get(path)
+        assert f"{path}/undo" in page.links()
+        assert not page.says("Pause this operation")
+        await user.send(await user.get(f"{path}/undo"), "/undo")
+    assert two.counts("batch_operations WHERE undo_of IS NOT NULL") == [0, 1]

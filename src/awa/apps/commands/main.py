@@ -17,6 +17,7 @@ from awa.cron import cli as cron
 from awa.dead_letters import cli as dead_letters
 from awa.jobs.cli import enqueue, jobs
 from awa.monitoring import cli as monitoring
+from awa.monitoring.status_cli import status as show_status
 from awa.queues import cli as queues
 from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
@@ -112,6 +113,7 @@ app.add_typer(worker.app, name="worker", rich_help_panel=_RUN)
 app.add_typer(maintenance.app, name="maintenance", rich_help_panel=_RUN)
 app.command("serve", rich_help_panel=_RUN)(serve.serve)
 app.command("bench", rich_help_panel=_RUN)(bench.bench)
+app.command("status", rich_help_panel=_OPERATE)(show_status)
 app.command("enqueue", rich_help_panel=_OPERATE)(enqueue.enqueue)
 app.add_typer(jobs.app, name="job", rich_help_panel=_OPERATE)
 app.add_typer(queues.app, name="queue", rich_help_panel=_OPERATE)

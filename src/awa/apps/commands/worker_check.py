@@ -10,7 +10,7 @@ import orjson
 import typer
 
 from awa.apps.supervisor.health import run_dir
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, ValidationError
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 
@@ -37,6 +37,11 @@ def check(
 
     It checks what /healthz reports, or /readyz with --ready.
     """
+    if name := options_of(context).member:
+        raise ValidationError(
+            "this command checks worker processes, not a database",
+            hint=f"leave out --database, or run: awa --database {name} doctor",
+        )
     page = "/readyz" if ready else "/healthz"
     healthy, problems = [], []
     for path in sorted(run_dir().glob(f"worker-{'*' if pid is None else pid}.sock")):

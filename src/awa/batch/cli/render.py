@@ -13,6 +13,7 @@ from rich.text import Text
 
 from awa.batch import service, wording
 from awa.batch.client import BatchMethods
+from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import UNDO, number_of_jobs
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -111,22 +112,27 @@ def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
     accounted = row["processed"] + row["skipped"] + row["errored"]
     share = None if total is None else f"{100 * accounted // total if total else 100} %"
     times = {"submitted": short_time(row["submitted_at"]), "since": short_day(row["submitted_at"])}
-    state = f"{row['state']} (partly)" if row.get("missing") else row["state"]
-    return {**row, "state": state, "share": share, **times}
+    return {**row, "state": _known_state(row), "share": share, **times}
+
+
+def _known_state(row: Mapping[str, Any]) -> str:
+    known = as_known(dict(row))
+    if "unknown" in known:
+        return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
+    return f"{row['state']} (partly)" if row.get("missing") else str(row["state"])
 
 
 def operation_page(
     row: Mapping[str, Any], events: Sequence[Mapping[str, Any]] = ()
 ) -> RenderableType:
     """Show an operation with its totals by reason and its events."""
-    state = OperationState(row["state"])
     facts = {
         "operation": str(row["id"]),
         "kind": f"{row['op_kind']} {_compact(row['spec'])}",
         # An undo has an empty filter, which must not look like all jobs.
         "undoes": row.get("undo_of") and f"what {row['undo_of']} changed",
         "filter": None if row.get("undo_of") else _compact(row["filter"]),
-        "state": state.value,
+        "state": _known_state(row),
         "undone by": _undos(row),
         "paused": _paused(row),
         "guard": row.get("throttle") and throttle_in_words(row["throttle"]),

@@ -49,6 +49,19 @@ def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names
     }
 
 
+def as_known(operation: Row) -> Row:
+    """Return an operation with the state of its reachable parts, and the `unknown` databases.
+
+    Programs wait for unreachable parts. But people would see every past operation as running.
+    """
+    away = operation.get("unreachable", ())
+    unknown = [name for name in away if name not in operation["missing"]]
+    if not unknown:
+        return operation
+    state = _combined(list(operation["databases"].values()))["state"]
+    return operation | {"state": state, "unknown": unknown}
+
+
 def _in_all(notes: list[Row], column: str) -> set[str]:
     """Return the names that all notes list. The lists only shrink, and a note may be outdated."""
     return set.intersection(*(set(note[column]) for note in notes)) if notes else set()

@@ -15,6 +15,7 @@ from awa.batch import control as batch_control
 from awa.batch import read as batch_read
 from awa.batch import service, wording
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
+from awa.batch.fleet.previews import tokens_in
 from awa.batch.kinds.base import UNDO, Kind
 from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, read_pace
 from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject
@@ -112,7 +113,8 @@ async def submit_checked(
             plan, now = await service.unsealed(target, form.get(PLAN_FIELD), subject)
         except ValidationError:
             return Refusal(409, lapsed="the preview was for another operation")
-        if names := ", ".join(unreachable(request)):
+        previewed = tokens_in(form.get(PLAN_FIELD), target) if isinstance(target, Mapping) else {}
+        if names := ", ".join(name for name in unreachable(request) if name in previewed):
             return Refusal(409, lapsed=f"{names} can no longer be reached")
         key = f"console:{plan.nonce}"
         found = await each(target, lambda conn: batch_read.submitted_with(conn, key))

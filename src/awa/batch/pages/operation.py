@@ -8,6 +8,7 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import service, wording
 from awa.batch.api.operations import check_may_continue
+from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import KINDS
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, operation_changes
 from awa.batch.pages.check import Command, submit_commands, undo_commands
@@ -61,7 +62,7 @@ async def operations(
         **wording.TEMPLATE_FUNCTIONS,
         active=active,
         hold=hold,
-        history=[row for row in rows if row["id"] not in shown],
+        history=[as_known(row) for row in rows if row["id"] not in shown],
         next_cursor=next_cursor,
         cursor=cursor,
         state=state or None,
@@ -167,7 +168,7 @@ async def operation(
 
 async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
     """Return the data that changes."""
-    found = await service.get(target, operation_id)
+    found = as_known(await service.get(target, operation_id))
     active: list[dict[str, Any]] = []
     if found["state"] == "pending":
         for state in ("running", "scanning", "pending"):

@@ -8,6 +8,7 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import service, wording
+from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.pages import check as pages
@@ -81,7 +82,7 @@ async def _page(
         "batch/undo_operation.html",
         status=refusal.status,
         operation=operation,
-        title=wording.headline(operation),
+        title=wording.headline(as_known(operation)),
         refused=refused,
         **form_context(request, form, refusal, check),
         commands=undo_commands(request, operation),

@@ -93,7 +93,10 @@ def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None
     name, first = next(iter(reports.items()))
     if len(reports) == len(names) and all(one == first for one in reports.values()):
         raise ReportedError(first)
-    lines = [f"{name}: {without_name(one.message, name)}" for name, one in reports.items()]
+    affected: dict[str, list[str]] = {}
+    for database, one in reports.items():
+        affected.setdefault(without_name(one.message, database), []).append(database)
+    lines = [f"{', '.join(databases)}: {message}" for message, databases in affected.items()]
     if done:
         lines.append(f"The result covers only {', '.join(done)}.")
     details = {"databases": {name: one.as_error_object()["error"] for name, one in reports.items()}}

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 from pathlib import Path
+from time import monotonic
 from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar
 
 import typer
@@ -29,7 +30,7 @@ from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connect
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, ValidationError
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import Borrow, Databases, gather
 from awa.core.fleet.nodes import locate
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.fleet import FleetOutput, check_all_done
@@ -43,13 +44,14 @@ from awa.toolkit.cli.options import (
 )
 from awa.toolkit.cli.output import Output
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import Locate, Target
+from awa.toolkit.fleet import Locate, Target, without_name
 
 P = ParamSpec("P")
 T = TypeVar("T")
 C = TypeVar("C", bound=ClientBase)
 
 DATA_DIR_VARIABLE: Final = "AWA_DATA_DIR"
+RETRY_DATABASE_S: Final = 15.0
 
 
 class Scope(Enum):
@@ -115,9 +117,10 @@ def run(
     if "job_id" in given:
         scope = partial(locate, job=context.params["job_id"])
     elif paged or (scope is Scope.CHOSEN and options.database is None):
-        names = ", ".join(urls) + ("" if paged else f", or {ALL_DATABASES} to run it in each")
+        everywhere = "" if paged else f", or --database {ALL_DATABASES} to run it in each"
         raise ValidationError(
-            "this command needs one database of the fleet", hint=f"add --database with {names}"
+            "this command needs one database of the fleet",
+            hint=f"add --database NAME ({', '.join(urls)}){everywhere}",
         )
     clients = {name: _client(methods, url) for name, url in urls.items()}
     session = Session(next(iter(clients.values())), Output(as_json=options.as_json))
@@ -153,15 +156,42 @@ async def _run_in_fleet(
             return
         session.errors = dict((await gather(databases, lambda _, conn: _check_schema(conn))).errors)
         if scope is Scope.TOGETHER:
-            for error in session.errors.values():
-                if not isinstance(error, DatabaseError):
-                    raise error
-            session.databases = databases
-            await work(session)
+            session.databases = {
+                **databases,
+                **{
+                    name: retried_later(databases[name], without_name(error.message, name))
+                    for name, error in session.errors.items()
+                },
+            }
+            if len(session.errors) < len(databases):
+                await work(session)
             return
         session.out = FleetOutput(as_json=session.out.as_json)
         stack.callback(session.out.finish)
         await _run_in_each(session, clients, work)
+
+
+def retried_later(borrow: Borrow, problem: str) -> Borrow:
+    """Leave out a database that failed its check, so that not every step waits for it again.
+
+    Long commands such as `watch` use it when a later check succeeds.
+    """
+    failed_s: float | None = monotonic()
+
+    @asynccontextmanager
+    async def connected() -> AsyncIterator[Connection]:
+        nonlocal failed_s
+        if failed_s is not None:
+            if monotonic() - failed_s < RETRY_DATABASE_S:
+                raise DatabaseError(problem)
+            failed_s = monotonic()
+            async with borrow() as conn:
+                await _check_schema(conn)
+            failed_s = None
+        async with borrow() as conn:
+            yield conn
+
+    return connected
 
 
 async def _run_in_each(

@@ -1,0 +1,86 @@
+"""`awa status`: the jobs and the health of each database, and the totals of a fleet."""
+
+import asyncio
+from typing import Any, Final
+
+import typer
+
+from awa.core.db.migrate import check_schema
+from awa.core.db.run import Connection, Row
+from awa.core.fleet.gather import gather
+from awa.core.formatting import format_span
+from awa.core.settings import Settings
+from awa.monitoring import fleet
+from awa.monitoring.findings import Severity
+from awa.toolkit.cli.fleet import DATABASE_COLUMN, check_all_done
+from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.output import Column, Output
+from awa.toolkit.cli.session import Session, connections, run, whole_fleet
+from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import without_name
+
+_COLUMNS: Final = (
+    Column("health", "HEALTH"),
+    Column("available", "AVAIL", right=True),
+    Column("running", "RUN", right=True),
+    Column("failed", "FAILED", right=True),
+    Column("rate", "DONE/S", right=True),
+    Column("oldest", "OLDEST", right=True),
+    Column("workers", "WORKERS", right=True),
+)
+_EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
+
+
+def status(context: typer.Context) -> None:
+    """Show the jobs, workers and health of each database, and the totals of a fleet."""
+    options = options_of(context)
+    if not (urls := whole_fleet(options)):
+        run(context, _show_one, ClientBase, must_fit=False)
+        return
+    found = asyncio.run(gather(connections(urls), _read))
+    down = {name: without_name(error.message, name) for name, error in found.errors.items()}
+    seen = fleet.overview(found.results, down)
+    rows = [
+        (_EMPTY | {"health": "unavailable"} if name in down else _line(found.results[name]))
+        | {"database": name}
+        for name in urls
+    ]
+    without = f"without {', '.join(down)}" if down else seen["diagnosis"]["severity"]
+    rows.append(_figures(seen) | {"database": "total", "health": without})
+    if found.results:
+        _show(Output(as_json=options.as_json), seen, rows, DATABASE_COLUMN)
+    check_all_done(list(urls), found.errors)
+
+
+async def _show_one(session: Session[ClientBase]) -> None:
+    async with session.client.connection() as conn:
+        seen = await _read(session.out.database, conn)
+    _show(session.out, seen, [_line(seen)])
+
+
+async def _read(name: str | None, conn: Connection) -> Row:
+    await check_schema(conn)
+    return await fleet.read_overview(name, conn, stale_after_s=Settings.from_env().stale_after_s)
+
+
+def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
+    if out.as_json:
+        out.json(seen)
+        return
+    out.listing(rows, (*first, *_COLUMNS), empty="")
+    if seen["diagnosis"]["severity"] != Severity.OK:
+        out.say(f"\n{seen['diagnosis']['summary']}. For details, run: awa doctor")
+
+
+def _line(seen: Row) -> dict[str, Any]:
+    oldest = seen["oldest_waiting"]
+    return _figures(seen) | {
+        "health": seen["diagnosis"]["severity"],
+        "oldest": oldest and format_span(oldest["age_s"]),
+        "workers": seen["runtimes"]["workers"],
+    }
+
+
+def _figures(seen: Row) -> dict[str, Any]:
+    counts = {state: count.words() for state, count in seen["totals"].items()}
+    return _EMPTY | counts | {"rate": seen["throughput"]["completed_per_s"]}
