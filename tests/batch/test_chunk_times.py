@@ -10,7 +10,8 @@ MANY = """
 WITH RECURSIVE growing (n, record) AS (
     SELECT 0, NULL::int[]
     UNION ALL
-    SELECT n + 1, awa.note_chunk(record, 10 * (n + 1), 7, CASE n WHEN 123 THEN 900 ELSE 50 END) FROM growing WHERE n < %s
+    SELECT n + 1, awa.note_chunk(record, 10 * (n + 1), 7, CASE n WHEN 123 THEN 900 ELSE 50 END)
+        FROM growing WHERE n < %s
 )
 SELECT record FROM growing WHERE n = %s
 """

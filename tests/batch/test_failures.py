@@ -29,7 +29,8 @@ async def break_jobs(conn: Conn, condition: str, *, errcode: str = "P0001") -> N
     """Make changes fail for the jobs that meet a condition."""
     body = f"""
         CREATE FUNCTION break_jobs() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-            IF {condition} THEN RAISE EXCEPTION 'job % is broken', NEW.job_id USING ERRCODE = '{errcode}'; END IF;
+            IF {condition} THEN RAISE EXCEPTION 'job % is broken', NEW.job_id
+                USING ERRCODE = '{errcode}'; END IF;
             RETURN NEW;
         END $$;
         CREATE TRIGGER broken BEFORE INSERT OR UPDATE ON awa.deferred_jobs

@@ -15,8 +15,10 @@ from awa.core.errors import NotFound, ValidationError
 from tests.batch.kit import Conn, Row, add_jobs, new_runner, operate, value
 
 LEFT = """
-    SELECT (SELECT count(*) FROM awa.batch_operations), (SELECT count(*) FROM awa.batch_operation_items),
-           (SELECT count(*) FROM awa.batch_operation_totals), (SELECT count(*) FROM awa.batch_operation_events)
+    SELECT (SELECT count(*) FROM awa.batch_operations),
+        (SELECT count(*) FROM awa.batch_operation_items),
+           (SELECT count(*) FROM awa.batch_operation_totals),
+               (SELECT count(*) FROM awa.batch_operation_events)
 """
 
 

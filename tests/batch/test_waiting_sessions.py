@@ -15,9 +15,11 @@ from tests.batch.kit import Conn, add_jobs, check_sums, new_runner, pool_of, val
 # Shadows the server's own view in the search path of the sessions that read it.
 SHADOW = """
     CREATE SCHEMA shadow;
-    CREATE TABLE shadow.pg_stat_activity AS SELECT pid, backend_type, wait_event FROM pg_catalog.pg_stat_activity LIMIT 0;
+    CREATE TABLE shadow.pg_stat_activity AS SELECT pid, backend_type, wait_event
+        FROM pg_catalog.pg_stat_activity LIMIT 0;
     DO $$ BEGIN
-        EXECUTE format('ALTER DATABASE %I SET search_path = shadow, pg_catalog', current_database());
+        EXECUTE format('ALTER DATABASE %I SET search_path = shadow, pg_catalog',
+            current_database());
     END $$
 """
 WAITS = "INSERT INTO shadow.pg_stat_activity VALUES (0, %s, %s)"
@@ -64,7 +66,8 @@ async def test_runner_checks_for_waiting_sessions_after_each_page_and_chunk_but_
 ) -> None:
     await conn.execute("""
         CREATE TABLE shadow.given (at timestamptz DEFAULT clock_timestamp());
-        CREATE FUNCTION shadow.pg_logical_emit_message(boolean, text, text) RETURNS pg_lsn LANGUAGE sql AS $$
+        CREATE FUNCTION shadow.pg_logical_emit_message(boolean, text, text) RETURNS pg_lsn
+            LANGUAGE sql AS $$
             INSERT INTO shadow.given DEFAULT VALUES;
             SELECT '0/1'::pg_lsn $$""")
     await conn.execute(WAITS, ["client backend", "WalSync"])

@@ -37,7 +37,13 @@ def test_every_kind_is_described_with_its_number_of_jobs(kind: type[Kind]) -> No
 def test_headline_shows_the_numbers_known_in_each_state(
     state: str, total: int | None, processed: int, numbers: list[str]
 ) -> None:
-    row = {"op_kind": "move_queue", "spec": MOVE, "state": state, "total_matched": total, "processed": processed}  # fmt: skip
+    row = {
+        "op_kind": "move_queue",
+        "spec": MOVE,
+        "state": state,
+        "total_matched": total,
+        "processed": processed,
+    }
     headline = wording.headline(row)
     assert re.findall(r"[\d,]*\d", headline) == numbers
     assert "escalations" in headline

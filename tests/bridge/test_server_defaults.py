@@ -9,7 +9,8 @@ from awa import bridge
 from tests.bridge.libraries import ASYNC, BLOCKING
 from tests.core.db.test_server_defaults import DEFAULTS, set_defaults
 
-# Transactions in which jobs are inserted have to be READ COMMITTED, and psycopg reads only ISO dates.
+# Transactions in which jobs are inserted have to be READ COMMITTED, and psycopg reads only ISO
+# dates.
 CALLER = {
     **DEFAULTS,
     "default_transaction_isolation": "read committed",

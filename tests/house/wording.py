@@ -143,7 +143,16 @@ async def pages(url: str) -> tuple[ExampleData, list[str], list[str]]:
         ) as client,
         await AsyncConnection.connect(url, autocommit=True) as conn,
     ):
-        for path in ("/", "/jobs", "/queues", "/kinds", "/runtimes", "/operations", "/dead-letters", "/cron"):  # fmt: skip
+        for path in (
+            "/",
+            "/jobs",
+            "/queues",
+            "/kinds",
+            "/runtimes",
+            "/operations",
+            "/dead-letters",
+            "/cron",
+        ):
             found += await _page(client, path, seen, "empty")
         example_data = await create_example_data(conn, url)
         app.state.served.recent.forget("overview")  # without the new data

@@ -29,7 +29,8 @@ FOLLOW_UP = """
             '{}', '{}', '{}', '[]', now(), now());
 """
 UNKNOWN_KIND = """
-    INSERT INTO awa.deferred_jobs (job_id, created_at, run_at, unknown_until, priority, state, queue,
+    INSERT INTO awa.deferred_jobs (job_id, created_at, run_at, unknown_until, priority, state,
+        queue,
                                    kind, args, errors)
     VALUES (1, now(), now() + interval '1 minute', now() + interval '1 minute', 2, 'scheduled',
             'email', 'send_sms', '{}', '[{"kind": "UnknownJobKind", "at": "2026-06-01 09:30Z"}]');

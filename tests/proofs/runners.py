@@ -19,7 +19,8 @@ from tests.proofs.stage import STOP_LIMIT_S, Stage
 IN_A_CHUNK = "change.after_locks"
 STOPPED = """
     SELECT max(pid) FROM pg_locks
-     WHERE NOT granted AND locktype = 'advisory' AND classid = 4714 AND objid::bigint = hashtext(%s)::bigint & 4294967295
+     WHERE NOT granted AND locktype = 'advisory' AND classid = 4714
+         AND objid::bigint = hashtext(%s)::bigint & 4294967295
        AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
 """
 BLOCKED = """

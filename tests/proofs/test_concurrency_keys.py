@@ -6,7 +6,8 @@ from awa.core.engine.finish import complete
 from tests.proofs.stage import Actor, Stage
 
 PLACES = """
-    SELECT count(*), count(DISTINCT a.job_id), count(*) FILTER (WHERE j.state NOT IN ('available', 'running'))
+    SELECT count(*), count(DISTINCT a.job_id),
+        count(*) FILTER (WHERE j.state NOT IN ('available', 'running'))
       FROM awa.concurrency_admissions a LEFT JOIN awa.jobs j ON j.id = a.job_id
 """
 

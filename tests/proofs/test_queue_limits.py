@@ -158,7 +158,8 @@ async def test_claim_times_of_a_lane_increase_with_their_claim_numbers(stage: St
     async with second.stopped_at("limit.before_lock", second.claim_call(limit=1)):
         assert len(await first.claim(limit=1)) == 1
     wrong_order = """
-        SELECT count(*), count(*) FILTER (WHERE later.claimed_at <= c.claimed_at) FROM awa.lane_claims c
+        SELECT count(*), count(*) FILTER (WHERE later.claimed_at <= c.claimed_at)
+            FROM awa.lane_claims c
           JOIN awa.lane_claims later ON later.lane_id = c.lane_id AND later.claim_no > c.claim_no
     """
     assert await stage.fetch(wrong_order) == (1, 0)

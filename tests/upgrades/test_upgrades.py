@@ -12,8 +12,8 @@ import pytest
 
 from tests.conftest import STORAGE
 
-# The older version. After the first release, this is the tag of the previous release. Until then, it
-# may be moved to a newer commit on the main branch if a change can't be made compatible.
+# The older version. After the first release, this is the tag of the previous release. Until then,
+# it may be moved to a newer commit on the main branch if a change can't be made compatible.
 OLDER_COMMIT = "3bfa4a4fc8145a16153c8b59bdd894ef7686b993"
 
 ADVICE = f"""

@@ -4,7 +4,8 @@
 -- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
 --         ends a pass
 -- Leaves the chunk in an SQL cursor of the transaction, so that the next statement gets it without
--- a round trip or a conversion to text. A new pass begins at the first item that couldn't be locked.
+-- a round trip or a conversion to text. A new pass begins at the first item that couldn't be
+-- locked.
 CREATE OR REPLACE FUNCTION awa.pick_chunk(
     p_id uuid, p_cursor jsonb, p_walk int, p_rows int, p_ended boolean, p_pause_s float8)
 RETURNS void
@@ -34,7 +35,8 @@ BEGIN
     OPEN chunk NO SCROLL FOR
     SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots, k.rest,
            jsonb_strip_nulls(CASE WHEN upto IS NULL
-               THEN jsonb_build_object('after', coalesce(again, 1) - 1, 'pass', coalesce(pass, 1) + 1)
+               THEN jsonb_build_object('after', coalesce(again, 1) - 1,
+                                       'pass', coalesce(pass, 1) + 1)
                ELSE jsonb_build_object('after', upto, 'pass', pass, 'again', again) END),
            CASE WHEN upto IS NULL THEN p_pause_s END;
 END $$;
@@ -43,7 +45,8 @@ END $$;
 -- awa.lock_jobs_set, the operation's next cursor, and the wait before the next chunk.
 CREATE OR REPLACE FUNCTION awa.picked_chunk(
     OUT taken int, OUT items bigint[], OUT addresses tid[], OUT ids bigint[], OUT lanes int[],
-    OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[], OUT cursor jsonb, OUT pause_s float8)
+    OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[], OUT cursor jsonb,
+    OUT pause_s float8)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     chunk refcursor := 'awa_chunk';
@@ -84,7 +87,8 @@ BEGIN
     SELECT coalesce(extract(epoch FROM now_ - min(l.waitstart)), 0) INTO awaited_s FROM pg_locks l
      WHERE l.transactionid = pg_current_xact_id()::xid AND NOT l.granted;
     WITH sums AS (
-        SELECT * FROM jsonb_to_recordset(p_sums) s(state text, reason text, items int, last_id bigint)
+        SELECT *
+          FROM jsonb_to_recordset(p_sums) s(state text, reason text, items int, last_id bigint)
     ), totals AS (
         INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
         SELECT p_id, s.state, s.reason, s.items FROM sums s

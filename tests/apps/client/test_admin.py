@@ -18,7 +18,8 @@ from tests.fixtures.engine import World
 
 Connect = Callable[..., Awaitable[psycopg.AsyncConnection[Any]]]
 ROWS_READ = """
-    SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0))::int FROM pg_stat_user_tables WHERE relname LIKE 'ready_entries%'
+    SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0))::int FROM pg_stat_user_tables
+        WHERE relname LIKE 'ready_entries%'
 """
 LATER = datetime.now(UTC) + timedelta(hours=1)
 

@@ -265,7 +265,8 @@ async def test_pending_follow_ups_are_counted_and_deleted_after_the_retention_pe
         )
     await conn.execute(
         """INSERT INTO awa.owed_follow_ups
-                  (owed_at, job_id, kind, queue, priority, attempt, max_attempts, args, tags, metadata, errors, run_at, created_at)
+                  (owed_at, job_id, kind, queue, priority, attempt, max_attempts, args, tags,
+                      metadata, errors, run_at, created_at)
            VALUES (%s, 1, 'k', 'q', 2, 1, 1, '{}', '{}', '{}', '[]', now(), now())""",
         [now],
     )

@@ -157,5 +157,6 @@ async def test_every_table_can_be_replicated_and_restored_anywhere(world: World)
         SELECT array_agg(DISTINCT c.relname) FROM pg_class c JOIN pg_attribute a ON attrelid = c.oid
          WHERE c.relnamespace = 'awa'::regnamespace AND c.relkind = 'r'
            AND (a.attcompression <> '' OR pg_get_replica_identity_index(c.oid) IS NULL
-                AND (c.relreplident <> 'f' OR a.atttypid = ANY ('{json,json[],pg_snapshot}'::regtype[])))
+                AND (c.relreplident <> 'f'
+                    OR a.atttypid = ANY ('{json,json[],pg_snapshot}'::regtype[])))
     """) == (None,)

@@ -15,23 +15,28 @@ BACKLOG_MAX_BLOCKS = 500  # there are thousands of completed jobs
 DIFFERENCE = """
     SELECT count(*) FROM (SELECT * FROM awa.waiting_jobs WHERE lane_id IS NOT NULL) w
       FULL JOIN awa.lane_backlog b ON b.id = w.id
-     WHERE (w.kind, w.queue, w.state, w.priority, w.attempt, w.args::text, w.tags, w.metadata, w.errors, w.run_at,
+     WHERE (w.kind, w.queue, w.state, w.priority, w.attempt, w.args::text, w.tags, w.metadata,
+         w.errors, w.run_at,
             w.created_at, w.ready_at, w.enqueue_shard, w.lane_id, w.lane_seq, w.slot)
            IS DISTINCT FROM
-           (b.kind, b.queue, b.state, b.priority, b.attempt, b.args::text, b.tags, b.metadata, b.errors, b.run_at,
+           (b.kind, b.queue, b.state, b.priority, b.attempt, b.args::text, b.tags, b.metadata,
+               b.errors, b.run_at,
             b.created_at, b.ready_at, b.enqueue_shard, b.lane_id, b.lane_seq, b.slot)
 """
 WALK_DIFFERENCE = """
     SELECT count(*) FROM awa.waiting_jobs w FULL JOIN awa.waiting_backlog b ON b.id = w.id
      WHERE (w.kind, w.queue, w.state, w.priority, w.attempt, w.run_at, w.ready_at, w.lane_seq)
-           IS DISTINCT FROM (b.kind, b.queue, b.state, b.priority, b.attempt, b.run_at, b.ready_at, b.lane_seq)
+           IS DISTINCT FROM (b.kind, b.queue, b.state, b.priority, b.attempt, b.run_at, b.ready_at,
+               b.lane_seq)
 """
 RUNNING_DIFFERENCE = """
     SELECT count(*) FROM (SELECT * FROM awa.jobs WHERE state = 'running') j
       FULL JOIN awa.running_jobs r ON r.id = j.id
-     WHERE (j.kind, j.queue, j.priority, j.attempt, j.args::text, j.attempted_at, j.deadline_at, j.runtime_id, j.ready_at)
+     WHERE (j.kind, j.queue, j.priority, j.attempt, j.args::text, j.attempted_at, j.deadline_at,
+         j.runtime_id, j.ready_at)
            IS DISTINCT FROM
-           (r.kind, r.queue, r.priority, r.attempt, r.args::text, r.attempted_at, r.deadline_at, r.runtime_id, r.ready_at)
+           (r.kind, r.queue, r.priority, r.attempt, r.args::text, r.attempted_at, r.deadline_at,
+               r.runtime_id, r.ready_at)
 """
 
 
@@ -119,7 +124,8 @@ async def test_backlog_views_skip_the_rows_below_a_large_tombstone(world: World)
     ids = await world.enqueue(400)
     await world.move([*ids[100:200], ids[300]], "b")
     left = """
-        SELECT s.first_seq, s.past_seq, s.dead FROM awa.lane_stretches() s JOIN awa.lanes l ON l.lane_id = s.lane_id
+        SELECT s.first_seq, s.past_seq, s.dead FROM awa.lane_stretches() s JOIN awa.lanes l
+            ON l.lane_id = s.lane_id
          WHERE l.queue = 'default' ORDER BY 1
     """
     before, after = await (await world.conn.execute(left)).fetchall()

@@ -14,12 +14,14 @@ async def running(world: World) -> int:
     """Return the number of places in use, after checking the whole store."""
     await world.audit()
     places, wrong, beyond = await world.fetch(
-        """SELECT count(*), count(*) FILTER (WHERE j.state IS DISTINCT FROM 'available' AND j.state IS DISTINCT FROM 'running'
+        """SELECT count(*), count(*) FILTER (WHERE j.state IS DISTINCT FROM 'available'
+            AND j.state IS DISTINCT FROM 'running'
                                                 OR d.job_id IS NOT NULL),
                   count(*) FILTER (WHERE a.place > coalesce(r.concurrency_limit, 0))
              FROM awa.concurrency_admissions a LEFT JOIN awa.jobs j ON j.id = a.job_id
              LEFT JOIN awa.deferred_jobs d ON d.job_id = a.job_id
-             LEFT JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = a.job_id ORDER BY e.lane_seq DESC LIMIT 1) r ON true"""
+             LEFT JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = a.job_id
+                 ORDER BY e.lane_seq DESC LIMIT 1) r ON true"""
     )
     assert (wrong, beyond) == (0, 0)
     assert isinstance(places, int)

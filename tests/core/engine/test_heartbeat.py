@@ -16,8 +16,10 @@ GONE_S = -1.0
 LONG_ATTEMPTS = 8_000
 BEAT_MAX_ROWS = 100  # rows per attempt: it reads 37; comparing each claim with each attempt would read thousands
 ONE_CLAIM_A_JOB = """
-    INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, runtime_id, lane_id, jobs, slot, seqs, seen, owed)
-    SELECT row_number() OVER (ORDER BY r.lane_seq), r.lane_seq + 1, clock_timestamp(), %s, r.lane_id, 1, r.slot,
+    INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, runtime_id, lane_id, jobs, slot,
+        seqs, seen, owed)
+    SELECT row_number() OVER (ORDER BY r.lane_seq), r.lane_seq + 1, clock_timestamp(), %s,
+        r.lane_id, 1, r.slot,
            int8multirange(int8range(r.lane_seq, r.lane_seq + 1)), pg_current_snapshot(), '{}'
       FROM awa.ready_entries r
     RETURNING lane_id, claim_no, cursor - 1

@@ -16,14 +16,17 @@ HEAD = "SELECT claim_no, cursor, owed::text, seen::text FROM awa.lane_heads WHER
 LARGE_SLOT_JOBS = 60_000
 PRUNE_MAX_ROWS = 50  # rows per job: it reads 15; comparing each job with each claim would read 500
 PAIRS_CLAIMED = """
-    INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, runtime_id, lane_id, jobs, slot, seqs, seen, owed)
-    SELECT row_number() OVER (ORDER BY r.lane_seq), r.lane_seq + 2, clock_timestamp(), %s, r.lane_id, 2, r.slot,
+    INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, runtime_id, lane_id, jobs, slot,
+        seqs, seen, owed)
+    SELECT row_number() OVER (ORDER BY r.lane_seq), r.lane_seq + 2, clock_timestamp(), %s,
+        r.lane_id, 2, r.slot,
            int8multirange(int8range(r.lane_seq, r.lane_seq + 2)), pg_current_snapshot(), '{}'
       FROM awa.ready_entries r WHERE r.lane_seq %% 2 = 1
 """
 ALL_BUT_SOME_CLOSED = """
     INSERT INTO awa.attempt_closures (claim_no, lane_id, jobs, slot, outcome, seqs)
-    SELECT c.claim_no, c.lane_id, 2, c.slot, 'completed', c.seqs FROM awa.lane_claims c WHERE c.claim_no % 60 <> 0
+    SELECT c.claim_no, c.lane_id, 2, c.slot, 'completed', c.seqs FROM awa.lane_claims c
+        WHERE c.claim_no % 60 <> 0
 """
 
 

@@ -105,8 +105,10 @@ async def test_rate_limit_counts_many_small_claims_of_several_lanes(world: World
     for number in range(80):
         assert len(await world.claim(limit=1 + number % 2)) >= 1
     wrong = await world.fetch(
-        """SELECT count(*), count(*) FILTER (WHERE s.jobs IS DISTINCT FROM b.jobs OR s.oldest IS DISTINCT FROM b.oldest)
-             FROM (SELECT claimed_at FROM awa.lane_claims UNION ALL SELECT '-infinity' UNION ALL SELECT 'infinity') t(since)
+        """SELECT count(*), count(*) FILTER (WHERE s.jobs IS DISTINCT FROM b.jobs
+            OR s.oldest IS DISTINCT FROM b.oldest)
+             FROM (SELECT claimed_at FROM awa.lane_claims UNION ALL SELECT '-infinity'
+                 UNION ALL SELECT 'infinity') t(since)
             CROSS JOIN LATERAL awa.started_since(ARRAY(SELECT lane_id FROM awa.lanes), t.since) s
             CROSS JOIN LATERAL (SELECT coalesce(sum(c.jobs), 0) AS jobs, min(c.claimed_at) AS oldest
                                   FROM awa.lane_claims c WHERE c.claimed_at > t.since) b"""

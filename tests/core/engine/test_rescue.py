@@ -69,7 +69,8 @@ async def test_rescue_does_not_read_running_attempts_while_all_runtimes_are_aliv
     await world.claim(limit=1, deadline_s=60)
     await world.claim(limit=1)
     await world.conn.execute("""
-        CREATE OR REPLACE FUNCTION awa.rescue_attempts(p_limit int, p_now timestamptz, p_by_deadline boolean) RETURNS int
+        CREATE OR REPLACE FUNCTION awa.rescue_attempts(p_limit int, p_now timestamptz,
+            p_by_deadline boolean) RETURNS int
         LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'looked'; END $$""")
     assert await world.rescue() == (0, 0, 0)
     with pytest.raises(AwaError, match="looked"):

@@ -14,10 +14,12 @@ COLUMNS = """
 SHARED = """
     SELECT count(*) FROM awa.jobs j FULL JOIN awa.waiting_jobs w ON w.id = j.id
      WHERE (w.id IS NOT NULL OR j.state IN ('available', 'scheduled', 'retryable'))
-       AND (j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.args::text, j.tags, j.metadata, j.errors,
+       AND (j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.args::text, j.tags,
+           j.metadata, j.errors,
             j.run_at, j.created_at, j.ready_at, j.attempted_at, j.enqueue_shard)
            IS DISTINCT FROM
-           (w.kind, w.queue, w.state, w.priority, w.attempt, w.max_attempts, w.args::text, w.tags, w.metadata, w.errors,
+           (w.kind, w.queue, w.state, w.priority, w.attempt, w.max_attempts, w.args::text, w.tags,
+               w.metadata, w.errors,
             w.run_at, w.created_at, w.ready_at, w.attempted_at, w.enqueue_shard)
 """
 

@@ -131,7 +131,8 @@ async def test_insert_waits_for_the_disk_but_its_notification_does_not(world: Wo
     await world.conn.execute("""
         CREATE TABLE commits (how text);
         CREATE OR REPLACE FUNCTION awa.notify_if_idle(p_queue text) RETURNS void LANGUAGE sql AS $$
-            INSERT INTO public.commits VALUES (current_setting('awa.wake', true) || ' ' || current_setting('synchronous_commit'));
+            INSERT INTO public.commits VALUES (current_setting('awa.wake', true) || ' '
+                || current_setting('synchronous_commit'));
             SELECT set_config('awa.wake', 'wanted', true) $$""")
     await enqueue_one(world.conn, JOB, alone=True)
     cursor = await world.conn.execute("SELECT trim(how) FROM commits")
@@ -172,9 +173,11 @@ async def _fill(conn: AsyncConnection[Any]) -> None:
 async def _break_notify(world: World) -> None:
     """Make every real notification fail, as if a worker were always asleep."""
     await world.conn.execute("""
-        CREATE OR REPLACE FUNCTION awa.notify_if_idle(p_queue text) RETURNS void LANGUAGE plpgsql AS $$
+        CREATE OR REPLACE FUNCTION awa.notify_if_idle(p_queue text) RETURNS void
+            LANGUAGE plpgsql AS $$
         BEGIN
-            IF current_setting('awa.wake', true) IS DISTINCT FROM 'later' THEN RAISE EXCEPTION 'no notification'; END IF;
+            IF current_setting('awa.wake', true) IS DISTINCT FROM 'later'
+                THEN RAISE EXCEPTION 'no notification'; END IF;
             PERFORM set_config('awa.wake', 'wanted', true);
         END $$""")
 

@@ -11,29 +11,36 @@ Connection = AsyncConnection[Any]
 NO_RUNTIME = UUID(int=0)
 
 EFFECTS = """
-    CREATE TABLE effects (job_id bigint, attempt int, times int NOT NULL DEFAULT 1, PRIMARY KEY (job_id, attempt))
+    CREATE TABLE effects (job_id bigint, attempt int, times int NOT NULL DEFAULT 1,
+        PRIMARY KEY (job_id, attempt))
 """
 # An operation's counters and totals by reason must match its item rows.
 WRONG_SUMS = """
     WITH items AS (
-        SELECT operation_id AS id, count(*) AS listed, count(*) FILTER (WHERE state = 'pending') AS pending,
+        SELECT operation_id AS id, count(*) AS listed,
+            count(*) FILTER (WHERE state = 'pending') AS pending,
                count(*) FILTER (WHERE state = 'processed') AS processed,
-               count(*) FILTER (WHERE state = 'skipped') AS skipped, count(*) FILTER (WHERE state = 'errored') AS errored
+               count(*) FILTER (WHERE state = 'skipped') AS skipped,
+                   count(*) FILTER (WHERE state = 'errored') AS errored
           FROM awa.batch_operation_items GROUP BY 1
     ), totals AS (
-        SELECT operation_id AS id, sum(items) AS accounted FROM awa.batch_operation_totals GROUP BY 1
+        SELECT operation_id AS id, sum(items) AS accounted FROM awa.batch_operation_totals
+            GROUP BY 1
     )
-    SELECT o.id, o.state, o.total_matched, o.processed, o.skipped, o.errored, i.listed, i.pending, i.processed,
+    SELECT o.id, o.state, o.total_matched, o.processed, o.skipped, o.errored, i.listed, i.pending,
+        i.processed,
            i.skipped, i.errored, t.accounted
       FROM awa.batch_operations o LEFT JOIN items i ON i.id = o.id LEFT JOIN totals t ON t.id = o.id
      WHERE (coalesce(o.total_matched, 0), o.processed, o.skipped, o.errored)
-           IS DISTINCT FROM (coalesce(i.listed, 0), coalesce(i.processed, 0), coalesce(i.skipped, 0), coalesce(i.errored, 0))
+           IS DISTINCT FROM (coalesce(i.listed, 0), coalesce(i.processed, 0),
+               coalesce(i.skipped, 0), coalesce(i.errored, 0))
         OR o.processed + o.skipped + o.errored <> coalesce(t.accounted, 0)
         OR coalesce(i.listed, 0) <> coalesce(i.pending, 0) + o.processed + o.skipped + o.errored
 """
 # These operations change available jobs only, so each change leaves one tombstoned position.
 CHANGES = """
-    SELECT (SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM awa.ready_tombstones WHERE reason = 'moved'),
+    SELECT (SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM awa.ready_tombstones
+        WHERE reason = 'moved'),
            (SELECT coalesce(sum(processed), 0) FROM awa.batch_operations)
 """
 STARTED_TWICE = "SELECT job_id, attempt, times FROM effects WHERE times > 1"
@@ -52,7 +59,8 @@ WRONG_EVENTS = """
               FROM awa.batch_operation_events) e ON e.operation_id = o.id
      GROUP BY 1, 2
     HAVING count(*) FILTER (WHERE 'paused' NOT IN (e.to_state, coalesce(e.from_state, '')))
-           <> count(DISTINCT e.to_state) FILTER (WHERE 'paused' NOT IN (e.to_state, coalesce(e.from_state, '')))
+           <> count(DISTINCT e.to_state) FILTER (WHERE 'paused' NOT IN (e.to_state,
+               coalesce(e.from_state, '')))
         OR bool_or(e.from_state IS DISTINCT FROM e.before)
         OR bool_or(e.before = 'paused' AND e.to_state NOT IN (e.before_that, 'cancelled'))
         OR (array_agg(e.to_state ORDER BY e.id DESC))[1] <> o.state

@@ -38,8 +38,10 @@ UNDOES = 0.3
 CHECK_EVERY_KILLS = 10
 STALLED_S = 120.0
 LOOK = """
-    SELECT (SELECT coalesce(json_object_agg(r.pid, r.id), '{}') FROM awa.runtimes r WHERE r.state = 'alive'),
-           (SELECT json_build_array(l.holder, r.pid) FROM awa.leases l JOIN awa.runtimes r ON r.id = l.holder
+    SELECT (SELECT coalesce(json_object_agg(r.pid, r.id), '{}') FROM awa.runtimes r
+        WHERE r.state = 'alive'),
+           (SELECT json_build_array(l.holder, r.pid) FROM awa.leases l JOIN awa.runtimes r
+               ON r.id = l.holder
              WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()),
            (SELECT coalesce(json_object_agg(o.id, o.state), '{}') FROM awa.batch_operations o
              WHERE o.state NOT IN ('completed', 'cancelled', 'failed')),
@@ -53,10 +55,12 @@ ENDED = """
 """
 LEFT = """
     SELECT (SELECT count(*) FROM awa.jobs WHERE state NOT IN ('completed', 'failed', 'cancelled')),
-           (SELECT count(*) FROM awa.batch_operations WHERE state NOT IN ('completed', 'cancelled', 'failed'))
+           (SELECT count(*) FROM awa.batch_operations
+               WHERE state NOT IN ('completed', 'cancelled', 'failed'))
 """
 SESSIONS = """
-    SELECT a.pid, a.state, a.wait_event_type, a.wait_event, pg_blocking_pids(a.pid) AS behind, now() - a.xact_start AS since,
+    SELECT a.pid, a.state, a.wait_event_type, a.wait_event, pg_blocking_pids(a.pid) AS behind, now()
+        - a.xact_start AS since,
            left(a.query, 120)
       FROM pg_stat_activity a WHERE a.datname = current_database() ORDER BY a.xact_start
 """

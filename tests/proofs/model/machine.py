@@ -60,9 +60,11 @@ PLACES_WRONG = """
     SELECT coalesce(array_agg(DISTINCT a.job_id), '{}')
       FROM awa.concurrency_admissions a
       LEFT JOIN awa.jobs j ON j.id = a.job_id
-     WHERE j.state IS NULL OR j.state NOT IN ('available', 'running') OR a.place > (%s::jsonb ->> a.key)::int
+     WHERE j.state IS NULL OR j.state NOT IN ('available', 'running')
+         OR a.place > (%s::jsonb ->> a.key)::int
         OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.job_id = a.job_id)
-        OR EXISTS (SELECT FROM awa.concurrency_admissions b WHERE b.job_id = a.job_id AND b.place <> a.place)
+        OR EXISTS (SELECT FROM awa.concurrency_admissions b WHERE b.job_id = a.job_id
+            AND b.place <> a.place)
 """
 # An available or running job with a concurrency key holds one of that key's places.
 PLACES_MISSING = """
@@ -72,12 +74,15 @@ PLACES_MISSING = """
                           WHERE r.job_id = j.id ORDER BY r.lane_seq DESC LIMIT 1) k
      WHERE j.state IN ('available', 'running') AND k.key IS NOT NULL
        AND NOT EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.job_id = j.id)
-       AND NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = k.key AND a.job_id = j.id)
+       AND NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = k.key
+           AND a.job_id = j.id)
 """
 COUNTING = """
     SELECT count(*) FROM pg_locks l
-     WHERE l.locktype = 'advisory' AND l.classid = 4717 AND l.granted AND l.objid::bigint = hashtext(%s)::bigint & 4294967295
-       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND l.pid <> %s
+     WHERE l.locktype = 'advisory' AND l.classid = 4717 AND l.granted
+         AND l.objid::bigint = hashtext(%s)::bigint & 4294967295
+       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+           AND l.pid <> %s
 """
 HELD_LANES = """
     SELECT l.objid::int, a.pid FROM pg_locks l JOIN pg_stat_activity a USING (pid)

@@ -18,7 +18,8 @@ picks_ = st.lists(st.integers(0, 12), min_size=1, max_size=6)
 COMPLETED_IN = (
     """
     SELECT coalesce(array_agg(r.job_id), '{}') FROM awa.ready_entries r
-      JOIN awa.attempt_closures x ON x.slot = r.slot AND x.lane_id = r.lane_id AND x.seqs @> r.lane_seq
+      JOIN awa.attempt_closures x ON x.slot = r.slot AND x.lane_id = r.lane_id
+          AND x.seqs @> r.lane_seq
      WHERE r.slot = %s AND x.outcome = 'completed'
 """
     if STORAGE == "lanes"
@@ -26,7 +27,8 @@ COMPLETED_IN = (
     "closed_at IS NOT NULL"
 )
 DUE = """
-    SELECT job_id FROM awa.deferred_jobs WHERE state IN ('scheduled', 'retryable') ORDER BY run_at, job_id
+    SELECT job_id FROM awa.deferred_jobs WHERE state IN ('scheduled', 'retryable')
+        ORDER BY run_at, job_id
 """
 SETTINGS = ["pause", "resume", "shards", "age", "cursors", "positions", "limit", "limit", "admit"]
 SILENCE = "UPDATE awa.runtimes SET heartbeat_at = heartbeat_at - interval '1 day' WHERE id = %s"

@@ -35,10 +35,12 @@ PUT_BACK = (
     "SELECT r.* FROM awa.put_back(%s, %s::bigint[], %s::int[], %s::bigint[], %s::smallint[]) r"
 )
 KEEP = """
-    INSERT INTO awa.batch_operation_items AS i (operation_id, job_id, state, before, lane_id, lane_seq, slot, attempt)
+    INSERT INTO awa.batch_operation_items AS i (operation_id, job_id, state, before, lane_id,
+        lane_seq, slot, attempt)
     VALUES (%s, %s, 'processed', %s, %s, %s, %s, %s)
     ON CONFLICT (operation_id, job_id) DO UPDATE
-       SET before = excluded.before, lane_id = excluded.lane_id, lane_seq = excluded.lane_seq, slot = excluded.slot,
+       SET before = excluded.before, lane_id = excluded.lane_id, lane_seq = excluded.lane_seq,
+           slot = excluded.slot,
            attempt = excluded.attempt
 """
 

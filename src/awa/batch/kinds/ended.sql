@@ -19,7 +19,8 @@ SELECT k.id AS job_id, CASE WHEN g.job_id IS NULL THEN 'filter_drift' ELSE 'move
 SELECT r.*
   FROM (SELECT array_agg(k.id) AS ids,
                array_agg(CASE WHEN NOT k.eligible THEN jsonb_build_object('skip', 'filter_drift')
-                   ELSE jsonb_build_object('dlq', jsonb_build_object('reason', %(dlq_reason)s::text))
+                   ELSE jsonb_build_object('dlq',
+                       jsonb_build_object('reason', %(dlq_reason)s::text))
                    END) AS changes
           FROM ({still_ended}) k) a
  CROSS JOIN LATERAL awa.change_jobs(a.ids, NULL, NULL, NULL, a.changes) r

@@ -26,8 +26,8 @@ RETURNING o.*
 
 -- name: by_index
 -- Makes the statements of this transaction read rows in the order of an index.
--- Statistics lag behind bulk changes. The planner then expects few rows, and would read and sort all
--- of them for each page.
+-- Statistics lag behind bulk changes. The planner then expects few rows, and would read and sort
+-- all of them for each page.
 SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_memoize', 'off', true), set_config('jit', 'off', true)
 

@@ -3,8 +3,8 @@
 -- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_items
 --         primary key
 -- params: id (operation), after (job id), bound (greatest job id), queue (null: any), states
---         (eligible ones), parked_only (available ones alone), rows, left (items that may still be listed; null: any number),
---         and those of the filter
+--         (eligible ones), parked_only (available ones alone), rows, left (items that may still be
+--         listed; null: any number), and those of the filter
 -- Jobs that were added before don't count towards the limit.
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
@@ -75,7 +75,8 @@ WITH lanes AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT d.*, (SELECT g.trusted_from FROM awa.ring g),
                   CASE WHEN d.lane_id = %(lane)s THEN %(after)s::bigint ELSE 0 END AS after,
-                  CASE WHEN d.lane_id = %(lane)s THEN %(after_txid)s ELSE '0' END::xid8 AS after_txid
+                  CASE WHEN d.lane_id = %(lane)s THEN %(after_txid)s
+                       ELSE '0' END::xid8 AS after_txid
              FROM awa.lane_heads d WHERE d.lane_id = l.lane_id OFFSET 0) h
      CROSS JOIN LATERAL (
            WITH seen AS MATERIALIZED (
@@ -140,14 +141,15 @@ SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) A
 -- index: batch_operation_items primary key, batch_operations (undo_of)
 -- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
 --         still be listed; null: any number)
--- The operation has ended, so its items don't change, and the statement runner/expire keeps them while the
--- undo is active.
+-- The operation has ended, so its items don't change, and the statement runner/expire keeps them
+-- while the undo is active.
 WITH page AS MATERIALIZED (
     SELECT i.job_id AS id, i.lane_id, i.lane_seq, i.slot,
            i.state = 'processed' AND NOT EXISTS (
                SELECT FROM awa.batch_operation_items k
                 WHERE k.operation_id = ANY (ARRAY(SELECT u.id FROM awa.batch_operations u
-                                                   WHERE u.undo_of = %(undo_of)s AND u.id <> %(id)s))
+                                                   WHERE u.undo_of = %(undo_of)s
+                                                       AND u.id <> %(id)s))
                   AND k.job_id = i.job_id AND k.state = 'processed' OFFSET 0) AS matches
       FROM (SELECT x.* FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s

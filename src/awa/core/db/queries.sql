@@ -29,7 +29,8 @@ BEGIN
          ORDER BY EXISTS (SELECT FROM pg_constraint c WHERE c.conrelid = n.oid AND c.contype = 'f'),
                   n.relname <> 'queue_meta'
     LOOP
-        EXECUTE format('INSERT INTO awa.%1$I (%2$s) OVERRIDING SYSTEM VALUE SELECT %3$s FROM awa_canonical.%1$I',
+        EXECUTE format('INSERT INTO awa.%1$I (%2$s) OVERRIDING SYSTEM VALUE '
+                       'SELECT %3$s FROM awa_canonical.%1$I',
                        t.name, t.columns, t.values);
     END LOOP;
     FOR t IN

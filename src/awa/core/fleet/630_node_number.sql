@@ -1,5 +1,6 @@
--- Returns the database's number in its fleet, or null. It is stored in bits 48 to 52 of the sequence
--- of job ids. Ids below 2^47 belong to no node, so new ids never equal another database's old ones.
+-- Returns the database's number in its fleet, or null. It is stored in bits 48 to 52 of the
+-- sequence of job ids. Ids below 2^47 belong to no node, so new ids never equal another database's
+-- old ones.
 CREATE OR REPLACE FUNCTION awa.node_number() RETURNS int
 LANGUAGE sql VOLATILE AS $$
     SELECT (p.last_value >> 48)::int FROM awa.job_positions p WHERE p.last_value >> 47 > 0;

@@ -1,8 +1,8 @@
 -- Runs after all functions and views, so that its rules also hold for those of later versions. See
 -- docs/adr/0041-database-roles.md.
 
--- Gives a role the rights of a producer, viewer, operator or runtime, and takes all its other rights
--- in the schema away. `awa migrate` repeats this for new objects.
+-- Gives a role the rights of a producer, viewer, operator or runtime, and takes all its other
+-- rights in the schema away. `awa migrate` repeats this for new objects.
 CREATE OR REPLACE FUNCTION awa.grant_role(role_name text, purpose text) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -72,7 +72,8 @@ BEGIN
         UNION ALL
         -- Everybody may execute a new function. If it runs as the owner, only the roles that could
         -- insert jobs without it keep that right.
-        SELECT format('REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; GRANT EXECUTE ON FUNCTION %1$s TO %2$s',
+        SELECT format('REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; '
+                      'GRANT EXECUTE ON FUNCTION %1$s TO %2$s',
                       p.oid::regprocedure,
                       concat_ws(', ', p.proowner::regrole, (
                           SELECT string_agg(a.grantee::regrole::text, ', ')

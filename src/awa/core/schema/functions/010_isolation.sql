@@ -23,7 +23,7 @@ BEGIN
     PERFORM pg_advisory_unlock(4714, hashtext(place));
 END $$;
 
--- Waits at a named place while a test holds the place's lock. Only tests enable the setting.
+-- Waits at a named pause point while a test holds its lock. Only tests enable pause points.
 CREATE OR REPLACE FUNCTION awa.pause_point(place text) RETURNS void
 LANGUAGE sql VOLATILE
     RETURN CASE WHEN place = ANY (string_to_array(current_setting('awa.pause_points', true), ','))

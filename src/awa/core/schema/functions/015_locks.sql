@@ -23,8 +23,8 @@ BEGIN
     RETURN FOUND;
 END $$;
 
--- Locks the gate of maintenance (class 4715) or of operations (4719) until the transaction ends, and
--- returns whether it did.
+-- Locks the gate of maintenance (class 4715) or of operations (4719) until the transaction ends,
+-- and returns whether it did.
 -- params: mode: shared, alone, or try (alone, without waiting)
 -- The table lock excludes other transactions. The advisory lock is only for the previous release.
 CREATE OR REPLACE FUNCTION awa.lock_gate(p_class int, p_key int, p_mode text) RETURNS boolean
@@ -32,7 +32,8 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     EXECUTE format('LOCK TABLE awa.%s_gate IN %s',
                    CASE p_class WHEN 4715 THEN 'maintenance' WHEN 4719 THEN 'operations' END,
-                   CASE p_mode WHEN 'shared' THEN 'ROW SHARE MODE' WHEN 'alone' THEN 'EXCLUSIVE MODE'
+                   CASE p_mode WHEN 'shared' THEN 'ROW SHARE MODE'
+                               WHEN 'alone' THEN 'EXCLUSIVE MODE'
                                WHEN 'try' THEN 'EXCLUSIVE MODE NOWAIT' END);
     PERFORM FROM awa.bypassed_locks b WHERE b.class = p_class AND b.key = p_key;
     IF FOUND THEN RETURN true; END IF;

@@ -4,8 +4,8 @@
 -- 'wanted' instead of notifying, and the caller notifies after the commit.
 CREATE OR REPLACE FUNCTION awa.notify_if_idle(p_queue text) RETURNS void
 LANGUAGE sql VOLATILE
-    -- One expression, because a statement cancelled between two calls would keep the lock for the
-    -- session.
+    -- Lock and unlock in one expression. If the call were cancelled between two statements, the
+    -- session would keep the lock.
     RETURN CASE WHEN pg_try_advisory_lock(4713, hashtext(p_queue))
                 THEN pg_advisory_unlock(4713, hashtext(p_queue))::text::void
                 WHEN current_setting('awa.wake', true) = 'later'

@@ -25,7 +25,8 @@ BEGIN
         RETURN QUERY
         SELECT k.slot, k.lane_id, lower(k.run), upper(k.run) - 1
           FROM (SELECT u.slot, u.lane_id, unnest(range_agg(int8range(u.seq, u.seq + 1))) AS run
-                  FROM (SELECT unnest(p_lanes), unnest(p_seqs), unnest(p_slots)) u(lane_id, seq, slot)
+                  FROM (SELECT unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
+                      u(lane_id, seq, slot)
                  WHERE u.lane_id IS NOT NULL AND u.seq IS NOT NULL GROUP BY 1, 2 ORDER BY 1, 2) k;
     END IF;
 END $$;
@@ -48,7 +49,8 @@ BEGIN
         SELECT coalesce(array_agg(u.id), '{}'), coalesce(array_agg(u.lane), '{}'),
                coalesce(array_agg(u.seq), '{}'), coalesce(array_agg(u.slot), '{}')
           INTO ids, lanes, seqs, slots
-          FROM (SELECT unnest(ids), unnest(lanes), unnest(seqs), unnest(slots)) u(id, lane, seq, slot)
+          FROM (SELECT unnest(ids), unnest(lanes), unnest(seqs), unnest(slots))
+              u(id, lane, seq, slot)
          WHERE u.id NOT IN (SELECT unnest(p_omit));
     END IF;
 END $$;

@@ -98,14 +98,17 @@ LANGUAGE sql IMMUTABLE
 CREATE OR REPLACE FUNCTION awa.is_odd_name(p_name text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN p_name ~ (E'[\\u0001-\\u001f\\u007f]'
-                     '|^[\\u0020\\u0085\\u00a0\\u1680\\u2000-\\u200a\\u2028\\u2029\\u202f\\u205f\\u3000]'
-                     '|[\\u0020\\u0085\\u00a0\\u1680\\u2000-\\u200a\\u2028\\u2029\\u202f\\u205f\\u3000]$');
+                     '|^[\\u0020\\u0085\\u00a0\\u1680\\u2000-\\u200a'
+                     '\\u2028\\u2029\\u202f\\u205f\\u3000]'
+                     '|[\\u0020\\u0085\\u00a0\\u1680\\u2000-\\u200a'
+                     '\\u2028\\u2029\\u202f\\u205f\\u3000]$');
 
 CREATE OR REPLACE FUNCTION awa.check_name(p_what text, p_name text) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
     IF awa.is_odd_name(p_name) THEN
-        RAISE EXCEPTION '% must not be blank, contain control characters, or begin or end with white space: %', p_what, to_json(p_name)
+        RAISE EXCEPTION '% must not be blank, contain control characters, '
+            'or begin or end with white space: %', p_what, to_json(p_name)
             USING ERRCODE = '22023';
     END IF;
 END $$;

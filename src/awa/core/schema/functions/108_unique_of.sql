@@ -12,7 +12,8 @@ RETURNS TABLE (states text[], by_queue boolean, by_args boolean, by_some_args bo
                wanted boolean, holder bigint)
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     SELECT ARRAY(SELECT s
-                   FROM unnest('{scheduled,available,running,completed,retryable,failed,cancelled,waiting_external}'::text[]) s
+                   FROM unnest('{scheduled,available,running,completed,retryable,failed,'
+                               'cancelled,waiting_external}'::text[]) s
                   WHERE awa.holds_key_in(k.recipe, s)),
            f & 1 <> 0, f & 2 <> 0, f & 4 <> 0, f & 8 <> 0, f & 16 <> 0,
            awa.holds_key_in(k.recipe, p_state),

@@ -35,8 +35,8 @@ BEGIN
         END IF;
     END IF;
     IF limits.rate_limit IS NOT NULL THEN
-        SELECT * INTO started FROM awa.started_since(lanes,
-                                                     clock_timestamp() - make_interval(secs => limits.rate_period_s));
+        SELECT * INTO started FROM awa.started_since(
+            lanes, clock_timestamp() - make_interval(secs => limits.rate_period_s));
         room := limits.rate_limit - started.jobs;
         IF room < allowed THEN
             allowed := greatest(0, room); held := 'rate';

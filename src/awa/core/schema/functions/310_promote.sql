@@ -62,7 +62,7 @@ END $$;
 -- index: deferred_jobs primary key
 -- bound: the given rows
 -- params: as awa.make_ready
--- Jobs with an ordering key keep their shard, others get any.
+-- Jobs with an ordering key keep their shard. Other jobs can go to any shard.
 CREATE OR REPLACE FUNCTION awa.enter_lanes(p_txid xid8, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN

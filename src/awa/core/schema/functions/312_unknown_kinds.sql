@@ -9,7 +9,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
         (SELECT d.queue, d.kind FROM awa.deferred_jobs d WHERE d.unknown_until = d.run_at
           ORDER BY d.queue, d.kind LIMIT 1)
         UNION ALL
-        -- The next kind in the index, instead of all jobs of this one
+        -- Skip to the next kind in the index, without reading all jobs of this one.
         SELECT n.queue, n.kind FROM found f CROSS JOIN LATERAL (
             SELECT d.queue, d.kind FROM awa.deferred_jobs d
              WHERE d.unknown_until = d.run_at AND (d.queue, d.kind) > (f.queue, f.kind)
@@ -22,7 +22,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
      GROUP BY f.queue, f.kind;
 $$;
 
--- Promotes jobs that wait for a worker that knows their kind, if there is one now. Returns how many.
+-- Promotes jobs of previously unknown kinds that a worker can now run. Returns their number.
 -- moves: scheduled -> available
 -- index: deferred_jobs (queue, kind, job_id) of these jobs
 -- bound: p_limit jobs, and as many kinds; locked rows are left for the next call
@@ -44,7 +44,7 @@ BEGIN
              WHERE u.knowing > 0 LIMIT p_limit) k;
     IF ids IS NULL THEN RETURN 0; END IF;
     own_txid := pg_current_xact_id();
-    -- They are due from now on.
+    -- These jobs become due now.
     UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() WHERE d.job_id = ANY (ids);
     PERFORM awa.make_ready(own_txid, ids);
     PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;

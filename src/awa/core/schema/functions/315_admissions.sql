@@ -126,7 +126,8 @@ BEGIN
         CONTINUE WHEN cardinality(next_ids) = cardinality(leaving.places);
         DELETE FROM awa.concurrency_admissions a
          WHERE a.key = leaving.key AND a.place = ANY (leaving.places[cardinality(next_ids) + 1:]);
-        -- Only this form uses the key's index. Others read the parked jobs of all keys.
+        -- Written this way to use the key's index. Equivalent queries read the parked jobs of all
+        -- keys.
         IF EXISTS (SELECT FROM (SELECT d.job_id FROM awa.deferred_jobs d
                                  WHERE d.state = 'available' AND d.concurrency_key = leaving.key
                                  ORDER BY d.priority, d.job_id LIMIT cardinality(next_ids) + 1) k

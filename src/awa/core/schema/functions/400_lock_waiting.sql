@@ -62,7 +62,7 @@ BEGIN
         rest := CASE WHEN cardinality(ids) = cardinality(p_ids) THEN '{}'
                      ELSE ARRAY(SELECT unnest(p_ids) EXCEPT SELECT unnest(ids)) END;
     END IF;
-    -- Jobs that weren't found at their hint are found by id.
+    -- Jobs that are no longer at their last known position are looked up by id.
     IF cardinality(rest) > 0 THEN
         SELECT coalesce(array_agg(k.job_id), '{}') AS ids,
                coalesce(array_agg(k.lane_id), '{}') AS lanes,

@@ -46,7 +46,8 @@ BEGIN
       FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes), p_queue, p_priority, p_before) d
      WHERE cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0;
     SELECT * INTO way FROM awa.ways_out(
-        CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END, p_queue, p_priority);
+        CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END,
+        p_queue, p_priority);
     -- Read before the jobs move. If each position equals the job's id, no job was moved before, and
     -- this costs one comparison.
     SELECT k.ids, k.stamps INTO had FROM awa.stamps_of(p_ids, p_lanes, p_seqs, p_slots) k
@@ -236,7 +237,7 @@ CREATE OR REPLACE FUNCTION awa.with_more(p_before jsonb, p_stamps jsonb, p_shard
     RETURNS jsonb
 LANGUAGE sql STABLE
     RETURN p_before || jsonb_strip_nulls(jsonb_build_object('shard', p_shard, 'metadata',
-                                                            nullif(jsonb_strip_nulls(jsonb_build_object(
+        nullif(jsonb_strip_nulls(jsonb_build_object(
                '_awa_original_queue', CASE WHEN p_before ? 'queue'
                    THEN p_stamps -> '_awa_original_queue' END,
                '_awa_original_priority', CASE WHEN p_before ? 'priority'

@@ -100,7 +100,8 @@ BEGIN
                coalesce((o.changes ->> 'priority')::smallint, o.priority) AS new_priority,
                coalesce((o.changes ->> 'attempt')::smallint, o.attempt) AS new_attempt,
                r.new_route, coalesce(r.new_route, awa.shard_for(m.enqueue_shards, NULL), 0) AS shard
-          FROM old o LEFT JOIN awa.queue_meta m ON m.queue = coalesce(o.changes ->> 'queue', o.queue)
+          FROM old o
+          LEFT JOIN awa.queue_meta m ON m.queue = coalesce(o.changes ->> 'queue', o.queue)
          CROSS JOIN LATERAL (
                SELECT CASE WHEN NOT o.changes ? 'queue' THEN o.route_shard
                            ELSE coalesce((o.changes ->> 'shard')::int,
@@ -108,7 +109,8 @@ BEGIN
                       END::smallint AS new_route) r
     ), lanes AS MATERIALIZED (
         SELECT k.queue, k.priority, k.shard, awa.lane_for(k.queue, k.priority, k.shard) AS lane_id
-          FROM (SELECT DISTINCT s.new_queue AS queue, s.new_priority AS priority, s.shard FROM shards s
+          FROM (SELECT DISTINCT s.new_queue AS queue, s.new_priority AS priority, s.shard
+                  FROM shards s
                  WHERE s.new_state NOT IN ('failed', 'cancelled')) k
     ), new AS MATERIALIZED (  -- because a plan that reads it twice would draw positions twice
         SELECT k.*, CASE WHEN k.new_state = 'available' AND k.concurrency_key IS NULL

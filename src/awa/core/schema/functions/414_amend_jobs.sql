@@ -1,4 +1,4 @@
--- Changes the tags or the maximum number of attempts of locked waiting jobs. They keep their places.
+-- Changes the tags or max_attempts of locked waiting jobs. The jobs keep their positions.
 -- moves: available | scheduled | retryable -> the same
 -- index: ready_entries (lane_id, lane_seq), deferred_jobs primary key
 -- bound: the given rows

@@ -52,7 +52,8 @@ LANGUAGE sql VOLATILE AS $$
       FROM (SELECT array_agg(k.id) AS ids, array_agg(k.lane_id) AS lanes,
                    array_agg(k.lane_seq) AS seqs, array_agg(k.slot) AS slots,
                    array_agg(CASE
-                       WHEN NOT (k.eligible OR k.due) THEN jsonb_build_object('skip', 'filter_drift')
+                       WHEN NOT (k.eligible OR k.due)
+                           THEN jsonb_build_object('skip', 'filter_drift')
                        WHEN NOT k.due AND k.run_at <= clock_timestamp()
                             THEN jsonb_build_object('state', 'available') || more.changes
                        ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at)

@@ -55,7 +55,8 @@ BEGIN
                           WHERE c.lane_id = p_lane ORDER BY c.claim_no DESC LIMIT 1) h ON true;
     PERFORM awa.pause_point('claim.after_snapshot');
     IF pg_snapshot_xmax(snap) < ids_until THEN
-        RAISE EXCEPTION 'transaction ids went backwards: this database was restored into another cluster'
+        RAISE EXCEPTION
+            'transaction ids went backwards: this database was restored into another cluster'
             USING ERRCODE = 'AW002', HINT = 'Run: awa migrate';
     END IF;
     IF o_claim_no IS NULL THEN

@@ -27,8 +27,8 @@ $$;
 -- index: lane_claims (lane_id, claim_no)
 -- bound: a binary search in the claims of each lane
 -- Claims of a limited queue have increasing times. A binary search finds the first one after
--- `p_since`, and the difference of the totals is the number of jobs since then. Claims in the future
--- are from before the clock was set back, and count as old.
+-- `p_since`, and the difference of the totals is the number of jobs since then. Claims in the
+-- future are from before the clock was set back, and count as old.
 CREATE OR REPLACE FUNCTION awa.started_since(p_lanes int[], p_since timestamptz, OUT jobs bigint,
                                              OUT oldest timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$

@@ -1,6 +1,6 @@
 -- Returns the positions of a slot's waiting and running jobs: neither tombstoned nor closed.
 -- bound: p_limit results; reads the slot
--- VOLATILE, so that it sees more than the caller's earlier statements.
+-- VOLATILE, so that it takes a new snapshot.
 
 CREATE OR REPLACE FUNCTION awa.live_positions(p_slot int, p_limit int) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_nestloop = off AS $$
@@ -41,7 +41,7 @@ $$;
 -- Returns whether the slot has rows that the snapshot doesn't show.
 -- index: ready_entries (lane_id, txid, lane_seq)
 -- bound: one probe per lane, and one per transaction that was running at the snapshot
--- Not a range from the oldest running id: with one old transaction, that would be the whole slot.
+-- A range scan from the oldest running transaction id could read the whole slot.
 CREATE OR REPLACE FUNCTION awa.has_newer_rows(p_slot int, p_seen pg_snapshot) RETURNS boolean
 LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH trusted AS MATERIALIZED (

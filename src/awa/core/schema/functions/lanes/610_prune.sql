@@ -21,7 +21,7 @@ DECLARE
     is_empty boolean;
 BEGIN
     PERFORM awa.require_read_committed();
-    -- First, because reading the tables keeps other prunes out of them until this transaction ends.
+    -- This comes first, because reading the tables blocks other prunes until this transaction ends.
     is_empty := awa.slot_is_empty(p_slot);
     IF EXISTS (SELECT FROM awa.ring g WHERE g.current_slot = p_slot) THEN RETURN 'current'; END IF;
     IF EXISTS (SELECT FROM awa.ring_slots s WHERE s.slot = p_slot AND s.retired_txid IS NOT NULL)
@@ -43,7 +43,7 @@ CREATE OR REPLACE FUNCTION awa.retire_slot(p_slot int, p_keep_from timestamptz, 
     RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    -- Lanes locked at once; a server has room for a few thousand locks
+    -- The maximum number of lanes to lock at once. A server has room for a few thousand locks.
     heads_limit constant int := 500;
     at_count pg_snapshot;
     live bigint[];
@@ -58,9 +58,9 @@ BEGIN
     SELECT array_agg(r.lane_seq), array_agg(r.lane_id) INTO live, live_lanes
       FROM awa.ready_entries r WHERE r.slot = p_slot AND r.lane_seq = ANY (live);
     PERFORM awa.pause_point('prune.after_count');
-    -- The locks of the lanes whose head is here come first, as in a claim, then the tables, so that
-    -- no head is written while it is copied. Busy lanes have their heads elsewhere and don't have
-    -- to be waited for.
+    -- Lock the lanes whose head is in this slot, so that no head changes while it is copied. As in
+    -- a claim, lanes are locked before tables. Busy lanes have their heads in newer slots, so this
+    -- doesn't wait for them.
     lanes := awa.lanes_headed_in(p_slot, heads_limit + 1);
     PERFORM awa.take_lock(4712, u.lane_id, true) FROM unnest(lanes[:heads_limit]) u(lane_id);
     IF cardinality(lanes) > heads_limit THEN
@@ -72,7 +72,7 @@ BEGIN
     PERFORM awa.close_tables(p_slot);
     IF NOT awa.lanes_headed_in(p_slot, NULL) <@ lanes THEN RETURN 'busy'; END IF;
     IF awa.has_newer_rows(p_slot, at_count) THEN RETURN 'busy'; END IF;
-    -- Rows that were live when counted may have ended since, and are kept as long as all others.
+    -- Jobs may have ended since they were counted. The retention period applies to them too.
     IF live IS NOT NULL AND awa.has_closures_since(p_slot, p_keep_from) THEN RETURN 'young'; END IF;
     PERFORM awa.carry_live(p_slot, live_lanes, live);
     PERFORM awa.carry_heads(p_slot, awa.lanes_headed_in(p_slot, NULL));
@@ -105,8 +105,8 @@ BEGIN
             WHERE s.slot = p_slot;
         RETURN 'more';
     END IF;
-    EXECUTE format('TRUNCATE awa.ready_entries_%1$s, awa.ready_tombstones_%1$s, awa.lane_claims_%1$s, '
-                   'awa.attempt_closures_%1$s', p_slot);
+    EXECUTE format('TRUNCATE awa.ready_entries_%1$s, awa.ready_tombstones_%1$s, '
+                   'awa.lane_claims_%1$s, awa.attempt_closures_%1$s', p_slot);
     UPDATE awa.ring_slots s SET retired_txid = NULL, seen_at = NULL, counted = NULL
         WHERE s.slot = p_slot;
     RETURN 'pruned';
@@ -117,6 +117,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.close_tables(p_slot int) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    EXECUTE format('LOCK TABLE awa.lane_claims_%1$s, awa.ready_entries_%1$s, awa.ready_tombstones_%1$s, '
-                   'awa.attempt_closures_%1$s IN ACCESS EXCLUSIVE MODE', p_slot);
+    EXECUTE format('LOCK TABLE awa.lane_claims_%1$s, awa.ready_entries_%1$s, '
+                   'awa.ready_tombstones_%1$s, awa.attempt_closures_%1$s '
+                   'IN ACCESS EXCLUSIVE MODE', p_slot);
 END $$;

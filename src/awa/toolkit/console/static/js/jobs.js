@@ -29,7 +29,9 @@ if (form) {
   const sentence = (chosen) => {
     if (everything) return `${capital(allWords)} are selected, on all pages.`;
     if (!chosen) return "No jobs selected.";
-    if (chosen === boxes.length && boxes.length > 1) return `All ${number(chosen)} jobs on this page are selected.`;
+    if (chosen === boxes.length && boxes.length > 1) {
+      return `All ${number(chosen)} jobs on this page are selected.`;
+    }
     return `${things(chosen, "job")} selected.`;
   };
 

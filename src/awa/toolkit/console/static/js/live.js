@@ -6,9 +6,9 @@
 //
 // Each event fetches the parts again, at most once per second, and changed ones are replaced.
 // Without events (buffering proxies, too many streams) it polls every few seconds. A part isn't
-// replaced while it is in use: a focused field, an open menu, or a selected row. A part that contains
-// [data-live-done] ends the updates. They pause in a hidden tab, except with [data-live-background],
-// where the title of the tab reports the end.
+// replaced while it is in use: a focused field, an open menu, or a selected row. A part that
+// contains [data-live-done] ends the updates. They pause in a hidden tab, except with
+// [data-live-background], where the title of the tab reports the end.
 
 import { $, $$ } from "./dom.js";
 
@@ -25,7 +25,8 @@ export const onSwap = (listener) => {
 const isHeld = (part) =>
   $$("input.reason", part).some((field) => field.value) ||
   part.matches(":has(dialog[open], [data-menu][open], .pick input:checked)") ||
-  (part.contains(document.activeElement) && document.activeElement.matches("input, select, textarea"));
+  (part.contains(document.activeElement) &&
+    document.activeElement.matches("input, select, textarea"));
 
 // Keep open details, the focus and the scroll position.
 const replace = (part, fresh) => {
@@ -139,7 +140,10 @@ class Live {
     this.busy = true;
     this.lastAt = Date.now();
     try {
-      const answer = await fetch(this.url, { headers: { Accept: "text/html" }, credentials: "same-origin" });
+      const answer = await fetch(this.url, {
+        headers: { Accept: "text/html" },
+        credentials: "same-origin",
+      });
       const text = await answer.text();
       const fresh = new DOMParser().parseFromString(text, "text/html");
       // The session has ended, or the response is an error page: reload to show the reason.

@@ -52,7 +52,8 @@ const count = async () => {
     which.removeAttribute("aria-busy");
     const message = document.createElement("p");
     message.className = "problem";
-    message.textContent = "No connection to the server. The count may be outdated. Press Count to try again.";
+    message.textContent =
+      "No connection to the server. The count may be outdated. Press Count to try again.";
     which.append(message);
   }
 };

@@ -9,7 +9,8 @@ const choose = (theme) => {
   if (theme === "system") delete html.dataset.theme;
   else html.dataset.theme = theme;
   const secure = location.protocol === "https:" ? "; Secure" : "";
-  document.cookie = `awa_theme=${theme}; Path=${root() || "/"}; Max-Age=${A_YEAR_S}; SameSite=Lax${secure}`;
+  document.cookie =
+    `awa_theme=${theme}; Path=${root() || "/"}; Max-Age=${A_YEAR_S}; SameSite=Lax${secure}`;
   for (const button of $$("[data-theme-choice] button")) {
     button.setAttribute("aria-pressed", String(button.value === theme));
   }
