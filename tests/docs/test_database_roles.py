@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 import awa
-from awa.core.db import catalog
+from awa.core.db import catalog, run
 from awa.core.engine import duties
 from tests.conftest import STORAGE
 from tests.docs.pages import blocks
@@ -140,6 +140,17 @@ async def test_operator_cannot_change_an_operation_without_a_trace(granted: str)
                    (SELECT held_login = session_user FROM awa.batch_operation_holds)
               FROM awa.batch_operation_events""")
         assert await found.fetchone() == (["deleted items", "changed with SQL", "first"], True)
+
+
+async def test_operator_cannot_rewrite_the_limit_of_a_fleet_operation(granted: str) -> None:
+    async with as_role(granted, "jobs_operator") as client, client.connection() as conn:
+        operation = await client.move_queue("b", filter=FILTER)
+        parts = {"id": operation["id"], "databases": ["eu", "us"], "max_jobs": 5}
+        await run.count(conn, "fleet/note_parts", {**parts, "left_out": ["us"]})
+        await run.count(conn, "fleet/note_parts", {**parts, "left_out": []})
+    assert not may(granted, "operator", "UPDATE awa.fleet_operations SET max_jobs = NULL")
+    assert not may(granted, "operator", "DELETE FROM awa.fleet_operations")
+    assert may(granted, "operator", "DELETE FROM awa.batch_operations")
 
 
 def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:

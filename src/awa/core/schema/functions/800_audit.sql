@@ -52,6 +52,10 @@ CREATE OR REPLACE TRIGGER append_only
     BEFORE DELETE OR TRUNCATE OR UPDATE OF held_at, held_by, held_login, reason
     ON awa.batch_operation_holds WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
 
+-- The row is still deleted with its operation, because a cascade runs as the owner.
+CREATE OR REPLACE TRIGGER append_only BEFORE DELETE OR TRUNCATE OR UPDATE OF operation_id, max_jobs
+    ON awa.fleet_operations WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
+
 CREATE OR REPLACE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds
     FOR EACH ROW WHEN (old.released_at IS NOT NULL) EXECUTE FUNCTION awa.refuse_change();
 
