@@ -147,7 +147,7 @@ async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
 
 
 async def test_id_from_before_the_fleet_needs_its_database(fleet: awa.Fleet) -> None:
-    job = await fleet.insert({}, kind="mail", database="us")
+    job = await fleet.insert({"n": 1}, kind="mail", database="us")
     for call in fleet.preview_move_queue, fleet.move_queue:
         with pytest.raises(awa.ValidationError) as refused:
             await call("slow", filter={"ids": [job.id, 1]})
