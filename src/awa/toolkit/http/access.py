@@ -50,7 +50,7 @@ def needs(right: Right) -> Callable[[Endpoint], Endpoint]:
     """Declare the right that an endpoint requires."""
 
     def mark(endpoint: Endpoint) -> Endpoint:
-        setattr(endpoint, "__awa_right__", right)  # noqa: B010 -- functions declare no such attribute
+        setattr(endpoint, "__awa_right__", right)  # noqa: B010 -- an undeclared attribute
         return endpoint
 
     return mark
