@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from copy import copy
@@ -288,10 +289,9 @@ class TaskMethods(JobMethods):
     async def close(self) -> None:
         """Close the pool, and that of `enqueue_sync`."""
         await super().close()
-        if (blocking := self._twins.pop(os.getpid(), None)) is not None:
-            portal, twin = blocking
-            await portal.wait(twin.close())
-            await asyncio.to_thread(portal.close)
+        if os.getpid() in self._twins:
+            atexit.unregister(self._close_twin)
+            await asyncio.to_thread(self._close_twin)
 
     def _producer(self) -> TaskMethods:
         """Return the client that function tasks enqueue through."""
@@ -313,7 +313,14 @@ class TaskMethods(JobMethods):
             return self._portal, self
         if os.getpid() not in self._twins:
             self._twins.setdefault(os.getpid(), (Portal(), self._twin()))
+            atexit.register(self._close_twin)
         return self._twins[os.getpid()]
+
+    def _close_twin(self) -> None:
+        if (blocking := self._twins.pop(os.getpid(), None)) is not None:
+            portal, twin = blocking
+            portal.run(twin.close())
+            portal.close()
 
     def _twin(self) -> JobMethods:
         twin = JobMethods(settings=self.settings)

@@ -12,7 +12,8 @@ from typing import Any, Final
 from awa.toolkit.cli.output import Output
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
-
+# `timeout` signals both its child and the process group, so one request can arrive twice.
+SAME_REQUEST_S: Final = 0.05
 
 EndNow = Callable[[], Awaitable[None]]
 
@@ -24,6 +25,7 @@ class Stop:
         self._out, self._words, self._end_now = out, words, end_now
         self.requested = asyncio.Event()
         self.by_ctrl_c = False
+        self._timer: asyncio.TimerHandle | None = None
 
     async def wait(self) -> None:
         """Wait until the program is asked to stop."""
@@ -47,14 +49,24 @@ class Stop:
 
     def handle(self, number: signal.Signals) -> None:
         """Handle the first signal. The second one has its usual effect, after `end_now`."""
+        if self.requested.is_set():
+            return
         self.by_ctrl_c = number == signal.SIGINT
+        self.requested.set()
+        if self._end_now is None:
+            self._acknowledge()
+        else:
+            self._timer = asyncio.get_running_loop().call_later(SAME_REQUEST_S, self._acknowledge)
+
+    def _acknowledge(self) -> None:
+        """Show the message. From now on, a signal is a second request."""
+        self._timer = None
         loop = asyncio.get_running_loop()
         for each in _SIGNALS:
             loop.remove_signal_handler(each)
             if self._end_now is not None:
                 loop.add_signal_handler(each, self._handle_second, each)
         self._out.say(f"\n{self._words}" if self._out.is_terminal else self._words)
-        self.requested.set()
 
     def _handle_second(self, number: signal.Signals) -> None:
         assert self._end_now is not None
@@ -99,6 +111,9 @@ def until_stopped(out: Output, words: str, *, end_now: EndNow | None = None) -> 
     try:
         yield stop
     finally:
+        if stop._timer is not None:
+            stop._timer.cancel()
+            stop._acknowledge()
         for number in _SIGNALS:
             loop.remove_signal_handler(number)
 
