@@ -3,6 +3,7 @@
 import asyncio
 import traceback
 from collections import Counter
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -241,3 +242,25 @@ async def test_silent_database_is_reported_after_the_time_limit(
         found = await gather.gather(databases, lambda _, conn: conn.execute("SELECT"))
         assert found.unreachable == {"us": "database us: no response within 0.1 s"}
         assert list(found.results) == ["eu"]
+
+
+async def test_enum_key_is_placed_like_its_value(fleet: awa.Fleet) -> None:
+    make_enum: Any = Enum
+    for base in (str, int):
+        for tenant in make_enum("Tenant", {f"T{n}": base(n) for n in range(20)}, type=base):
+            assert await fleet.database_for(tenant) == await fleet.database_for(tenant.value)
+
+
+@pytest.mark.parametrize("refused", ["start", "migrate"])
+async def test_id_is_ambiguous_after_a_duplicate_node_number_was_found(
+    fleet: awa.Fleet, refused: str
+) -> None:
+    await sql(fleet["eu"], "SELECT awa.set_node_number(2)")
+    mine = await fleet.insert(Mail(), database="eu")
+    assert await fleet.database_of(mine.id) == "eu"
+    await sql(fleet["us"], "SELECT awa.set_node_number(2)")
+    other = await fleet.insert(Mail(), database="us")
+    with pytest.raises(awa.Conflict, match="same node number"):
+        await getattr(fleet, refused)()
+    with pytest.raises(awa.Conflict, match="each have a job"):
+        await fleet.cancel(other.id)

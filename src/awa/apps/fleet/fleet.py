@@ -46,6 +46,7 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
         Returns the names of applied migrations. The first error ends the call, which can be
         repeated. Raises Conflict if two databases have the same number.
         """
+        self._numbers.clear()  # they may be wrong if this fails
         found = await nodes.migrate_all(self._connections, storage)
         self._numbers.update({name: one["node"] for name, one in found.items()})
         return list(dict.fromkeys(name for one in found.values() for name in one["applied"]))

@@ -116,9 +116,10 @@ class FleetNode:
         async with responsive(self._fleet._connections[name]) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)
+        self._fleet._numbers[name] = number  # also a duplicate, which makes job ids ambiguous
         if (error := nodes.duplicate(self._numbers | {name: number})) is not None:
             raise error
-        self._numbers[name] = self._fleet._numbers[name] = number
+        self._numbers[name] = number
         node = self._nodes[name]
         try:
             await node.start()

@@ -3,6 +3,7 @@
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from enum import Enum
 from hashlib import blake2b
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 from uuid import UUID
@@ -37,7 +38,7 @@ def check_key(key: object) -> str:
     """Return the text of a key, so that 42 and "42" are the same."""
     if isinstance(key, bool) or not isinstance(key, Key) or key == "":
         raise invalid_field("key", f"expected a non-empty string, integer or UUID, got {key!r}")
-    return str(key)
+    return str(key.value if isinstance(key, Enum) else key)
 
 
 def rendezvous(names: Iterable[str], key: str) -> str:
@@ -87,7 +88,7 @@ class Placement:
 
     def forget(self, key: Key) -> None:
         """Look up the key again when it is used next."""
-        self._places.pop(str(key), None)
+        self._places.pop(check_key(key), None)
 
     async def close(self) -> None:
         """End the probes of databases that haven't responded."""
