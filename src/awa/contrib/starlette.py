@@ -32,7 +32,7 @@ def lifespan(
     """Return a lifespan that opens the client, runs jobs of `queues` if given, and shuts down at
     the end.
 
-    `client` may be a function, for applications that start more than once. `roles` are those of
+    `client` may be a function that creates one at each start. `roles` are those of
     `AsyncClient.start`. `migrate` migrates the schema first. `inner` is your own lifespan, which
     runs inside this one. Requests find the client as `request.state.awa`, or with `client_of`.
     """
@@ -40,6 +40,8 @@ def lifespan(
     @asynccontextmanager
     async def run(app: Any) -> AsyncIterator[Mapping[str, Any]]:
         opened = client if isinstance(client, AsyncClient) else client()
+        if opened._closed:  # tests start an application many times
+            opened._reset()
         async with opened:
             if migrate:
                 await opened.migrate()

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from asyncio import AbstractEventLoop
 from functools import cached_property
 from typing import Any
 
 from awa.core.db import run
+from awa.core.db.spare import for_this_loop
 from awa.core.engine.change import check_job_id
 from awa.core.errors import NotFound, invalid_field
 from awa.core.job import Job, JobFailed
@@ -18,8 +20,12 @@ class ResultMethods(ClientBase):
     """The client's methods for results."""
 
     @cached_property
+    def _waiters_by_loop(self) -> dict[AbstractEventLoop, Waiters]:
+        return {}
+
+    @property
     def _waiters(self) -> Waiters:
-        return Waiters(self)
+        return for_this_loop(self._waiters_by_loop, lambda: Waiters(self))
 
     async def wait_job(
         self,

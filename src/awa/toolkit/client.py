@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import cached_property
 from types import TracebackType
 from typing import Any, Self
@@ -26,6 +26,7 @@ from awa.core.db.pool import (
     connection_string,
     make_pool,
 )
+from awa.core.db.spare import SpareConnections, for_this_loop
 from awa.core.errors import invalid_field, no_database
 from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
@@ -70,6 +71,7 @@ class ClientBase:
         self._opened = not self._own_pool
         self._opening = asyncio.Lock()
         self._closed = False
+        self._spares: dict[asyncio.AbstractEventLoop, SpareConnections] = {}
         self._listen = listen
         self._listen_url = listen_url
 
@@ -104,6 +106,8 @@ class ClientBase:
 
         Raises DatabaseError with the server's reason.
         """
+        if self._is_other_loop():
+            return
         async with self._opening:
             if self._closed:
                 raise invalid_field("client", "is closed", hint="make a new one")
@@ -120,6 +124,8 @@ class ClientBase:
     async def close(self) -> None:
         """Close the pool, unless the caller owns it. Shut down a running worker first."""
         self._closed = True
+        if spare := self._spares.pop(asyncio.get_running_loop(), None):
+            spare.close()
         if self._own_pool and self._opened:
             self._opened = False
             await self.pool.close()
@@ -150,8 +156,27 @@ class ClientBase:
         """Yield a connection of the pool in autocommit mode. Its errors are AwaErrors."""
         if not self._opened:
             await self.open()
-        async with connection(self.pool) as conn:
+        async with self._borrow() as conn:
             yield conn
+
+    def _borrow(self) -> AbstractAsyncContextManager[psycopg.AsyncConnection[Any]]:
+        if self._is_other_loop():
+            return for_this_loop(self._spares, lambda: SpareConnections(self.pool)).connection()
+        return connection(self.pool)
+
+    def _is_other_loop(self) -> bool:
+        """Return whether the pool belongs to another event loop: the first that used the client."""
+        loop = asyncio.get_running_loop()
+        owner = vars(self).setdefault("_pool_loop", loop)  # atomic, because threads can race
+        if not self._opened and owner.is_closed():  # it never managed to connect
+            owner = vars(self)["_pool_loop"] = loop
+        return owner is not loop and self._own_pool and not self._closed
+
+    def _reset(self) -> None:
+        """Make a closed client usable again, on any event loop."""
+        for cached in ("pool", "_pool_loop", "_waiters_by_loop"):
+            vars(self).pop(cached, None)
+        self._closed, self._opening = False, asyncio.Lock()
 
     @asynccontextmanager
     async def _in_transaction(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:

@@ -5,7 +5,6 @@ Importing the client doesn't import the worker. `node_factory` connects them (se
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, ClassVar, Protocol, TypeVar
 
@@ -147,8 +146,6 @@ class AsyncClient(
             return await work
         # Connections that were opened before belong to the portal's own event loop.
         await self._portal.wait(self.close())
-        for cached in ("pool", "_waiters"):
-            vars(self).pop(cached, None)
-        self._closed, self._opening = False, asyncio.Lock()
+        self._reset()
         with self._portal.borrow_loop():
             return await work

@@ -60,6 +60,8 @@ class Member(AsyncClient):
 
     async def open(self) -> None:
         """Connect now. Unlike a plain client's pool, this one stays usable after a failure."""
+        if self._is_other_loop():
+            return
         timeout_s = self.settings.fleet_timeout_s
         with named_errors(self.name):
             try:
@@ -80,7 +82,7 @@ class Member(AsyncClient):
         if not self._opened:
             await self.open()
         try:
-            async with connection(self.pool) as conn:
+            async with self._borrow() as conn:
                 yield conn
         except AwaError as error:
             if is_lost_connection(error):
@@ -178,6 +180,15 @@ class FleetBase(AsyncClient):
         if "databases" in vars(self):
             await self._placement.close()
             await asyncio.gather(*(member.close() for member in self.databases.values()))
+
+    def _is_other_loop(self) -> bool:
+        return next(iter(self.databases.values()))._is_other_loop()
+
+    def _reset(self) -> None:
+        super()._reset()
+        vars(self).pop("_placement", None)
+        for member in self.databases.values():
+            member._reset()
 
     def _member(self, name: str, url: str) -> Member:
         listen_url = self._listen_urls.get(name)

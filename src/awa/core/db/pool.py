@@ -229,9 +229,11 @@ def pool_like(pool: Pool, max_size: int) -> Pool:
     )
 
 
-async def connect_like(pool: Pool) -> psycopg.AsyncConnection[Any]:
+async def connect_like(pool: Pool, *, private: bool = True) -> psycopg.AsyncConnection[Any]:
     """Open a connection to the same database. Raises DatabaseError."""
-    return await _connect(await _made(pool.conninfo), await _made(_autocommit(pool)), private=True)
+    return await _connect(
+        await _made(pool.conninfo), await _made(_autocommit(pool)), private=private
+    )
 
 
 def _autocommit(pool: Pool) -> Any:

@@ -11,6 +11,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.errors import is_unstorable
 from awa.core.db.run import Connection, Row
+from awa.core.db.spare import for_this_loop
 from awa.core.errors import AwaError, Conflict, invalid_field
 from awa.core.fleet.config import choose
 from awa.core.fleet.gather import Databases, Gathered, gather
@@ -58,7 +59,7 @@ class Placement:
         self._rule = rule
         self._places: OrderedDict[str, Place] = OrderedDict()
         self._groups: dict[str, int | None] = {}  # None without Citus
-        self._probes: dict[str, asyncio.Task[Gathered[None]]] = {}
+        self._probes: dict[asyncio.AbstractEventLoop, dict[str, asyncio.Task[Gathered[None]]]] = {}
 
     async def of(self, key: Key) -> Place:
         """Return the last known place of a key."""
@@ -92,9 +93,10 @@ class Placement:
 
     async def close(self) -> None:
         """End the probes of databases that haven't responded."""
-        for probe in self._probes.values():
+        probes = for_this_loop(self._probes, dict).values()
+        for probe in probes:
             probe.cancel()
-        await asyncio.gather(*self._probes.values(), return_exceptions=True)
+        await asyncio.gather(*probes, return_exceptions=True)
 
     async def _uses_citus(self) -> bool:
         if len(self._databases) == 1 and self._table is None:
@@ -110,11 +112,12 @@ class Placement:
         if until():
             return
         unknown = [name for name in self._databases if name not in self._groups]
+        probes = for_this_loop(self._probes, dict)
         for name in unknown:
-            if name not in self._probes or self._probes[name].done():
+            if name not in probes or probes[name].done():
                 asking = gather({name: self._databases[name]}, self._read_group)
-                self._probes[name] = asyncio.create_task(asking)
-        running = {self._probes[name] for name in unknown}
+                probes[name] = asyncio.create_task(asking)
+        running = {probes[name] for name in unknown}
         errors: dict[str, AwaError] = {}
         while running and not until():
             done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
