@@ -13,7 +13,10 @@ SIZES = (1, 2, 4)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Compare each fleet with a plain client. All of them run the same number of jobs."""
+    """Compare each fleet with a plain client.
+
+    Each database gets the same number of jobs, because starting a worker has a cost per database.
+    """
     drains = {str(size): partial(_drain_cpu_us, arena, size) for size in (0, *SIZES)}
     drain = {size: median(runs) for size, runs in in_turns(arena.rounds, drains).items()}
     inserts = {str(size): partial(_insert_cpu_us, arena, size) for size in (0, 1)}
@@ -24,7 +27,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
 
 def _drain_cpu_us(arena: Arena, size: int) -> float:
     """Return the CPU time of worker and server per job. Size 0 is a plain client."""
-    jobs = arena.scaled(200_000, 2_000)
+    jobs = arena.scaled(100_000, 500) * (size or 1)
     with ExitStack() as stack:
         urls = [stack.enter_context(arena.fresh(AWA, f"member_{n}")) for n in range(size or 1)]
         for url in urls:

@@ -62,7 +62,7 @@ def migrate(
         names = _on_database(options, partial(apply_pending, storage=storage))
         words = "\n".join(f"applied {name}" for name in names) or "The schema is up to date."
         out.result({"applied": names}, words)
-        if options.member and names:
+        if options.member:
             out.say("New databases join the fleet when you run awa migrate without --database.")
 
 
