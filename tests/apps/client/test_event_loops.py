@@ -62,3 +62,13 @@ def test_application_can_start_twice_with_one_client(shared: awa.AsyncClient) ->
             return await shared.result(await task.enqueue(2), timeout=30)
 
     assert [asyncio.run(start()), asyncio.run(start())] == [4, 4]
+
+
+def test_client_can_be_closed_after_its_first_loop_has_ended(shared: awa.AsyncClient) -> None:
+    async def view() -> Any:
+        async with shared.connection() as conn:
+            return conn
+
+    used = asyncio.run(view())
+    asyncio.run(shared.close())
+    assert used.closed

@@ -35,7 +35,11 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
 
     async def close(self, timeout: float = 5.0) -> None:  # noqa: ASYNC109
         """Stop checking the connections, and close them."""
-        if self._checking is not None:
+        if self._checking is not None and self._checking.get_loop().is_closed():
+            self._closed = True  # the pool's tasks have ended with their event loop
+            while self._pool:
+                self._pool.pop().pgconn.finish()
+        elif self._checking is not None:
             self._checking.cancel()
         await super().close(timeout)
 
