@@ -38,6 +38,7 @@ def test_wording_file_is_up_to_date(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr("awa.toolkit.console.failures.CACHE_MAX_AGE_S", 0)
     now = collected(database_url)
     if os.environ.get("AWA_RENEW_WORDING"):
         SNAPSHOT.write_text(now)
