@@ -63,6 +63,20 @@ def nothing() -> None:
         cursor.execute("SELECT 1")
 
 
+@task(takes_context=True)
+def log_in(context: Any, name: str, /, password: str, *more: int, **named: int) -> list[Any]:
+    return [name, password, more, named]
+
+
+def query(disconnect: bool) -> None:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_terminate_backend(pg_backend_pid()) WHERE %s", [disconnect])
+
+
+async def query_async(disconnect: bool) -> None:
+    await sync_to_async(query)(disconnect)
+
+
 def database() -> str:
     with connection.cursor() as cursor:
         cursor.execute("SELECT current_database()")

@@ -75,15 +75,20 @@ def set_up() -> None:
     django.setup()
 
 
-@contextmanager
-def on_database(url: str) -> Iterator[Any]:
-    """Connect `django.db.connection` to this database until the block ends."""
+def use_database(url: str) -> None:
+    """Point Django's default database at this URL."""
     set_up()
     given: dict[str, Any] = conninfo_to_dict(url)
     parts = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host"}
     wanted = {name: given.get(part, "") for name, part in parts.items()}
     connection.settings_dict.update(wanted, PORT=str(given.get("port", "")))
     connections.databases["default"].update(wanted, PORT=str(given.get("port", "")))
+
+
+@contextmanager
+def on_database(url: str) -> Iterator[Any]:
+    """Connect `django.db.connection` to this database until the block ends."""
+    use_database(url)
     try:
         yield connection
     finally:

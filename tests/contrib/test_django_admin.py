@@ -68,7 +68,8 @@ def test_action_applies_only_to_selected_jobs(client: awa.Client) -> None:
     web, ids = browser("change_job"), sorted(job.id for job in client.list_jobs(limit=2))
     assert web.post(JOBS, {"action": "cancel"}).url == JOBS
     for action in web.get(JOBS).context_data["actions"]:
-        assert web.post(JOBS, {"action": action, "selected": ids}, follow=True).status_code == 200
+        page = web.post(JOBS, {"action": action, "selected": ids}, follow=True)
+        assert (page.status_code, page.context_data["form"].errors) == (200, {})
     confirm(web, web.post(JOBS, {"action": "cancel", "selected": ids}, follow=True))
     assert [one["filter"] for one in client.list_batch_operations()] == [{"ids": ids}]
 

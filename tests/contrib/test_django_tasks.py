@@ -7,19 +7,25 @@ import asyncio
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
+from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.test import override_settings
 
 import awa
+from awa.contrib.django import backend
 from awa.contrib.django.backend import AwaBackend, awa_priority
+from awa.contrib.django.clients import make_client
 from awa.contrib.django.library import TaskResultDoesNotExist, TaskResultStatus, signals
 from awa.contrib.django.tasks import DjangoTasks
+from awa.core.masking import DEFAULT_MASK
 from awa.testing import Ran, assert_enqueued_sync
+from tests.contrib.django_site import use_database
 
 Work = Callable[..., list[Ran]]
 
@@ -249,3 +255,55 @@ def test_system_checks_report_another_database_engine(jobs: Any) -> None:
     (problem,) = AwaBackend("default", {"OPTIONS": {"database": "other"}}).check()
     assert problem.id == "awa.E001"
     assert list(AwaBackend("default", {}).check()) == []
+
+
+@pytest.mark.parametrize("executor", [None, "process"])
+async def test_function_tasks_recover_from_a_lost_django_connection(
+    jobs: Any, client: awa.AsyncClient, database_url: str, executor: Any
+) -> None:
+    client.tasks = DjangoTasks()
+    client.tasks.process_setup.append(partial(use_database, database_url))
+    register = client.task(executor=executor, max_attempts=1)
+    tasks = register(jobs.query), register(jobs.query_async)
+    await client.start([("default", 1)], roles=["worker"])
+    for task in tasks:
+        for disconnect, state in (True, "failed"), (False, "completed"):
+            assert (await client.wait_job(await task.enqueue(disconnect))).state == state
+
+
+def test_positional_secrets_are_masked_and_arrive_in_order(jobs: Any, work: Work) -> None:
+    result = jobs.log_in.enqueue("ada", "hunter2", 1, tries=2)
+    (ran,) = work()
+    assert "hunter2" not in str(DEFAULT_MASK.value(ran.job.args))
+    result = jobs.log_in.get_result(result.id)
+    assert (result.args, result.kwargs) == (["ada", "hunter2", 1], {"tries": 2})
+    assert result.return_value == ["ada", "hunter2", [1], {"tries": 2}]
+    same_name = jobs.log_in.enqueue("ada", "x", name=1)
+    assert (same_name.args, same_name.kwargs) == (["ada", "x"], {"name": 1})
+
+
+async def test_task_can_be_scheduled(jobs: Any, client: awa.AsyncClient) -> None:
+    client.tasks = DjangoTasks()
+    client.periodic("sum", "0 0 1 1 *", backend.draft(jobs.add.using(queue_name="email"), 1, b=2))
+    await client.start(["email"])
+    assert await client.result(await client.trigger_cron_job("sum")) == 3
+
+
+def test_client_from_app_start_uses_the_test_database_and_transaction(
+    jobs: Any, site: Any, database_url: str
+) -> None:
+    site.settings_dict["NAME"] = "production"
+    client = make_client()
+    task = client.task(jobs.query)
+    use_database(database_url)
+    with transaction.atomic():
+        task.enqueue_sync(False)
+        async_to_sync(task.enqueue_many)([(False,)])
+        assert_enqueued_sync(site, count=2)
+        transaction.set_rollback(True)
+
+    async def committed() -> object:
+        async with client:
+            return await client.list_jobs()
+
+    assert asyncio.run(committed()) == []

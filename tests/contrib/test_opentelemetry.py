@@ -12,7 +12,8 @@ from opentelemetry.trace import SpanKind
 
 import awa
 from awa.contrib.opentelemetry import instrument, uninstrument
-from awa.testing import drain, use_database
+from awa.testing import drain, run_job, use_database
+from tests.fixtures.process_tasks import Square, square
 
 client, exporter, provider = awa.AsyncClient(), InMemorySpanExporter(), TracerProvider()
 provider.add_span_processor(SimpleSpanProcessor(exporter))
@@ -28,6 +29,11 @@ def divide(by: int) -> float:
 @client.task(on_completed=lambda job: divide.draft(1))
 async def first(job: awa.Job) -> None:
     job.follow_up(divide.draft(2))
+
+
+@client.task(max_attempts=2)
+async def busy() -> awa.RetryAfter:
+    return awa.RetryAfter(0)
 
 
 @pytest.fixture(autouse=True)
@@ -88,3 +94,20 @@ async def test_job_without_a_valid_context_has_its_own_trace_with_its_error(stor
     (span,) = spans("process math")
     assert (span.parent, span.status.is_ok) == (None, False)
     assert span.attributes["error.type"] == "ZeroDivisionError"
+
+
+async def test_follow_ups_of_a_process_stay_in_the_trace(database_url: str) -> None:
+    async with awa.AsyncClient(database_url) as worker:
+        instrument(worker, tracer_provider=provider)
+        worker.task(Square, executor="process")(square)
+        await worker.start(["default"], roles=["worker"])
+        await worker.result(await worker.insert(Square(2)))
+    (process,) = spans("process default")
+    assert [span.parent.span_id for span in spans("create other")] == [process.context.span_id] * 2
+
+
+async def test_retry_after_is_an_error_only_in_the_last_attempt() -> None:
+    for attempt in 1, 2:
+        await run_job(client, busy.draft(), attempt=attempt, reraise=False)
+    seen = [(s.status.is_ok, s.attributes.get("error.type")) for s in spans("process default")]
+    assert seen == [(True, None), (False, "RetryAfter")]

@@ -14,6 +14,7 @@ from sentry_sdk.transport import Transport
 import awa
 from awa.contrib.sentry import instrument
 from awa.testing import run_job
+from tests.contrib.sentry_jobs import pay
 
 
 @pytest.fixture
@@ -28,6 +29,7 @@ def events() -> Iterator[list[Any]]:
         "http://key@localhost/1",
         transport=InMemory,
         release="test",
+        attach_stacktrace=True,
         default_integrations=False,
         integrations=[LoggingIntegration(event_level=logging.ERROR)],
     )
@@ -85,3 +87,40 @@ async def test_attempts_have_their_own_breadcrumbs(
         one["message"] for event in events for one in event["breadcrumbs"]["values"]
     ] == reported
     assert "args" not in events[0]["contexts"]["job"]
+
+
+async def test_messages_and_logs_contain_no_local_variables(
+    events: list[Any], client: awa.AsyncClient
+) -> None:
+    instrument(client)
+
+    @client.task(max_attempts=1, on_failed=lambda job: 1 / 0)
+    async def retry(password: str) -> awa.RetryAfter:
+        logging.getLogger("shop").error("rejected")
+        return awa.RetryAfter(1)
+
+    await client.start(["default"], roles=["worker"])
+    await client.wait_job(await retry.enqueue(secret := uuid4().hex))
+    await client.shutdown()
+    assert [event.get("logger") for event in events] == ["shop", "awa.worker", None]
+    assert events[0]["threads"]["values"][0]["stacktrace"]["frames"]
+    assert secret not in str(events)
+    assert "'vars':" not in str(events)
+
+
+async def test_failure_in_a_process_has_the_frames_and_scope_of_its_handler(
+    events: list[Any], client: awa.AsyncClient
+) -> None:
+    instrument(client)
+    task, secret = client.task(pay, executor="process", max_attempts=1), uuid4().hex
+    await client.start([("default", 1)], roles=["worker"])
+    for user in "ada", "bob":
+        await client.wait_job(await task.enqueue(user, secret))
+    await client.shutdown()
+    _, event = events
+    (error,) = event["exception"]["values"]
+    assert (error["type"], error["stacktrace"]["frames"][-1]["function"]) == ("Declined", "pay")
+    assert [one["message"] for one in event["breadcrumbs"]["values"]] == ["bob"]
+    assert (event["user"], event["tags"]["job.kind"]) == ({"id": "bob"}, "pay")
+    assert event["tags"].keys() & {"ada", "bob"} == {"bob"}
+    assert secret not in str(events)

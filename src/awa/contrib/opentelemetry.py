@@ -18,6 +18,7 @@ from awa.core import tracing
 from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.options import Options
+from awa.core.outcome import RetryAfter
 from awa.core.task import CallNext
 
 
@@ -79,8 +80,14 @@ class _Tracer:
         links = [trace.Link(producer)] if producer.is_valid else []
         token = context.attach(parent)
         try:
-            with self._span("process", job.queue, about, kind=SpanKind.CONSUMER, links=links):
-                return await call_next(job)
+            with self._span(
+                "process", job.queue, about, kind=SpanKind.CONSUMER, links=links
+            ) as span:
+                result = await call_next(job)
+                if isinstance(result, RetryAfter) and job.attempt >= job.max_attempts:
+                    span.set_attribute("error.type", "RetryAfter")
+                    span.set_status(trace.StatusCode.ERROR, "no attempt is left")
+                return result
         finally:
             context.detach(token)
 

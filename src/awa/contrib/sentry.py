@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
 import pydantic_core
 import sentry_sdk
 from sentry_sdk.scope import add_global_event_processor
-from sentry_sdk.utils import event_from_exception
+from sentry_sdk.serializer import serialize
+from sentry_sdk.utils import current_stacktrace, event_from_exception
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
+from awa.apps.worker.exceptions import REPORT, RemoteTraceback
 from awa.core.job import Job
 from awa.core.masking import Mask
 from awa.core.outcome import TerminalError
@@ -19,6 +23,15 @@ from awa.core.task import CallNext, JobEvent
 
 _REPORTED: Final = "_awa_reported"
 _FIELDS: Final = ("id", "kind", "queue", "priority", "attempt", "max_attempts", "tags")
+_FROM_PROCESS: Final = (
+    "exception",
+    "breadcrumbs",
+    "tags",
+    "user",
+    "extra",
+    "contexts",
+    "fingerprint",
+)
 
 
 def instrument(
@@ -36,7 +49,8 @@ def instrument(
     for event in ("failed", "retried") if retries else ("failed",):
         aio.on(event)(reporter.ended)
     aio.tasks.middleware.insert(0, reporter)
-    add_global_event_processor(_without_failure_log)
+    aio.tasks.process_contexts.append(_in_process)
+    add_global_event_processor(_filter_worker_log)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,25 +93,61 @@ class _Reporter:
             event.setdefault("transaction", job.kind)
             return event
 
-        scope.clear_breadcrumbs()
-        scope.set_tags({"job.id": job.id, "job.kind": job.kind, "job.queue": job.queue})
+        _start_scope(scope, job)
         scope.add_event_processor(add_job)
+
+
+def _start_scope(scope: sentry_sdk.Scope, job: Job[Any]) -> None:
+    scope.clear_breadcrumbs()
+    scope.set_tags({"job.id": job.id, "job.kind": job.kind, "job.queue": job.queue})
+    scope.add_event_processor(_without_variables)
+
+
+@contextmanager
+def _in_process(job: Job[Any]) -> Iterator[None]:
+    """Pass a failure's frames and scope to the worker, whose middleware may still catch it."""
+    with sentry_sdk.isolation_scope() as scope:
+        _start_scope(scope, job)
+        try:
+            yield
+        except Exception as problem:
+            event: Any = scope.apply_to_event(_event_of(problem)[0], {}) or {}
+            event.get("contexts", {}).pop("trace", None)  # the attempt's trace is in the worker
+            vars(problem)[REPORT] = serialize({k: event[k] for k in _FROM_PROCESS if k in event})
+            raise
+
+
+def _event_of(problem: BaseException) -> tuple[Any, Any]:
+    return event_from_exception(problem, mechanism={"type": "awa", "handled": False})
 
 
 def _capture(problem: BaseException) -> None:
     if not sentry_sdk.get_client().is_active():
         return
-    event, hint = event_from_exception(problem, mechanism={"type": "awa", "handled": False})
-    # Local variables contain the job's arguments, which can't be masked there.
-    for one in event["exception"]["values"]:
-        for frame in one.get("stacktrace", {}).get("frames", ()):
-            frame.pop("vars", None)
+    event, hint = _event_of(problem)
+    if isinstance(problem.__cause__, RemoteTraceback):
+        event |= problem.__cause__.report or {}
     sentry_sdk.capture_event(event, hint)
     vars(problem)[_REPORTED] = True
 
 
-def _without_failure_log(event: Any, hint: Any) -> Any:
-    """Drop the second report that Sentry would create from the worker's log."""
+def _without_variables(event: Any, hint: Any) -> Any:
+    """Remove local variables. They contain the job's arguments, which can't be masked there."""
+    # The SDK would attach its stack, with variables, after all processors have run.
+    needs_stack = not event.keys() & {"exception", "threads", "type"}
+    if needs_stack and sentry_sdk.get_client().options["attach_stacktrace"]:
+        event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
+    for part in "exception", "threads":
+        for one in event.get(part, {}).get("values", ()):
+            for frame in (one.get("stacktrace") or {}).get("frames", ()):
+                frame.pop("vars", None)
+    return event
+
+
+def _filter_worker_log(event: Any, hint: Any) -> Any:
+    """Drop the log's second report of a failure, and the variables of its other errors."""
     record = hint.get("log_record")
-    is_failure = record and record.name == "awa.worker" and hasattr(record, "max_attempts")
-    return None if is_failure else event
+    if record is None or not record.name.startswith("awa."):
+        return event
+    is_failure = record.name == "awa.worker" and hasattr(record, "max_attempts")
+    return None if is_failure else _without_variables(event, hint)

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
+from decimal import Decimal
 from functools import cached_property
 from inspect import Parameter
 from types import FrameType, SimpleNamespace, UnionType
@@ -39,6 +40,8 @@ from awa.core.pydantic_errors import field_problems, unknown_field
 _CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _SETS: Final = frozenset({set, frozenset})
+# Types as given and as read. JSON has strings for all of them, and the conversion changes values.
+_CONFUSED: Final = frozenset({(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)})
 _HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
 
 
@@ -89,9 +92,9 @@ class Signature:
         """Return the arguments of a call by name. Raises ValidationError."""
         named = dict(zip(self._positional, args, strict=False), **kwargs)
         if self._by_name and len(named) == len(args) + len(kwargs):
-            return named
+            return self._with_bytes(named) if self._bytes else named
         try:
-            return self._stored.bind(*args, **kwargs).arguments
+            return self._with_bytes(self._stored.bind(*args, **kwargs).arguments)
         except TypeError as problem:
             raise invalid_field("args", f"invalid call of {self.name}: {problem}") from None
 
@@ -116,6 +119,10 @@ class Signature:
         bound.arguments.update(named)
         bound.apply_defaults()
         return self.function(*bound.args, **bound.kwargs)
+
+    def _with_bytes(self, named: dict[str, Any]) -> dict[str, Any]:
+        """Encode text that is passed for `bytes`, which pydantic would decode as Base64."""
+        return named | {k: named[k].encode() for k in self._bytes if isinstance(named.get(k), str)}
 
     def _round_trip(
         self, adapter: pydantic.TypeAdapter[Any], given: dict[str, Any]
@@ -166,6 +173,10 @@ class Signature:
                 f"an annotation of {self.name} can't be resolved: {problem}",
                 hint="import the type at run time, not only under TYPE_CHECKING",
             ) from problem
+
+    @cached_property
+    def _bytes(self) -> list[str]:
+        return [name for name, hint in self._hints.items() if hint in (bytes, bytes | None)]
 
     @cached_property
     def _jobs(self) -> list[str]:
@@ -238,6 +249,8 @@ def _losses(given: Any, read: Any) -> Iterator[tuple[str, str]]:
         else:
             keys = [one.name for one in fields(read) if one.init]
             pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
+    elif (type(given), type(read)) in _CONFUSED:
+        yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
     elif isinstance(given, dict) and isinstance(read, dict):
         pairs = [(given[key], read[key]) for key in given if key in read]
     elif isinstance(given, list | tuple) and isinstance(read, list | tuple):

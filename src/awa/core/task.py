@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from string import Formatter
@@ -150,6 +151,7 @@ Handler: TypeAlias = Callable[[Job[A]], object]
 
 CallNext: TypeAlias = Callable[[Job[Any]], Awaitable[object]]
 Middleware: TypeAlias = Callable[[Job[Any], CallNext], Awaitable[object]]
+ProcessContext: TypeAlias = Callable[[Job[Any]], AbstractContextManager[object]]
 
 
 _FROM_CELERY = {
@@ -216,7 +218,7 @@ class Task(Generic[A]):
 class Tasks:
     """The tasks of a client, by kind and by type of arguments."""
 
-    __slots__ = ("_by_kind", "_by_type", "middleware", "process_setup")
+    __slots__ = ("_by_kind", "_by_type", "middleware", "process_contexts", "process_setup")
 
     knows_all: ClassVar[bool] = True
     """True if iterating returns all tasks. Django's are only found by their kind."""
@@ -227,6 +229,8 @@ class Tasks:
         self.middleware: list[Middleware] = []
         # Called in each new process of the pool, before it imports a handler.
         self.process_setup: list[Callable[[], object]] = []
+        # Entered around each handler in a process of the pool, where middleware doesn't run.
+        self.process_contexts: list[ProcessContext] = []
 
     def add(
         self,

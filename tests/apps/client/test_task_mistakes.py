@@ -1,8 +1,10 @@
 """Mistakes with function tasks raise an error instead of changing or losing a job."""
 
 import multiprocessing
+import pickle
 from collections.abc import Iterator
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Any
 
 import pydantic
@@ -10,6 +12,7 @@ import pytest
 
 import awa
 from awa import testing
+from tests.fixtures.process_tasks import notify
 
 
 @dataclass
@@ -94,3 +97,37 @@ async def test_test_helpers_explain_wrong_arguments(database_url: str) -> None:
             testing.drain_sync(client)  # type: ignore[arg-type]
         with pytest.raises(awa.ValidationError, match="args="):
             await testing.assert_enqueued(client, Charge(1))  # type: ignore[arg-type]
+
+
+def test_celery_names_point_to_their_replacements() -> None:
+    task: Any = notify
+    for name, instead in ("delay", "enqueue"), ("apply_async", "options"), ("s", "draft"):
+        with pytest.raises(AttributeError, match=instead):
+            getattr(task, name)
+    for name, instead in ("countdown", "delay"), ("eta", "run_at"), ("conection", "connection"):
+        with pytest.raises(awa.ValidationError, match=f"did you mean '{instead}'"):
+            task.options(**{name: 1})
+
+
+def test_task_is_pickled_by_name_like_its_function() -> None:
+    assert pickle.loads(pickle.dumps(notify)) is notify
+    assert notify.options(priority=1).draft("ada").options != notify.draft("ada").options
+
+
+def test_bytes_and_text_are_not_confused_through_base64() -> None:
+    @awa.AsyncClient().task
+    def upload(raw: bytes = b"", either: str | bytes = "", anything: Any = None) -> None: ...
+
+    task: Any = upload
+    assert task.draft("abcd", "abcd").args == {"raw": b"abcd", "either": "abcd", "anything": None}
+    for given in {"either": b"hello"}, {"anything": [b"abc"]}:
+        with pytest.raises(awa.ValidationError, match="str instead of bytes"):
+            task.draft(**given)
+
+
+@pytest.mark.parametrize("given", [{"body": "test"}, {"code": "007"}])
+def test_text_that_a_union_would_convert_is_rejected(given: dict[str, str]) -> None:
+    def save(body: bytes | str = b"", code: Decimal | str = "") -> None: ...
+
+    with pytest.raises(awa.ValidationError, match="instead of str"):
+        awa.AsyncClient().task(save).draft(**given)

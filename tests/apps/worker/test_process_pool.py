@@ -197,3 +197,9 @@ async def test_async_handler_is_cancelled_at_its_timeout() -> None:
 def test_impossible_options_are_rejected(function: Any, options: Any, words: str) -> None:
     with pytest.raises(awa.ValidationError, match=words):
         awa.AsyncClient().task(**options)(function)
+
+
+async def test_returned_generator_is_an_unstorable_result(client: awa.AsyncClient) -> None:
+    task = await start(client)
+    with pytest.raises(awa.JobFailed, match="generator has no JSON form"):
+        await client.result(await task.enqueue("generate"))

@@ -6,10 +6,10 @@ import asyncio
 import atexit
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from copy import copy
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, partial, update_wrapper
 from typing import (
+    TYPE_CHECKING,
     Any,
     Concatenate,
     Generic,
@@ -26,10 +26,10 @@ from typing import (
 from awa import bridge
 from awa.apps.client.portal import Portal
 from awa.core.db.pool import pool_like
-from awa.core.errors import ValidationError, invalid_field
+from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.fleet.placement import Key
 from awa.core.job import Job
-from awa.core.options import JobOptions, check_options
+from awa.core.options import JOB_OPTIONS, JobOptions, check_options
 from awa.core.payload import check_args_type
 from awa.core.prepare import Call, Draft, Draftable, at_position
 from awa.core.signature import Signature
@@ -48,6 +48,15 @@ Calls: TypeAlias = Iterable[Draft[Arguments] | tuple[object, ...] | Mapping[str,
 # With FunctionTask instead of Callable, mypy would let callers omit any first parameter.
 _TakesJob: TypeAlias = Callable[Concatenate[Job[Any], Q], Any]
 
+_OPTIONS = ("connection", "delay", *JOB_OPTIONS, "key", "database")
+_CELERY_OPTIONS = {"countdown": "delay", "eta": "run_at"}
+_CELERY_METHODS = {
+    "delay": "enqueue(…) or enqueue_sync(…)",
+    "apply_async": "options(…).enqueue(…)",
+    "s": "draft(…)",
+    "si": "draft(…)",
+}
+
 
 class FunctionTask(Draftable, Generic[P, R]):
     """A function whose calls can be enqueued. Calling it directly runs it here and now."""
@@ -59,7 +68,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         self._task = task
         self._signature = signature
         self._options: JobOptions = {}
-        self._delay: timedelta | None = None
+        self._run_after: timedelta | None = None
         self._connection: Any = None
         self._place: dict[str, Any] = {}
 
@@ -69,6 +78,16 @@ class FunctionTask(Draftable, Generic[P, R]):
 
     def __repr__(self) -> str:
         return f"<task {self.kind}>"
+
+    def __reduce__(self) -> str:
+        """Pickle the task by name, like the function that it replaces."""
+        return self._signature.function.__qualname__
+
+    if not TYPE_CHECKING:  # type checkers would accept any attribute
+
+        def __getattr__(self, name: str) -> object:
+            hint = f"; use {_CELERY_METHODS[name]}" if name in _CELERY_METHODS else ""
+            raise AttributeError(f"a task has no attribute {name!r}{hint}")
 
     def options(
         self,
@@ -86,7 +105,11 @@ class FunctionTask(Draftable, Generic[P, R]):
         after each enqueue. In a fleet, `key` or `database` places jobs that have no `connection`.
         Raises ValidationError.
         """
-        changed = copy(self)
+        for name in options.keys() - JOB_OPTIONS.keys():
+            instead = suggestion(_CELERY_OPTIONS.get(name, name), _OPTIONS)
+            raise invalid_field(name, f"is not an option; {instead}")
+        changed = object.__new__(type(self))
+        vars(changed).update(vars(self))
         checked: Any = check_options(options)
         changed._options = self._options | checked
         if connection is not None:
@@ -98,7 +121,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         if delay is not None and "run_at" in checked:
             raise invalid_field("delay", "can't be combined with run_at")
         if delay is not None or "run_at" in checked:
-            changed._delay = _check_delay(delay)
+            changed._run_after = _check_delay(delay)
         return changed
 
     @overload
@@ -150,9 +173,9 @@ class FunctionTask(Draftable, Generic[P, R]):
         return self._insert_sync(drafts, JobMethods.insert_many, bridge.insert_many_jobs_sync)
 
     def _options_now(self) -> JobOptions:
-        if self._delay is None:
+        if self._run_after is None:
             return self._options
-        return self._options | {"run_at": datetime.now(UTC) + self._delay}
+        return self._options | {"run_at": datetime.now(UTC) + self._run_after}
 
     def _call(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: JobOptions) -> Call:
         signature = self._signature
@@ -184,6 +207,9 @@ class FunctionTask(Draftable, Generic[P, R]):
         given, client = self._connection, self._client._producer()
         if given is not None:
             return await bridged(given.connection if type(given) is Transaction else given, jobs)
+        if client._framework is not None:
+            inserted: A = await client._framework.insert(jobs)
+            return inserted
         if client._portal is None:
             return await self._send(client, method, jobs)
         return await client._portal.wait(method(client, jobs))  # type: ignore[arg-type]
@@ -196,7 +222,9 @@ class FunctionTask(Draftable, Generic[P, R]):
     def _insert_sync(self, jobs: Any, method: Callable[..., Any], bridged: Callable[..., A]) -> A:
         given = self._connection
         result: A
-        if given is None:
+        if given is None and (framework := self._client._framework) is not None:
+            result = framework.insert_sync(jobs)
+        elif given is None:
             portal, client = self._client._producer()._blocking()
             result = portal.run(self._send(client, method, jobs))
         elif isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
@@ -228,11 +256,20 @@ class TaskDecorator(Protocol):
     def __call__(self, function: Callable[P, R], /) -> FunctionTask[P, R]: ...
 
 
+class Framework(Protocol):
+    """Inserts the calls of function tasks through a web framework's own connection."""
+
+    async def insert(self, jobs: Call | list[Call]) -> Any: ...
+
+    def insert_sync(self, jobs: Call | list[Call]) -> Any: ...
+
+
 class TaskMethods(JobMethods):
     """The client's methods that define tasks."""
 
     _portal: Portal | None = None  # runs this client if it is behind a blocking one
     _test_copy: TaskMethods | None = None
+    _framework: Framework | None = None
     _places_jobs = False  # true for a fleet
 
     @overload

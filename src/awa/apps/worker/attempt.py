@@ -161,7 +161,10 @@ class Attempt:
 
     def follow_up(self, args: object, options: JobOptions) -> None:
         """Keep a job that is inserted if this attempt completes its job."""
-        follower = make_follow_up(args, options, self.tasks or Tasks())
+        self.add_follower(make_follow_up(args, options, self.tasks or Tasks()))
+
+    def add_follower(self, follower: NewJob) -> None:
+        """Keep a follow-up that is already checked."""
         with tracing.producer("create", [follower.options], 1):
             self.followers = [*(self.followers or ()), follower]
 

@@ -15,12 +15,16 @@ from awa.core.json import bounded
 ERROR_MAX_CHARS: Final = 4_000
 TRACEBACK_MAX_CHARS: Final = 8_000
 NO_TRACEBACK: Final = "The traceback can't be formatted"
+# An attribute of an exception in the pool. The worker receives it as `RemoteTraceback.report`.
+REPORT: Final = "_awa_report"
 _WORKER: Final = ("awa.apps.worker.", "awa.core.signature")
 _RAISE: Final = dis.opmap["RAISE_VARARGS"]
 
 
 class RemoteTraceback(Exception):
     """The cause of an exception from another process. Its text is the traceback there."""
+
+    report: dict[str, Any] | None = None
 
 
 def is_from_outside(problem: BaseException) -> bool:

@@ -176,7 +176,8 @@ def decide(result: object) -> AttemptResult:
             if inspect.iscoroutine(result):
                 result.close()
             return _misused(
-                "a synchronous handler returned an awaitable; define it with `async def`"
+                "the handler or a middleware returned an awaitable; add the missing `await`, and "
+                "define the handler and the wrappers of its decorators with `async def`"
             )
         case _:
             return _completed(result)

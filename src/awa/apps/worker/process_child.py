@@ -14,16 +14,17 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import ExitStack, suppress
 from contextvars import copy_context
+from functools import partial
 from multiprocessing import spawn
 from pkgutil import resolve_name
 from queue import SimpleQueue
 from typing import Any, Final, NamedTuple, Unpack
 from uuid import UUID
 
-from awa.apps.worker.exceptions import RemoteTraceback, stored_error, without_worker
+from awa.apps.worker.exceptions import REPORT, RemoteTraceback, stored_error, without_worker
 from awa.apps.worker.follow_ups import make_follow_up
 from awa.apps.worker.stacks import stack_of_thread
 from awa.core import json
@@ -35,7 +36,7 @@ from awa.core.options import JobOptions, check_metadata
 from awa.core.outcome import Outcome, TerminalError, checked_progress
 from awa.core.prepare import Call, Draftable
 from awa.core.signature import Signature
-from awa.core.task import Task, Tasks
+from awa.core.task import ProcessContext, Task, Tasks
 
 HEADER_BYTES: Final = 8
 # The longest delay before progress reaches the worker, or a cancellation reaches this process.
@@ -52,9 +53,12 @@ class Source(NamedTuple):
     is_function_task: bool
     main: dict[str, Any]
     setup: list[Callable[[], object]]
+    contexts: list[ProcessContext]
 
     @classmethod
-    def of(cls, task: Task[Any], setup: list[Callable[[], object]]) -> Source:
+    def of(
+        cls, task: Task[Any], setup: list[Callable[[], object]], contexts: list[ProcessContext]
+    ) -> Source:
         """Return the source of a task's function."""
         module, script = task.function.__module__, sys.modules["__main__"]
         main: dict[str, Any] = {"sys_argv": sys.argv}
@@ -63,7 +67,7 @@ class Source(NamedTuple):
         elif module == "__main__":
             main["init_main_from_path"] = script.__file__
         name = f"{module}:{task.function.__qualname__}"
-        return cls(task.kind, name, task.signature is not None, main, setup)
+        return cls(task.kind, name, task.signature is not None, main, setup, contexts)
 
 
 class Reply(NamedTuple):
@@ -74,25 +78,29 @@ class Reply(NamedTuple):
 
     value: Any
     error: dict[str, Any] | None = None
+    report: dict[str, Any] | None = None
 
 
 def pack_error(problem: BaseException) -> Reply:
     """Return the reply that raises this exception in the other process."""
     error = stored_error(without_worker(problem))
+    report = vars(problem).pop(REPORT, None)
     with suppress(Exception):  # many exceptions can't be rebuilt from their `args`
         if text_of(pickle.loads(pickle.dumps(problem))) == text_of(problem):
-            return Reply(problem, error)
-    return Reply(TerminalError if isinstance(problem, TerminalError) else Exception, error)
+            return Reply(problem, error, report)
+    return Reply(TerminalError if isinstance(problem, TerminalError) else Exception, error, report)
 
 
 def unpack(reply: Reply) -> Any:
     """Return the value of a reply, or raise its exception."""
-    value, error = reply
+    value, error, report = reply
     if error is None:
         return value
     if isinstance(value, type):
         value = type(error["kind"], (value,), {})(error["error"])
-    raise value from RemoteTraceback(error.get("traceback", ""))
+    cause = RemoteTraceback(error.get("traceback", ""))
+    cause.report = report
+    raise value from cause
 
 
 def frame(message: object) -> bytes:
@@ -123,9 +131,9 @@ def main(socket_fd: int) -> None:
         while (work := link.work.get()) is not None:
             try:
                 if isinstance(work, Source):
-                    handlers[work.kind], reply = _load(work), Reply(None)
+                    handlers[work.kind], reply = _load(work, runner), Reply(None)
                 else:
-                    reply = Reply(copy_context().run(_run, handlers[work.kind], work, runner))
+                    reply = Reply(copy_context().run(handlers[work.kind], work))
             except BaseException as problem:
                 reply = pack_error(problem)
             sys.stdout.flush()
@@ -148,7 +156,7 @@ def _die_with_the_worker() -> None:
     os.register_at_fork(after_in_child=lambda: os.dup2(0, pipe, inheritable=False))
 
 
-def _load(source: Source) -> Callable[[Job[Any]], Any]:
+def _load(source: Source, runner: asyncio.Runner) -> Callable[[Job[Any]], Any]:
     _importing.set()
     try:
         spawn.prepare(source.main)
@@ -157,16 +165,25 @@ def _load(source: Source) -> Callable[[Job[Any]], Any]:
         function: Callable[..., Any] = resolve_name(source.name)
     finally:
         _importing.clear()
-    return Signature(function).call if source.is_function_task else function
+    handler = Signature(function).call if source.is_function_task else function
+    return partial(_run, handler, source.contexts, runner)
 
 
-def _run(handler: Callable[[Job[Any]], Any], job: Job[Any], runner: asyncio.Runner) -> object:
+def _run(
+    handler: Callable[[Job[Any]], Any],
+    contexts: list[ProcessContext],
+    runner: asyncio.Runner,
+    job: Job[Any],
+) -> object:
     CURRENT_JOB.set(job)
-    value = handler(job)
-    if asyncio.iscoroutine(value):
-        value = runner.run(value, context=copy_context())
-    if isinstance(value, BaseException):
-        raise value
+    with ExitStack() as stack:
+        for context in contexts:
+            stack.enter_context(context(job))
+        value = handler(job)
+        if isinstance(value, Coroutine):  # before 3.12, asyncio.iscoroutine accepts generators
+            value = runner.run(value, context=copy_context())
+        if isinstance(value, BaseException):
+            raise value
     # Convert to JSON values here, so that an oversized result never reaches the worker.
     return value if isinstance(value, Outcome) else json.loads(encode_result(value))
 

@@ -60,7 +60,7 @@ class Processes:
                 raise asyncio.CancelledError
             process = await self._take()
             try:
-                await process.load(task, self._tasks.process_setup)
+                await process.load(task, self._tasks)
                 reply = await process.run(attempt, task, job)
             except BaseException:
                 process.kill()
@@ -117,11 +117,12 @@ class _Process:
                 raise
         return cls(process, reader, writer)
 
-    async def load(self, task: Task[Any], setup: list[Callable[[], object]]) -> None:
+    async def load(self, task: Task[Any], tasks: Tasks) -> None:
         """Import the handler, unless this process has done so."""
         if task.kind in self._loaded:
             return
-        self._send("load", child.Source.of(task, [] if self._loaded else setup))
+        setup = [] if self._loaded else tasks.process_setup
+        self._send("load", child.Source.of(task, setup, tasks.process_contexts))
         try:
             async with asyncio.timeout(IMPORT_MAX_S):
                 _, reply = await self._receive()
@@ -144,7 +145,7 @@ class _Process:
                         case "progress", progress:
                             attempt.report(progress)
                         case "follow_up", prepared:
-                            attempt.followers = [*(attempt.followers or ()), prepared]
+                            attempt.add_follower(prepared)
                         case "call", name, args, kwargs:
                             self._send("reply", await _call(getattr(job, name), args, kwargs))
         except TimeoutError:

@@ -204,7 +204,7 @@ class _SpecForm(forms.Form):
 
     def __init__(self, kind: type[kinds.Kind], query: Any) -> None:
         schema = kind.model_json_schema()
-        super().__init__(query if "preview" in query or "required" not in schema else None)
+        super().__init__(query if "preview" in query or _needs_no_input(kind) else None)
         self._kind = kind
         for name, field in schema["properties"].items():
             values = {**field, **field.get("anyOf", [{}])[0]}.get("oneOf", ())
@@ -222,6 +222,14 @@ class _SpecForm(forms.Form):
         except ValidationError as error:
             for one in error.fields:
                 self.add_error(one.field if one.field in self.fields else None, one.message)
+
+
+def _needs_no_input(kind: type[kinds.Kind]) -> bool:
+    try:
+        kind.parse_form({})
+    except ValidationError:
+        return False
+    return True
 
 
 def _may_submit(request: Any, kind: type[kinds.Kind]) -> bool:

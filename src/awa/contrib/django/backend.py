@@ -31,11 +31,18 @@ from awa.contrib.django.library import (
     normalize_json,
     signals,
 )
-from awa.contrib.django.results import find_task, is_call, result_of, task_as_enqueued
+from awa.contrib.django.results import (
+    find_task,
+    is_call,
+    result_of,
+    stored_arguments,
+    task_as_enqueued,
+)
 from awa.core.checks import JOB_ID_MAX, MAX_ATTEMPTS_DEFAULT, check_max_attempts
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, NotFound
 from awa.core.job import Job
+from awa.core.prepare import Draft
 
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
@@ -70,17 +77,19 @@ class AwaBackend(BaseTaskBackend):
 
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Insert the job of a task, in the open transaction if there is one."""
+        job = insert_job_sync(connections[self.database], self.draft(task, args, kwargs))
+        result = result_of(job, task, self.alias)
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def draft(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Draft[Any]:
+        """Return the job of a task without inserting it."""
         self.validate_task(task)
-        call = {
-            "args": normalize_json(list(args)),
-            "kwargs": normalize_json(dict(kwargs)),
-            "backend": self.alias,
-        }
+        call = normalize_json(stored_arguments(task, args, kwargs)) | {"backend": self.alias}
         # The job's own priority is coarser, and retries change its run_at.
         run_at = _aware(task.run_after)
         call |= {"priority": task.priority, "run_after": run_at and run_at.isoformat()}
-        job = insert_job_sync(
-            connections[self.database],
+        return Draft(
             call,
             kind=task.module_path,
             queue=task.queue_name,
@@ -88,9 +97,6 @@ class AwaBackend(BaseTaskBackend):
             max_attempts=self.max_attempts,
             run_at=run_at,
         )
-        result = result_of(job, task, self.alias)
-        signals.task_enqueued.send(type(self), task_result=result)
-        return result
 
     def get_result(self, result_id: str) -> Any:
         """Return the result of a task. Raises TaskResultDoesNotExist if the job is unknown or has
@@ -123,6 +129,15 @@ class AwaBackend(BaseTaskBackend):
             return at_once(get_job(cast("Connection", Facade(adapter)), int(result_id)))
         except NotFound:
             return None
+
+
+def draft(task: Any, /, *args: object, **kwargs: object) -> Draft[Any]:
+    """Return a call of a Django task without enqueueing it, for schedules and follow-ups."""
+    backend = task.get_backend()
+    if not isinstance(backend, AwaBackend):  # test settings often replace it
+        backend = AwaBackend(backend.alias, {"QUEUES": backend.queues})
+    job: Draft[Any] = backend.draft(task, args, kwargs)
+    return job
 
 
 def awa_priority(priority: int) -> int:

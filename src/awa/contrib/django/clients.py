@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
 import psycopg
+from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 from psycopg.conninfo import make_conninfo
 
 from awa.apps.client.client import AsyncClient
+from awa.bridge import insert_job_sync, insert_many_jobs_sync
 from awa.contrib.django.backend import AwaBackend
 from awa.contrib.django.library import task_backends
 from awa.contrib.django.tasks import DjangoTasks
+from awa.core.prepare import Call
 
 
 def backends() -> list[AwaBackend]:
@@ -23,9 +27,34 @@ def backends() -> list[AwaBackend]:
 
 def make_client(alias: str = DEFAULT_DB_ALIAS) -> AsyncClient:
     """Return a client for one of DATABASES that knows all tasks. Raises ImproperlyConfigured."""
-    client = AsyncClient(connection_string(alias))
+    client = _Client(connection_string(alias))
     client.tasks = DjangoTasks()
+    client._framework = _Database(alias)
     return client
+
+
+@dataclass(frozen=True, slots=True)
+class _Database:
+    """Enqueues function tasks like Django's own, in the open transaction if there is one."""
+
+    alias: str
+
+    async def insert(self, jobs: Call | list[Call]) -> Any:
+        return await sync_to_async(self.insert_sync)(jobs)
+
+    def insert_sync(self, jobs: Call | list[Call]) -> Any:
+        if isinstance(jobs, list):
+            return insert_many_jobs_sync(connections[self.alias], jobs)
+        return insert_job_sync(connections[self.alias], jobs)
+
+
+class _Client(AsyncClient):
+    @property
+    def _url(self) -> str:
+        """Read the settings late: Django selects the test database after `AppConfig.ready()`."""
+        if isinstance(self._framework, _Database):
+            return connection_string(self._framework.alias)
+        return super()._url  # inside `awa.testing.use_database`
 
 
 def connection_string(alias: str) -> str:

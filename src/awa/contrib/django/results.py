@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
+from inspect import signature
 from traceback import format_exception
 from typing import Any, Final
 
@@ -44,6 +45,20 @@ def is_call(job: Job[Any], alias: str) -> bool:
     return isinstance(job.args, Mapping) and job.args.get("backend") == alias
 
 
+def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a call with its positional arguments under their names, so that they can be masked.
+
+    `positional` lists these names in order, and `args` contains the values that have no name.
+    """
+    parameters = list(signature(task.func).parameters.values())[int(task.takes_context) :]
+    named = {}
+    for parameter, value in zip(parameters, args, strict=False):
+        if parameter.kind > parameter.POSITIONAL_OR_KEYWORD or parameter.name in kwargs:
+            break
+        named[parameter.name] = value
+    return {"args": args[len(named) :], "kwargs": {**named, **kwargs}, "positional": list(named)}
+
+
 def task_as_enqueued(job: Job[Any], task: Any) -> Any:
     """Return the task with the options that `using` had when the job was enqueued."""
     alias, run_after = job.args["backend"], job.args.get("run_after")
@@ -66,6 +81,8 @@ def result_of(job: Job[Any], task: Any, alias: str) -> Any:
     workers = [UNKNOWN_WORKER] * job.attempt
     if workers and job.runtime_id is not None:
         workers[-1] = str(job.runtime_id)
+    kwargs = dict(job.args["kwargs"])
+    args = [*map(kwargs.pop, job.args.get("positional", ())), *job.args["args"]]
     result = TaskResult(
         task=task,
         id=str(job.id),
@@ -74,8 +91,8 @@ def result_of(job: Job[Any], task: Any, alias: str) -> Any:
         started_at=_aware(job.attempted_at),
         finished_at=_aware(job.finalized_at),
         last_attempted_at=_aware(job.attempted_at),
-        args=job.args["args"],
-        kwargs=job.args["kwargs"],
+        args=args,
+        kwargs=kwargs,
         backend=alias,
         errors=[_error(error) for error in job.errors],
         worker_ids=workers,

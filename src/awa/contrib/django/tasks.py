@@ -6,10 +6,9 @@ from collections.abc import Callable
 from inspect import iscoroutinefunction
 from typing import Any
 
-from asgiref.sync import sync_to_async
-from django.db import close_old_connections
 from django.utils import timezone
 
+from awa.contrib.django.connections import closing_connections, closing_in_process
 from awa.contrib.django.library import (
     TaskContext,
     TaskResultStatus,
@@ -34,6 +33,7 @@ class DjangoTasks(Tasks):
     def __init__(self) -> None:
         super().__init__()
         self._found: dict[str, Task[Any]] = {}
+        self.process_contexts.append(closing_in_process)
 
     def get(self, kind: str) -> Task[Any] | None:
         """Return the task of a kind. Raises ImportError for an unknown path, TerminalError if it
@@ -42,7 +42,7 @@ class DjangoTasks(Tasks):
         task = super().get(kind) or self._found.get(kind)
         if task is None and "." in kind:
             task = self._found[kind] = _task(kind)
-        return task
+        return task and closing_connections(task)
 
 
 def _task(kind: str) -> Task[Any]:
@@ -61,46 +61,36 @@ def _task(kind: str) -> Task[Any]:
 
 def _handler(task: Any) -> Callable[[Job[Any]], Any]:
     def handler(job: Job[Any]) -> Any:
-        close_old_connections()
+        call = _Call(task, job)
+        signals.task_started.send(call.sender, task_result=call.result)
         try:
-            call = _Call(task, job)
-            signals.task_started.send(call.sender, task_result=call.result)
-            try:
-                value = task.func(*call.args, **call.kwargs)
-                outcome = call.returned(value)
-            except BaseException as problem:
-                if call.raised(problem):
-                    signals.task_finished.send(call.sender, task_result=call.result)
-                raise
-            if call.result.is_finished:
+            value = task.func(*call.args, **call.kwargs)
+            outcome = call.returned(value)
+        except BaseException as problem:
+            if call.raised(problem):
                 signals.task_finished.send(call.sender, task_result=call.result)
-            return outcome
-        finally:
-            close_old_connections()
+            raise
+        if call.result.is_finished:
+            signals.task_finished.send(call.sender, task_result=call.result)
+        return outcome
 
     return handler
 
 
 def _async_handler(task: Any) -> Callable[[Job[Any]], Any]:
-    close = sync_to_async(close_old_connections)
-
     async def handler(job: Job[Any]) -> Any:
-        await close()
+        call = _Call(task, job)
+        await signals.task_started.asend(call.sender, task_result=call.result)
         try:
-            call = _Call(task, job)
-            await signals.task_started.asend(call.sender, task_result=call.result)
-            try:
-                value = await task.func(*call.args, **call.kwargs)
-                outcome = call.returned(value)
-            except BaseException as problem:
-                if call.raised(problem):
-                    await signals.task_finished.asend(call.sender, task_result=call.result)
-                raise
-            if call.result.is_finished:
+            value = await task.func(*call.args, **call.kwargs)
+            outcome = call.returned(value)
+        except BaseException as problem:
+            if call.raised(problem):
                 await signals.task_finished.asend(call.sender, task_result=call.result)
-            return outcome
-        finally:
-            await close()
+            raise
+        if call.result.is_finished:
+            await signals.task_finished.asend(call.sender, task_result=call.result)
+        return outcome
 
     return handler
 

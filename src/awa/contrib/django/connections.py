@@ -1,0 +1,58 @@
+"""Close broken and expired connections around each job, as Django does around each request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import wraps
+from typing import Any
+
+from asgiref.sync import SyncToAsync, sync_to_async
+from django.db import connections
+
+from awa.core.job import Job
+from awa.core.task import Task
+
+
+def closing_connections(task: Task[Any]) -> Task[Any]:
+    """Return the task with a handler that closes old connections in the thread that uses them."""
+    handler: Callable[[Job[Any]], Any] = task.handler
+    close = sync_to_async(_close_old)
+
+    def run(job: Job[Any]) -> object:
+        _close_old()
+        try:
+            return handler(job)
+        finally:
+            _close_old()
+
+    async def run_async(job: Job[Any]) -> object:
+        await close()
+        try:
+            return await handler(job)
+        finally:
+            await close()
+
+    return replace(task, handler=wraps(handler)(run_async if task.is_async else run))
+
+
+@contextmanager
+def closing_in_process(job: Job[Any]) -> Iterator[None]:
+    """Close old connections around a handler in the process pool."""
+
+    def close() -> None:
+        _close_old()
+        SyncToAsync.single_thread_executor.submit(_close_old).result()  # the async ORM's thread
+
+    close()
+    try:
+        yield
+    finally:
+        close()
+
+
+def _close_old() -> None:
+    for connection in connections.all(initialized_only=True):
+        if not connection.in_atomic_block:  # such as that of a TestCase that runs a job
+            connection.close_if_unusable_or_obsolete()
