@@ -269,6 +269,7 @@ async def test_function_tasks_recover_from_a_lost_django_connection(
     for task in tasks:
         for disconnect, state in (True, "failed"), (False, "completed"):
             assert (await client.wait_job(await task.enqueue(disconnect))).state == state
+    await client.shutdown()
 
 
 def test_positional_secrets_are_masked_and_arrive_in_order(jobs: Any, work: Work) -> None:
@@ -287,6 +288,7 @@ async def test_task_can_be_scheduled(jobs: Any, client: awa.AsyncClient) -> None
     client.periodic("sum", "0 0 1 1 *", backend.draft(jobs.add.using(queue_name="email"), 1, b=2))
     await client.start(["email"])
     assert await client.result(await client.trigger_cron_job("sum")) == 3
+    await client.shutdown()
 
 
 def test_client_from_app_start_uses_the_test_database_and_transaction(

@@ -269,6 +269,9 @@ def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
 
 
 def _field(parameter: Parameter, hint: Any) -> Any:
+    if get_origin(hint) in (Union, UnionType):
+        # The cache of `typing` takes `A | B` for `B | A`, but pydantic reads them differently.
+        hint = Annotated[hint, repr(hint)]
     if parameter.kind is Parameter.VAR_POSITIONAL:
         return NotRequired[tuple[hint, ...]]
     if parameter.kind is Parameter.VAR_KEYWORD:
