@@ -1,5 +1,6 @@
 """Commands find the database URL. Passwords are never printed."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -44,6 +45,24 @@ def test_context_file_applies_to_subfolders(
     (tmp_path / ".awa" / "context.toml").write_text(f'database_url = "{URL}"\n')
     (tmp_path / "deep" / "er").mkdir(parents=True)
     monkeypatch.chdir(tmp_path / "deep" / "er")
+    assert find_url(None) == URL
+
+
+def test_context_file_of_another_user_in_a_shared_folder_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / ".awa" / "context.toml"
+    path.parent.mkdir()
+    path.write_text(f'database_url = "{URL}"\n')
+    monkeypatch.chdir(tmp_path)
+    tmp_path.chmod(0o1777)
+    assert find_url(None) == URL
+    if os.geteuid() == 0:
+        os.chown(path.parent, 12345, -1)
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with pytest.raises(ValidationError, match="belongs to another user"):
+        find_url(None)
+    tmp_path.chmod(0o755)
     assert find_url(None) == URL
 
 

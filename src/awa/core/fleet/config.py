@@ -9,6 +9,7 @@ import re
 import tomllib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from stat import S_IWOTH
 from typing import Any, Final, TypeVar
 
 from awa.core.db.pool import connection_string
@@ -81,7 +82,19 @@ def context_file() -> Path | None:
         return Path(named)
     here = Path.cwd()
     places = [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
-    return next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
+    found = next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
+    if found and _is_planted(found.parent):
+        raise ValidationError(
+            f"{found.parent} belongs to another user, in a folder that everyone can write to",
+            hint=f"if you trust it, set {CONTEXT_VARIABLE}={found}",
+        )
+    return found
+
+
+def _is_planted(folder: Path) -> bool:
+    """Return whether any user could have created it, to send our jobs to their own database."""
+    owner = folder.lstat().st_uid
+    return owner != 0 and owner != os.geteuid() and bool(folder.parent.stat().st_mode & S_IWOTH)
 
 
 def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[str, str]:
