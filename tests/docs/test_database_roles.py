@@ -199,6 +199,14 @@ def test_migration_closes_functions_that_a_restore_left_public(granted: str, bar
     assert not may(granted, "viewer", "SELECT awa.enqueue('a')")
 
 
+def test_grant_closes_functions_that_a_restore_left_public(granted: str) -> None:
+    with psycopg.connect(granted) as conn:
+        conn.execute("GRANT EXECUTE ON FUNCTION awa.enqueue TO PUBLIC")
+        conn.execute("SELECT awa.grant_role('jobs_viewer', 'viewer')")
+    assert not may(granted, "viewer", "SELECT awa.enqueue('a')")
+    assert may(granted, "producer", "SELECT awa.enqueue('a')")
+
+
 def test_runtime_has_the_rights_for_every_statement(granted: str) -> None:
     """EXPLAIN checks rights. Templates, and statements that need typed values, fail earlier."""
     results: dict[str | None, list[str]] = defaultdict(list)

@@ -4,6 +4,7 @@ import psycopg
 import pytest
 
 import awa
+from awa.batch.preview import preview
 from awa.queues.service import set_enqueue_shards
 from tests.fixtures.engine import World
 from tests.proofs.stage import Stage
@@ -43,3 +44,12 @@ async def test_deleting_the_settings_of_a_queue_counts_as_a_change(world: World)
     await world.enqueue(ordering_key="k")
     with pytest.raises(psycopg.errors.ObjectInUse, match="order"):
         await world.conn.execute("DELETE FROM awa.queue_meta")
+
+
+async def test_preview_warns_if_a_move_can_split_an_ordering_key(world: World) -> None:
+    await set_enqueue_shards(world.conn, "default", 4)
+    await world.enqueue(ordering_key="k")
+    for shards, warns in {1: False, 2: False, 3: True, 4: False, 8: True}.items():
+        await set_enqueue_shards(world.conn, "other", shards)
+        seen = await preview(world.conn, "move_queue", {"queue": "default"}, {"queue": "other"})
+        assert any("ordering key" in text for text in seen["warnings"]) == warns

@@ -139,12 +139,23 @@ async def preview(
     costs = [
         {"field": cost.field, "cost": cost.cost, "note": cost.note} for cost in predicate.costs
     ]
+    order = await _order_warnings(conn, found)
     return found | {
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": operation.spec.warnings() + operation.filter.warnings(),
+        "warnings": operation.spec.warnings() + operation.filter.warnings() + order,
     }
+
+
+async def _order_warnings(conn: Connection, found: Row) -> list[str]:
+    queue, sources = found["spec"].get("queue"), list(found["breakdown"].get("queue", ()))
+    if queue and await run.value(conn, "batch/splits_keys", {"queue": queue, "sources": sources}):
+        return [
+            f"The queue {queue} has a different number of shards. If these jobs have an ordering "
+            "key, newer jobs with the same key may run before them."
+        ]
+    return []
 
 
 def candidates(operation: ParsedOperation, predicate: Predicate) -> Candidates:

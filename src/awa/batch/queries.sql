@@ -377,3 +377,14 @@ SELECT m.queue IS NOT NULL
                    OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
        ) AS served
   FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s
+
+
+-- name: splits_keys
+-- Returns whether a moved job can get another shard than a new job with the same ordering key.
+-- index: the primary key of queue_meta
+-- params: queue, sources (the queues that the jobs come from)
+SELECT EXISTS (
+    SELECT FROM unnest(%(sources)s::text[]) s(queue)
+      LEFT JOIN awa.queue_meta m ON m.queue = s.queue
+      JOIN awa.queue_meta target ON target.queue = %(queue)s
+     WHERE mod(coalesce(m.enqueue_shards, 1), target.enqueue_shards) <> 0) AS splits

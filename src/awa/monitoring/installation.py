@@ -46,6 +46,15 @@ _DRIFT: Final = {
     ),
 }
 
+_RESTORED: Final = Finding(
+    "restored",
+    Severity.PROBLEM,
+    "The database was copied from another cluster and needs a repair",
+    "Until then, jobs may not run, and new jobs may get the IDs of old ones.",
+    "Repair it before you start programs. On a subscriber, drop the subscription first.",
+    "awa migrate",
+)
+
 
 async def examine(conn: Connection) -> list[Finding]:
     """Return the findings. Raises SchemaNotMigrated if the schema needs a newer program."""
@@ -65,6 +74,9 @@ async def examine(conn: Connection) -> list[Finding]:
     found.append(_rights(await run.rows(conn, "monitoring/missing_rights")))
     if found[-1].code != UNREADABLE:
         found += _drift(await run.rows(conn, "monitoring/schema_drift"))
+        # The check takes a transaction id, which a standby can't do.
+        if not server["in_recovery"] and await run.value(conn, "awa.was_restored"):
+            found.append(_RESTORED)
     return found
 
 

@@ -17,6 +17,7 @@ from awa.core.db.migrate import migrate
 from awa.core.errors import DatabaseError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from awa.embedded.postgres import Server
+from awa.monitoring.installation import examine
 from tests.fixtures.engine import Place, World
 
 TIMEOUT_S = 120
@@ -193,6 +194,13 @@ async def test_recovery_after_a_restore_happens_once(
     assert await there.fetch("SELECT awa.recover_after_restore()") == (False,)
     assert await there.fetch("SELECT awa.was_restored()") == (False,)
     await there.conn.close()
+
+
+async def test_doctor_reports_a_restore_until_it_is_repaired(world: World) -> None:
+    await world.conn.execute("UPDATE awa.ring SET system_identifier = 1")
+    assert "restored" in [finding.code for finding in await examine(world.conn)]
+    await migrate(world.conn)
+    assert "restored" not in [finding.code for finding in await examine(world.conn)]
 
 
 async def test_store_in_its_own_cluster_does_not_count_as_restored(world: World) -> None:

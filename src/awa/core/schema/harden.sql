@@ -22,6 +22,10 @@ BEGIN
                    'REVOKE ALL ON ALL SEQUENCES IN SCHEMA awa FROM %1$I;'
                    'REVOKE ALL ON ALL ROUTINES IN SCHEMA awa FROM %1$I;'
                    'GRANT USAGE ON SCHEMA awa TO %1$I', role_name);
+    -- A restore without privileges lets everybody call the functions that run as the owner.
+    FOR needed IN SELECT r.name FROM awa.rights_of('producer') r LOOP
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', needed.name);
+    END LOOP;
     FOR needed IN SELECT r.privilege, r.kind, string_agg(r.name, ', ') AS names
                     FROM awa.rights_of(purpose) r GROUP BY 1, 2 LOOP
         EXECUTE format('GRANT %s ON %s %s TO %I',
