@@ -126,7 +126,8 @@ async def test_operator_cannot_change_an_operation_without_a_trace(granted: str)
     async with as_role(granted, "jobs_operator") as client, client.connection() as conn:
         await client.insert(NOTHING, kind="a")
         assert await client.drain_queue("default") == 1
-        assert not may(granted, "operator", "UPDATE awa.batch_operations SET processed = 0")
+        for change in ("processed = 0", "started_at = now()", "retention_until = now()"):
+            assert not may(granted, "operator", f"UPDATE awa.batch_operations SET {change}")
         assert (await conn.execute("UPDATE awa.pending_items SET reason = 'x'")).rowcount == 0
         await conn.execute("""
             DELETE FROM awa.batch_operation_items;
@@ -151,6 +152,17 @@ async def test_operator_cannot_rewrite_the_limit_of_a_fleet_operation(granted: s
     assert not may(granted, "operator", "UPDATE awa.fleet_operations SET max_jobs = NULL")
     assert not may(granted, "operator", "DELETE FROM awa.fleet_operations")
     assert may(granted, "operator", "DELETE FROM awa.batch_operations")
+
+
+def test_stranger_cannot_disguise_its_lock_on_a_concurrency_key(granted: str) -> None:
+    with psycopg.connect(granted, autocommit=True) as owner:
+        owner.execute("ALTER ROLE jobs_viewer PASSWORD 'viewer'")
+        with psycopg.connect(granted, user="jobs_viewer", password="viewer") as holder:
+            holder.execute("SELECT pg_advisory_lock(4718, 1) FROM awa.ring")
+            assert owner.execute("SELECT class FROM awa.foreign_locks()").fetchall() == []
+            # Any role can get such a table lock from pg_get_viewdef.
+            owner.execute("REVOKE USAGE ON SCHEMA awa FROM jobs_viewer")
+            assert owner.execute("SELECT class FROM awa.foreign_locks()").fetchall() == [(4718,)]
 
 
 def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:

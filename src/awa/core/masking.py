@@ -48,6 +48,8 @@ DEFAULT_MASKED_KEYS: Final = (
     "apitoken",
     "clientsecret",
     "secretkey",
+    "sessiontoken",
+    "pgpassword",
 )
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")

@@ -36,6 +36,7 @@ def test_short_codes_and_joined_names_are_hidden_by_default() -> None:
             ("PIN", "otp_code", "sentryDsn", "accesstoken", "AUTHTOKEN", "apitoken"),
         )
     )
+    assert all(map(DEFAULT_MASK.hides, ("PGPASSWORD", "sessiontoken")))
     assert not any(map(DEFAULT_MASK.hides, ("shipping", "footprint", "a_" * 20_000)))
 
 
@@ -163,6 +164,13 @@ async def test_filters_parse_large_arguments_only_on_request(
         await world.conn.execute(
             "SELECT awa.submit_batch_operation('cancel', %s, '{}')", [json.dumps(include)]
         )
+
+
+async def test_metadata_that_is_large_only_as_text_is_left_out(
+    api: httpx.AsyncClient, world: World
+) -> None:
+    await world.conn.execute("SELECT awa.enqueue('a', metadata => %s)", ['{"a": 1e130000}'])
+    assert len((await api.get("/api/jobs")).raise_for_status().text) < 10_000
 
 
 async def test_metadata_that_is_huge_only_as_text_is_refused(world: World) -> None:

@@ -31,13 +31,14 @@ KEPT_COLUMNS: Final = ("unique_key", "route_key", "concurrency_key", "concurrenc
 # `unless_large(j.args, 64)` expands to the column, or to a placeholder if the value exceeds 64 KiB
 # times the transaction's awa.omit_large, if set. Only the stored size is known without reading a
 # value, and compression can shrink it 250 times, so compressed values have a lower limit.
+# Small values are also measured as text, because jsonb stores 1e100000 in a few bytes.
 # Instead of a number, `per_row` divides 4 MiB among the rows of a page.
 _UNLESS_LARGE = re.compile(r"\bunless_large\(([\w.]+), (\w+)\)")
 _PER_ROW = "least(64, 4096 / greatest(%(max_rows)s, 1))"
 _KIB = r"(SELECT nullif(current_setting('awa.omit_large', true), '')::int * \2)"
 _SIZE_CHECK = rf"""CASE WHEN CASE WHEN {_KIB} IS NULL THEN false
-        WHEN pg_column_compression(\1) IS NULL THEN pg_column_size(\1) > {_KIB} * 1024
-        WHEN pg_column_size(\1) > {_KIB} * 256 THEN true
+        WHEN pg_column_size(\1) > {_KIB} * 1024 THEN true
+        WHEN pg_column_compression(\1) IS NOT NULL AND pg_column_size(\1) > {_KIB} * 256 THEN true
         ELSE octet_length(\1::text) > {_KIB} * 1024 END
     THEN json_build_object('_awa_omitted', 'too large to show', 'stored_bytes', pg_column_size(\1))
     ELSE \1::json END"""

@@ -73,10 +73,13 @@ BEGIN
                           c.relname = 'bypassed_locks' AND t.mode = 'RowShareLock'
                      FROM held t JOIN pg_class c ON c.oid = t.relation
                     WHERE c.relnamespace = 'awa'::regnamespace)
-                 OR (h.classid <> 4718 AND EXISTS (
+                 OR EXISTS (
                    SELECT FROM pg_stat_get_activity(h.pid) a WHERE a.pid = h.pid AND NOT EXISTS (
                        SELECT FROM pg_roles r WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')
-                          AND has_table_privilege(r.oid, 'awa.bypassed_locks', 'UPDATE'))))));
+                          AND CASE h.classid
+                              WHEN 4718 THEN has_schema_privilege(r.oid, 'awa', 'USAGE')
+                              ELSE has_table_privilege(r.oid, 'awa.bypassed_locks', 'UPDATE')
+                              END))));
         EXIT WHEN seen = '{}' OR reading = 3;
         PERFORM pg_sleep(0.05);
     END LOOP;

@@ -77,7 +77,8 @@ CREATE OR REPLACE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_h
     FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.stamp_hold();
 
 CREATE OR REPLACE TRIGGER end_once
-    BEFORE UPDATE OF state, finalized_at, total_matched, processed, skipped, errored
+    BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed,
+                     skipped, errored
     ON awa.batch_operations FOR EACH ROW WHEN (old.finalized_at IS NOT NULL AND NOT awa.is_owner())
     EXECUTE FUNCTION awa.refuse_change();
 
