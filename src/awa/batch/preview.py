@@ -151,10 +151,11 @@ async def preview(
 async def _order_warnings(conn: Connection, found: Row) -> list[str]:
     queue, sources = found["spec"].get("queue"), list(found["breakdown"].get("queue", ()))
     if queue and await run.value(conn, "batch/splits_keys", {"queue": queue, "sources": sources}):
-        return [
+        warning = (
             f"The queue {queue} has a different number of shards. If these jobs have an ordering "
             "key, newer jobs with the same key may run before them."
-        ]
+        )
+        return [warning]
     return []
 
 

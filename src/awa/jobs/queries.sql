@@ -41,10 +41,10 @@ SELECT pg_notify('awa_ended', %(message)s)
 -- params: lock, unlock
 SELECT k.locked, k.unlocked, pg_current_xact_id()::text::bigint AS txid,
        pg_snapshot_xmin(pg_current_snapshot())::text::bigint AS oldest_txid
-  FROM (SELECT ARRAY(SELECT b FROM unnest(%(lock)s::int[]) b
+  FROM (SELECT ARRAY(SELECT b FROM pg_catalog.unnest(%(lock)s::int[]) b
                       WHERE pg_try_advisory_lock_shared(4721, b)) AS locked,
                ARRAY(SELECT pg_advisory_unlock_shared(4721, b)
-                       FROM unnest(%(unlock)s::int[]) b) AS unlocked OFFSET 0) k
+                       FROM pg_catalog.unnest(%(unlock)s::int[]) b) AS unlocked OFFSET 0) k
 
 
 -- name: awaited_jobs
@@ -53,7 +53,7 @@ SELECT k.locked, k.unlocked, pg_current_xact_id()::text::bigint AS txid,
 -- params: ids
 SELECT u.id AS awaited_id, j.state AS awaited_state, e.*,
        CASE WHEN j.state = 'completed' THEN awa.result_of(u.id) END AS result
-  FROM unnest(%(ids)s::bigint[]) u(id)
+  FROM pg_catalog.unnest(%(ids)s::bigint[]) u(id)
   LEFT JOIN LATERAL (SELECT * FROM awa.find_job(u.id) LIMIT 1) j ON true
   LEFT JOIN LATERAL (SELECT j.* WHERE j.state IN ('completed', 'failed', 'cancelled')) e ON true
 

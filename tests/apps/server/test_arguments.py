@@ -126,6 +126,11 @@ def test_job_commands_leave_out_large_arguments(awa: Awa) -> None:
     assert len(awa(*show, "--large-args").document["args"]["text"]) == 300_000
 
 
+def test_commands_print_no_terminal_escapes_of_others(awa: Awa) -> None:
+    assert awa("queue", "pause", "q", "--reason", "a\x1b[2Jb\x9b").code == 0
+    assert "a\ufffd[2Jb\ufffd" in awa("queue", "stats", "q").out
+
+
 async def test_python_reads_huge_arguments_only_on_request(
     client: AsyncClient, world: World
 ) -> None:

@@ -58,6 +58,17 @@ async def test_conversion_keeps_every_job(canonical: World) -> None:
     ]
 
 
+async def test_conversion_keeps_the_rights_of_roles(canonical: World) -> None:
+    await canonical.conn.execute("""
+        SELECT awa.grant_role('pg_monitor', 'viewer'), awa.grant_role('pg_checkpoint', 'viewer');
+        REVOKE USAGE ON SCHEMA awa FROM pg_checkpoint""")
+    await canonical.conn.execute(GONE)
+    await convert_to_lanes(canonical.conn, stale_s=STALE_S)
+    assert await canonical.fetch("""
+        SELECT has_table_privilege('pg_monitor', 'awa.jobs', 'SELECT'),
+               has_schema_privilege('pg_checkpoint', 'awa', 'USAGE')""") == (True, False)
+
+
 async def test_conversion_keeps_the_statistics_of_queues(canonical: World) -> None:
     await fill(canonical)
 

@@ -7,6 +7,7 @@ from typing import Any
 import psycopg
 import pytest
 
+from awa import AsyncClient
 from awa.core.db.reading import bounded
 from tests.conftest import STORAGE
 from tests.fixtures.commands import Awa
@@ -43,6 +44,19 @@ def test_worker_never_calls_functions_in_public(empty_database_url: str, bare: A
     newer(empty_database_url).run(str(PROGRAM), "use")
     for command in ("doctor", "storage status"):
         assert bare("--database-url", empty_database_url, *command.split()).code == 0
+
+
+async def test_client_reads_jobs_without_functions_in_public(
+    world: World, database_url: str
+) -> None:
+    (job,) = await world.enqueue()
+    await world.cancel([job])
+    for trap in (*TRAPS, "pg_column_size(json)"):
+        await world.conn.execute(f"CREATE FUNCTION public.{trap} {BODY}")
+    async with AsyncClient(database_url) as client:
+        assert (await client.get_job(job)).id == job
+        assert len(await client.list_jobs()) == 1
+        assert (await client.wait_job(job)).id == job
 
 
 def test_every_function_has_a_fixed_search_path_or_a_standard_body(rows: Rows) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from awa.core.db.pool import connection_string
 from awa.core.errors import DatabaseError, ValidationError
 from awa.toolkit.cli.options import (
     URL_VARIABLES,
@@ -120,3 +121,11 @@ def test_password_in_a_public_context_file_causes_a_warning(
         monkeypatch.delenv(name, raising=False)
     warn_if_password_is_exposed(Options())
     assert ("chmod 600" in caplog.text) == (":" in user)
+
+
+def test_password_with_an_at_sign_is_not_taken_for_a_host() -> None:
+    with pytest.raises(ValidationError) as refusal:
+        connection_string("postgresql://ann:a@hunter2@db.example/app")
+    assert "%40" in str(refusal.value.hint)
+    assert "hunter2" not in str(refusal.value)
+    assert connection_string("host=/home/ann@example/socket,@abstract")

@@ -2,7 +2,7 @@
 
 One transaction renames the old schema, creates a new one, copies everything and compares the
 counts. After an error, nothing has changed. Jobs keep their ids, positions, attempts and errors.
-Rights on the old tables must be granted again.
+Rights from `awa.grant_role` are kept. Others must be granted again.
 """
 
 from collections.abc import Callable
@@ -56,6 +56,7 @@ async def convert_to_lanes(
                 f"{_differing(before, after)}",
                 hint="nothing was changed; please report this with the numbers",
             )
+        await run.script(conn, "db/grant_again")
         await run.script(conn, "db/drop_aside")
     return _summary(after)
 

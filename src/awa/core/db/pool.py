@@ -57,6 +57,9 @@ def connection_string(url: str, *, application_name: str = "awa") -> str:
             "the database URL is invalid",
             hint="expected postgresql://user:password@host:5432/database",
         ) from error
+    # Connection errors name the host, which would contain the rest of the password.
+    if any("@" in host[1:] and host[0] != "/" for host in given.get("host", "").split(",")):
+        raise ValidationError("the database URL is invalid", hint="write @ in a password as %40")
     given.setdefault("connect_timeout", str(int(CONNECT_TIMEOUT_S)))
     given.setdefault("application_name", application_name)
     for name, value in SILENT_NETWORK.items():

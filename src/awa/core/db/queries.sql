@@ -74,6 +74,14 @@ SELECT j.state, j.queue, j.kind, count(*) AS jobs, coalesce(sum(j.attempt), 0)::
 DROP SCHEMA awa_canonical CASCADE
 
 
+-- name: grant_again
+-- Repeats the calls of awa.grant_role in the new schema. A role that was locked out stays out.
+SELECT awa.grant_role(g.name, g.purpose) FROM awa_canonical.granted_roles g
+ WHERE EXISTS (SELECT FROM pg_namespace n, aclexplode(n.nspacl) a
+                WHERE n.nspname = 'awa_canonical' AND a.grantee <> n.nspowner
+                  AND a.grantee = to_regrole(quote_ident(g.name)))
+
+
 -- name: in_the_way
 -- Returns the numbers of live runtimes, running jobs and active batch operations, which prevent a
 -- conversion.
@@ -247,9 +255,10 @@ SELECT clock_timestamp() AS now
 
 
 -- name: omit_large
--- Makes this transaction read jobs without their large arguments.
+-- Makes this transaction read jobs without their large arguments, and with a safe search_path.
 -- params: factor (of the limits; null: no limits)
-SELECT set_config('awa.omit_large', %(factor)s::int::text, true)
+SELECT set_config('awa.omit_large', %(factor)s::int::text, true),
+       set_config('search_path', 'pg_catalog, pg_temp', true) AS pinned
 
 
 -- name: unbound

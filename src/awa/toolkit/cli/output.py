@@ -4,6 +4,7 @@ The last JSON line is the result.
 """
 
 import logging
+import re
 import signal
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -12,8 +13,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from rich.console import Console, RenderableType
+from rich.console import Console, ConsoleOptions, RenderableType
 from rich.markup import escape
+from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
@@ -30,6 +32,7 @@ PLAIN_WIDTH: Final = 500
 
 ELASTIC_MIN_WIDTH: Final = 8
 GAP_WIDTH: Final = 2
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +49,16 @@ class Column:
     """May be shortened on a narrow terminal."""
 
 
+class _Console(Console):
+    """Replaces control characters, so that a stored text can't command the reader's terminal."""
+
+    def render(
+        self, renderable: RenderableType, options: ConsoleOptions | None = None
+    ) -> Iterable[Segment]:
+        for part in super().render(renderable, options):
+            yield part if part.control else Segment(_CONTROL.sub("\ufffd", part.text), part.style)
+
+
 class Output:
     """Writes the output of a command."""
 
@@ -56,7 +69,7 @@ class Output:
         self.is_terminal = sys.stdout.isatty() and not as_json
         self.can_ask = self.is_terminal and sys.stdin.isatty()
         width = None if sys.stdout.isatty() else PLAIN_WIDTH
-        self.console = Console(file=sys.stdout, width=width, highlight=False, soft_wrap=False)
+        self.console = _Console(file=sys.stdout, width=width, highlight=False, soft_wrap=False)
 
     @property
     def label(self) -> str:
