@@ -109,3 +109,10 @@ def test_token_file_that_others_can_access_causes_a_warning(
     file.chmod(mode)
     assert tokens_from_environment({"AWA_API_TOKENS_FILE": str(file)})
     assert (f"chmod 600 {file}" in caplog.text) == warns
+
+
+@pytest.mark.parametrize("short", ["", "admin"])
+def test_short_token_is_refused_even_if_its_hash_is_listed(short: str) -> None:
+    table = parse_tokens([f"deploy:admin:sha256:{hash_token(short).hex()}"])
+    with pytest.raises(Unauthorized):
+        table.find(short.ljust(20))

@@ -89,7 +89,8 @@ class TokenTable:
         for token in self.tokens:
             if hmac.compare_digest(token.digest, digest):
                 found = token
-        if found is None:
+        # A listed hash may be that of a short token, or of an unset variable.
+        if found is None or len(presented.strip()) < TOKEN_MIN_CHARS:
             raise Unauthorized(
                 "the API token is unknown",
                 hint="ask the administrator of this server for a token",
