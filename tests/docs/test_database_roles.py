@@ -231,7 +231,8 @@ def test_runtime_has_the_rights_for_every_statement(granted: str) -> None:
             except psycopg.Error as error:
                 results[error.sqlstate].append(name)
     assert len(results["planned"]) > 100
-    assert sorted(results["42501"]) == ["db/note_objects", "db/record"]  # used by migrations
+    of_migrations = ["db/note_objects", "db/record", "fleet/record_members"]
+    assert sorted(results["42501"]) == of_migrations
 
 
 async def test_owner_needs_no_superuser(roles: None, empty_database_url: str) -> None:
@@ -364,3 +365,9 @@ async def test_viewer_can_read_but_not_change_anything(granted: str) -> None:
             await client.set_priority(1, filter=FILTER)
         with pytest.raises(awa.DatabaseError, match=r"awa\.plan_secret"):
             await client.set_priority(1, filter=FILTER, plan_token="x")
+
+
+def test_all_roles_read_the_names_of_the_fleet_and_none_changes_them(granted: str) -> None:
+    for purpose in PURPOSES:
+        assert may(granted, purpose, "SELECT awa.fleet_names()")
+        assert not may(granted, purpose, "DELETE FROM awa.fleet_members")

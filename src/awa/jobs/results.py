@@ -41,7 +41,14 @@ class ResultMethods(ClientBase):
         if timeout is not None and not (type(timeout) in (int, float) and timeout >= 0):
             raise invalid_field("timeout", f"expected 0 or more seconds, or None, got {timeout!r}")
         await self.open()
-        return await self._waiters.wait(job_id, timeout)
+        ended = await self._waiters.wait(job_id, timeout)
+        if isinstance(job, Job) and _has_taken_id(ended, job):
+            raise NotFound(
+                f"job {job_id} was lost, and another job has its id now",
+                hint="this can happen after a restore or a failover; enqueue it again",
+                details={"id_reused": True},
+            )
+        return ended
 
     async def result(
         self,
@@ -55,7 +62,9 @@ class ResultMethods(ClientBase):
         """
         try:
             ended = await self.wait_job(job, timeout)
-        except NotFound:  # a result may be kept longer than its job
+        except NotFound as missing:  # a result may be kept longer than its job
+            if "id_reused" in (missing.details or {}):
+                raise
             async with self.connection() as conn:
                 if (kept := await run.value(conn, "awa.result_of", {"id": _id_of(job)})) is None:
                     raise
@@ -79,3 +88,10 @@ class ResultMethods(ClientBase):
 
 def _id_of(job: Job[Any] | int) -> int:
     return job.id if isinstance(job, Job) else check_job_id(job, field="job")
+
+
+def _has_taken_id(stored: Job[Any], job: Job[Any]) -> bool:
+    """Return whether `stored` is a newer job than `job`, as far as the time of `job` is known."""
+    # Django without USE_TZ drops the time zone, and a duplicate may not have its holder's time.
+    is_known = job.created_at.tzinfo is not None and job.insertion in (None, "inserted")
+    return is_known and stored.created_at.timestamp() > job.created_at.timestamp()

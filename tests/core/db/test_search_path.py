@@ -88,12 +88,13 @@ def test_standard_bodies_are_inlined(rows: Rows, query: str, function: str) -> N
     assert function not in str(rows(f"EXPLAIN VERBOSE {query}"))
 
 
-def test_only_enqueue_functions_run_as_the_owner_and_need_a_grant(rows: Rows) -> None:
+def test_only_functions_for_producers_run_as_the_owner_and_need_a_grant(rows: Rows) -> None:
     """Producers get the right to execute all of these."""
     found = rows(
         f"SELECT proname, has_function_privilege('public', oid, 'EXECUTE') {ROUTINES} AND prosecdef"
     )
-    assert sorted(found) == [("enqueue", False), ("enqueue_alike", False), ("enqueue_many", False)]
+    names = ("enqueue", "enqueue_alike", "enqueue_many", "fleet_names")
+    assert sorted(found) == [(name, False) for name in names]
 
 
 @pytest.mark.parametrize("role", ["PUBLIC", "pg_monitor"])

@@ -133,7 +133,8 @@ class FunctionTask(Draftable, Generic[P, R]):
     def draft(self, /, *args: Any, **kwargs: Any) -> Draft[Arguments]:
         """Return a call without enqueueing it, for schedules, follow-ups and `insert_many`."""
         if self._place:
-            raise invalid_field("key", "can't be part of a draft", hint="pass it to insert_many")
+            field = "database" if self._place["key"] is None else "key"
+            raise invalid_field(field, "can't be part of a draft", hint="pass it to insert_many")
         return self._call(args, kwargs, self._options_now())
 
     @overload

@@ -104,7 +104,7 @@ class FleetAdministration(FleetBase):
 
         Other databases may use the same unique key for other jobs. Use their clients for those.
         """
-        return await self._home.cancel_by_unique_key(*args, **named)
+        return await (await self._home()).cancel_by_unique_key(*args, **named)
 
     async def dlq_page(self, *, limit: int = 50, **given: Any) -> tuple[Listed[Row], str | None]:
         """Return dead letters with their `database`, newest first, and the next cursor."""

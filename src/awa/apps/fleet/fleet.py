@@ -47,6 +47,7 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
         repeated. Raises Conflict if two databases have the same number.
         """
         self._numbers.clear()  # they may be wrong if this fails
+        self._names.clear()
         found = await nodes.migrate_all(self._connections, storage)
         self._numbers.update({name: one["node"] for name, one in found.items()})
         return list(dict.fromkeys(name for one in found.values() for name in one["applied"]))

@@ -15,7 +15,6 @@ from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.engine.change import check_job_id
 from awa.core.errors import DatabaseError, invalid_field
 from awa.core.fleet import nodes
-from awa.core.fleet.gather import gather
 from awa.core.fleet.placement import Key, KeyMoved, Place
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
@@ -31,13 +30,15 @@ AVOID_S: Final = 30.0
 _RELATED: Final = DEPENDENT | {"ordering_key"}
 
 
-def _by_id(method: F, parameter: str = "job_id") -> F:
+def _by_id(method: F, *, waits: bool = False) -> F:
     """Run a method of the client in the database of the job, or in the one named by `database`."""
 
     @wraps(method)
     async def routed(self: FleetJobs, *args: Any, database: str | None = None, **named: Any) -> Any:
-        job, *rest = args or (named.pop(parameter, None),)
+        job, *rest = args or (named.pop("job" if waits else "job_id", None),)
         name = await self.database_of(job) if database is None else database
+        if waits:  # also through an outage
+            return await method(self[name], job, *rest, **named)
         job_id = job.id if isinstance(job, Job) else job
         return await method(await self._responding(name), job_id, *rest, **named)
 
@@ -56,8 +57,8 @@ class FleetJobs(FleetBase):
     reschedule_job = _by_id(AsyncClient.reschedule_job)
     move_job = _by_id(AsyncClient.move_job)
     retry_from_dlq = _by_id(AsyncClient.retry_from_dlq)
-    wait_job = _by_id(AsyncClient.wait_job, "job")
-    result = _by_id(AsyncClient.result, "job")
+    wait_job = _by_id(AsyncClient.wait_job, waits=True)
+    result = _by_id(AsyncClient.result, waits=True)
 
     async def insert(
         self,
@@ -129,11 +130,12 @@ class FleetJobs(FleetBase):
             return next(iter(self.databases))
         node = nodes.node_of(job.id if isinstance(job, Job) else check_job_id(job))
         if node is not None and node not in self._numbers.values():
-            found = await gather(self._connections, lambda _, conn: nodes.node_number(conn))
-            self._numbers.update(found.results)
+            self._numbers.update(await self._ask(nodes.node_number))
         owners = [name for name, number in self._numbers.items() if number == node]
         if node is not None and len(owners) == 1:
             return owners[0]
+        if node is not None and not owners and node in await self._names_by_node():
+            return self._names[node]  # it may be down
         return await nodes.locate(self._connections, job)
 
     async def list_jobs(self, *, limit: int = PAGE_DEFAULT_ROWS, **given: Any) -> Listed[Job[Any]]:
@@ -182,7 +184,7 @@ class FleetJobs(FleetBase):
     async def _any(self, options: Iterable[str]) -> AsyncClient:
         """Choose a database for jobs without a key that have these options."""
         if not _RELATED.isdisjoint(options):
-            return self._home
+            return await self._home()
         avoided, now_s = self._avoided_until_s, monotonic()
         *names, last = sorted(avoided, key=lambda name: (avoided[name] > now_s, random.random()))
         for name in names:

@@ -18,8 +18,9 @@ from awa.core.checks import APP_DEFAULT
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.pool import Pool, connect_like, connection, make_pool
 from awa.core.db.run import Connection
+from awa.core.db.silence import ServerWatch
 from awa.core.errors import AwaError, NoDatabase, ValidationError, invalid_field
-from awa.core.fleet import config
+from awa.core.fleet import config, nodes
 from awa.core.fleet.gather import (
     Databases,
     Gathered,
@@ -45,6 +46,7 @@ class Member(AsyncClient):
     """The client of one database. It reports an outage at once, with the database's name."""
 
     name: str
+    probe_after_s: float | None = None  # when a waiting statement checks that the server responds
 
     @cached_property
     def pool(self) -> Pool:
@@ -81,11 +83,20 @@ class Member(AsyncClient):
         """Yield a connection of the pool in autocommit mode."""
         if not self._opened:
             await self.open()
+        watch = None
         try:
             async with self._borrow() as conn:
-                yield conn
+                if self.probe_after_s is not None:
+                    watch = ServerWatch(conn, str(self.pool.conninfo), self.probe_after_s)
+                try:
+                    yield conn
+                finally:
+                    if watch is not None:
+                        watch.stop()
         except AwaError as error:
             if is_lost_connection(error):
+                if watch is not None and watch.has_given_up:
+                    error.message = "no response; the last statement may still take effect"
                 with_name(self.name, error)
             raise
 
@@ -195,6 +206,8 @@ class FleetBase(AsyncClient):
         member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
         member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
         member._closed = self._closed
+        if len(self._urls or ()) > 1:
+            member.probe_after_s = self.settings.fleet_timeout_s
         return member
 
     @cached_property
@@ -212,9 +225,33 @@ class FleetBase(AsyncClient):
         return Placement(self._connections, self._citus_table, self._rule)
 
     @cached_property
-    def _home(self) -> AsyncClient:
-        """The client for jobs that have no key to place them, but depend on each other."""
-        return self.databases[rendezvous(self.databases, "")]
+    def _names(self) -> dict[int, str]:
+        return {}
+
+    async def _names_by_node(self) -> dict[int, str]:
+        """Return the names that `migrate` has recorded. Each database knows all of them."""
+        if not self._names:
+            for own in (await self._ask(nodes.members)).values():
+                self._names.update({n: name for n, name in own.items() if name in self.databases})
+        return self._names
+
+    async def _home(self) -> AsyncClient:
+        """Return the client for jobs that have no key to place them, but depend on each other."""
+        names = await self._names_by_node() if len(self.databases) > 1 else {}
+        return self.databases[names[min(names)] if names else rendezvous(self.databases, "")]
+
+    async def _ask(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
+        """Read from the databases that respond soon. Raises an error if none responds."""
+
+        async def one(name: str) -> T:
+            async with responsive(self._connections[name]) as conn:
+                return await read(conn)
+
+        attempts = {name: asyncio.create_task(one(name)) for name in self.databases}
+        try:
+            return (await first_successes(attempts)).results
+        finally:
+            await end_tasks(list(attempts.values()), 0.0)
 
     async def _responding(self, name: str) -> AsyncClient:
         """Return the client of a database after it has responded."""

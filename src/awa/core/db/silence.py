@@ -80,6 +80,44 @@ async def _is_lost(conn: Connection, probe: Connection, suspected_s: float) -> b
     )
 
 
+class ServerWatch:
+    """Disconnects a waiting connection if its server doesn't respond to a new one either."""
+
+    def __init__(self, conn: Connection, conninfo: str, interval_s: float) -> None:
+        self.has_given_up = False
+        self._conn, self._conninfo, self._interval_s = conn, conninfo, interval_s
+        # Most connections are returned before this, and a timer costs less than a task.
+        self._pending: asyncio.TimerHandle | asyncio.Task[None]
+        self._pending = asyncio.get_running_loop().call_later(interval_s, self._start)
+
+    def stop(self) -> None:
+        """Stop watching."""
+        self._pending.cancel()
+
+    def _start(self) -> None:
+        self._pending = asyncio.create_task(self._run(), name="awa-server-watch")
+
+    async def _run(self) -> None:
+        while True:
+            if _is_waiting(self._conn) and await self._times_out() and _is_waiting(self._conn):
+                self.has_given_up = True
+                _disconnect(self._conn)
+                return
+            await asyncio.sleep(self._interval_s)
+
+    async def _times_out(self) -> bool:
+        try:
+            await (await psycopg.AsyncConnection.connect(self._conninfo)).close()
+        except psycopg.Error as problem:  # a refusal, such as "too many clients", is a response
+            return isinstance(problem, psycopg.errors.ConnectionTimeout)
+        return False
+
+
+def _is_waiting(conn: Connection) -> bool:
+    is_busy = not conn.closed and conn.lock.locked() and bool(conn.pgconn.is_busy())
+    return is_busy and not has_input(conn)
+
+
 def _session(conn: Connection) -> dict[str, float | None]:
     return {"pid": conn.info.backend_pid, "start_s": backend_start_s.get(conn)}
 
@@ -128,8 +166,7 @@ def has_input(conn: Connection) -> bool:
 
 def _silent_s(conn: Connection) -> float:
     """Return how long a connection has waited without any traffic, or 0 if that is unknown."""
-    waits = not conn.closed and conn.lock.locked() and conn.pgconn.is_busy()
-    if sys.platform == "linux" and waits and not has_input(conn):
+    if sys.platform == "linux" and _is_waiting(conn):
         with suppress(OSError), _socket_of(conn) as sock:  # a Unix socket
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA.size)
             return float(min(_LAST_DATA.unpack(info))) / 1000

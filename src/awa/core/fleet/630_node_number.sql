@@ -23,3 +23,10 @@ BEGIN
     END IF;
     RETURN node;
 END $$;
+
+-- Returns the node numbers that the fleet has used, with the names of their databases. Producers
+-- need them to place jobs, and have no rights on tables.
+CREATE OR REPLACE FUNCTION awa.fleet_names() RETURNS TABLE (node int, name text)
+LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
+    SELECT m.node, m.name FROM awa.fleet_members m;
+$$;

@@ -94,6 +94,7 @@ def with_name(name: str, error: AwaError) -> AwaError:
         error.details = {**(error.details or {}), "database": name}
         if not isinstance(error, ValidationError):
             error.message = f"database {name}: {error.message}"
+            error.args = (error.message, *error.args[1:])
     return error
 
 

@@ -29,6 +29,11 @@ async def node_number(conn: Connection) -> int | None:
     return number
 
 
+async def members(conn: Connection) -> dict[int, str]:
+    """Return the names by node number, including those of databases that have left the fleet."""
+    return {row["node"]: row["name"] for row in await run.rows(conn, "awa.fleet_names")}
+
+
 async def migrate_all(
     databases: Databases,
     storage: Storage | None = None,
@@ -52,15 +57,43 @@ async def migrate_all(
             raise
         if on_migrated is not None:
             on_migrated(name, applied[name])
-    # Sorted, so that programs that migrate at the same time choose the same numbers.
-    for name in sorted(name for name in numbers if numbers[name] is None):
-        free = min(set(range(FLEET_MAX_DATABASES)) - set(numbers.values()))
-        with named_errors(name):
-            async with responsive(databases[name]) as conn:
-                numbers[name] = await run.value(conn, "fleet/join", {"node": free})
-    if (error_found := duplicate(numbers)) is not None:
-        raise error_found
+    await _join(databases, numbers)
     return {name: {"applied": applied[name], "node": numbers[name]} for name in databases}
+
+
+async def _join(databases: Databases, numbers: dict[str, int | None]) -> None:
+    """Fill in the missing `numbers`, and record all of them in every database."""
+    recorded = (await gather(databases, lambda _, conn: members(conn))).check_all().results
+    used = {node: name for own in recorded.values() for node, name in own.items()}
+    found = await gather(databases, lambda _, conn: run.value(conn, "fleet/is_unused"))
+    is_unused = found.check_all().results
+    # The lowest number gets the unique jobs without a key, so a database with jobs comes first.
+    # The order is fixed, so that programs that migrate at the same time choose the same numbers.
+    for _, name in sorted((is_unused[name], name) for name in numbers if numbers[name] is None):
+        free = set(range(FLEET_MAX_DATABASES)).difference(numbers.values(), used)
+        with named_errors(name):
+            if not free:
+                raise Conflict(
+                    "all node numbers have been used",
+                    hint="reuse that of a removed database: SELECT awa.set_node_number(…)",
+                )
+            async with responsive(databases[name]) as conn:
+                numbers[name] = await run.value(conn, "fleet/join", {"node": min(free)})
+    if (error := duplicate(numbers)) is not None:
+        raise error
+    present = {node: name for name, node in numbers.items() if node is not None}
+    for node, name in present.items():
+        if (before := recorded[name].get(node, name)) != name and before in databases:
+            raise Conflict(
+                f"the database {name} joined the fleet as {before}",
+                hint="check whether the URLs are swapped; if they are right, run there: "
+                "DELETE FROM awa.fleet_members",
+            )
+    used |= present
+    rows = {"nodes": list(used), "names": list(used.values())}
+    outdated = {name: borrow for name, borrow in databases.items() if recorded[name] != used}
+    stored = await gather(outdated, lambda _, conn: run.count(conn, "fleet/record_members", rows))
+    stored.check_all()
 
 
 def duplicate(numbers: Numbers) -> Conflict | None:

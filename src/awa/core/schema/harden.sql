@@ -41,7 +41,8 @@ CREATE OR REPLACE FUNCTION awa.rights_of(p_purpose text)
 RETURNS TABLE (privilege text, kind text, name text)
 LANGUAGE sql VOLATILE AS $$
     SELECT 'EXECUTE', 'FUNCTION', p.oid::regprocedure::text FROM pg_proc p
-     WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef AND p_purpose <> 'viewer'
+     WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef
+       AND (p_purpose <> 'viewer' OR p.proname = 'fleet_names')
     UNION ALL
     SELECT unnest(CASE
                WHEN c.relname = 'plan_secret' AND p_purpose = 'viewer' THEN '{}'
@@ -49,7 +50,8 @@ LANGUAGE sql VOLATILE AS $$
                                                ('batch_operation_items', 'operator'))
                    THEN '{SELECT,INSERT,DELETE}'
                WHEN p_purpose = 'viewer' OR c.relname IN
-                    ('schema_migrations', 'schema_objects', 'granted_roles', 'plan_secret')
+                    ('schema_migrations', 'schema_objects', 'granted_roles', 'plan_secret',
+                     'fleet_members')
                    THEN '{SELECT}'
                WHEN c.relkind = 'v' THEN '{SELECT,UPDATE}'  -- to lock rows
                WHEN c.relkind = 'S' THEN '{SELECT,USAGE}'

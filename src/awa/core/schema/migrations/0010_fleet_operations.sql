@@ -5,3 +5,9 @@ CREATE TABLE awa.fleet_operations (
     left_out     text[] NOT NULL,  -- those whose part is known not to be submitted
     max_jobs     bigint            -- of all parts together
 );
+
+-- Every node number that the fleet has used. `awa migrate` writes the same rows to each database.
+CREATE TABLE awa.fleet_members (
+    node int PRIMARY KEY,
+    name text NOT NULL
+);
