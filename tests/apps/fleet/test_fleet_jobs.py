@@ -14,7 +14,7 @@ from awa.core.fleet import gather
 from awa.core.fleet.config import configured_databases
 from awa.core.fleet.placement import rendezvous
 from awa.testing import use_database
-from tests.apps.fleet.conftest import PATIENT, Line, Mail, fill, sql
+from tests.apps.fleet.conftest import PATIENT, Line, Mail, fill, sql, until
 
 EU, US = "postgresql://a:1,b:2/eu?sslmode=require", "postgresql://ada:hunter2@b/us"
 # The catalog of Citus, with one shard for each table.
@@ -264,3 +264,19 @@ async def test_id_is_ambiguous_after_a_duplicate_node_number_was_found(
         await getattr(fleet, refused)()
     with pytest.raises(awa.Conflict, match="each have a job"):
         await fleet.cancel(other.id)
+
+
+@pytest.mark.parametrize("was_a_node", [True, False])
+async def test_database_outside_the_citus_cluster_does_not_decide(
+    fleet: awa.Fleet, line: Line, was_a_node: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.core.fleet.placement.DETECT_WAIT_S", 60.0)
+    await sql(fleet["us"], CITUS.format(2))
+    if was_a_node:
+        await sql(fleet["eu"], CITUS.format(0) + "; DELETE FROM pg_dist_partition")
+    key = next(key for key in "123456789" if rendezvous(fleet.databases, key) == "eu")
+    line.silence()
+    placing = asyncio.create_task(fleet.database_for(key))
+    await until(lambda: fleet._placement._groups)
+    line.repair()
+    assert await placing == "us"

@@ -19,6 +19,8 @@ from awa.core.fleet.gather import Databases, Gathered, gather
 Key: TypeAlias = str | int | UUID
 
 CACHE_MAX_KEYS: Final = 100_000
+# After a database without Citus has responded, the others have this long to report Citus.
+DETECT_WAIT_S: Final = 1.0
 _NAME_TABLE: Final = 'name the table that is distributed by the key: Fleet(…, citus_table="orders")'
 
 
@@ -60,6 +62,7 @@ class Placement:
         self._places: OrderedDict[str, Place] = OrderedDict()
         self._groups: dict[str, int | None] = {}  # None without Citus
         self._probes: dict[asyncio.AbstractEventLoop, dict[str, asyncio.Task[Gathered[None]]]] = {}
+        self._has_waited = False
 
     async def of(self, key: Key) -> Place:
         """Return the last known place of a key."""
@@ -102,6 +105,11 @@ class Placement:
         if len(self._databases) == 1 and self._table is None:
             return False
         await self._probe(until=lambda: bool(self._groups))
+        if not self._has_waited and set(self._groups.values()) == {None}:
+            probes = for_this_loop(self._probes, dict).values()
+            if probes:
+                await asyncio.wait(probes, timeout=DETECT_WAIT_S)
+            self._has_waited = True
         found = any(group is not None for group in self._groups.values())
         if self._table is not None and not found:
             raise invalid_field("citus_table", "the databases don't have the extension citus")
@@ -129,6 +137,8 @@ class Placement:
     async def _read_group(self, name: str, conn: Connection) -> None:
         has_citus = await run.value(conn, "fleet/has_citus")
         self._groups[name] = await run.value(conn, "fleet/citus_group") if has_citus else None
+        if has_citus:  # keys may have been hashed before this response
+            self._places = OrderedDict(p for p in self._places.items() if p[1].shard is not None)
 
     async def _ask_citus(self, key: str) -> Place | None:
         shards = await self._shards(key)
@@ -148,19 +158,23 @@ class Placement:
         )
 
     async def _shards(self, key: str) -> list[Row]:
-        """Ask one node after the other until one responds. All of them know every shard."""
+        """Ask one node after the other until one knows a shard. A removed node knows none."""
         params = {"key": key, "table": self._table}
         errors: dict[str, AwaError] = {}
-        for name in dict.fromkeys([*self._groups, *self._databases]):
+        known_first = dict.fromkeys([*self._groups, *self._databases])
+        names = [name for name in known_first if self._groups.get(name, 0) is not None]
+        for name in names:
             found = await gather(
                 {name: self._databases[name]},
                 lambda _, conn: run.rows(conn, "fleet/citus_shards", params),
             )
-            if found.results:
+            if found.results.get(name):
                 return found.results[name]
-            if is_unstorable(error := found.errors[name]):
+            if (error := found.errors.get(name)) and is_unstorable(error):
                 raise invalid_field("key", error.message, hint=None if self._table else _NAME_TABLE)
-            errors[name] = error
+            errors |= found.errors
             if name in self._groups:
                 self._groups[name] = self._groups.pop(name)  # ask it last from now on
+        if len(errors) < len(names):
+            return []
         raise next(iter(errors.values()))
