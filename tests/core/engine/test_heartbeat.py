@@ -147,3 +147,16 @@ async def test_heartbeat_records_thousands_of_long_attempts_in_one_call(world: W
     assert beat.lost == []
     assert work.rows < BEAT_MAX_ROWS * LONG_ATTEMPTS
     assert await world.fetch("SELECT count(*) FROM awa.attempts") == (LONG_ATTEMPTS,)
+
+
+@pytest.mark.lanes
+async def test_heartbeat_does_not_scan_the_lane_for_each_attempt(world: World) -> None:
+    await world.enqueue(13_000)
+    held = await world.claim(1)
+    for _ in range(8):  # PostgreSQL may keep a plan after five calls
+        await world.heartbeat(held)
+    for _ in range(20):
+        held += await world.claim(10)
+    async with counted(world.conn) as work:
+        await world.heartbeat(held)
+    assert work.rows < BEAT_MAX_ROWS * len(held)

@@ -26,7 +26,11 @@ BEGIN
            o.claimed_at, now_, p_timeout_s,
            now_ + make_interval(secs => p_timeout_s)
       FROM awa.own_positions(p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq]) o
-      JOIN awa.ready_entries r ON r.slot = o.slot AND r.lane_id = o.lane_id AND r.lane_seq = p_seq
+      -- The range condition and ORDER BY force an index scan, as in awa.finish_variously.
+     CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                          WHERE e.slot = o.slot AND e.lane_id = o.lane_id
+                            AND e.lane_seq >= p_seq AND e.lane_seq < p_seq + 1
+                          ORDER BY e.lane_seq LIMIT 1) r
       JOIN awa.lanes l ON l.lane_id = o.lane_id
     RETURNING c.callback_id, c.registered_at, c.expires_at;
 END $$;

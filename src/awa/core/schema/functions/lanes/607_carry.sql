@@ -38,7 +38,11 @@ BEGIN
            r.attempt, r.max_attempts,
            r.route_shard, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
       FROM unnest(lanes, seqs) u(lane_id, seq)
-      JOIN awa.ready_entries r ON r.slot = p_slot AND r.lane_id = u.lane_id AND r.lane_seq = u.seq;
+      -- The range condition and ORDER BY force an index scan, as in awa.finish_variously.
+     CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                          WHERE e.slot = p_slot AND e.lane_id = u.lane_id
+                            AND e.lane_seq >= u.seq AND e.lane_seq < u.seq + 1
+                          ORDER BY e.lane_seq LIMIT 1) r;
     INSERT INTO awa.lane_claims
            (claim_no, cursor, claimed_at, deadline_at, total, runtime_id, lane_id, jobs, slot, seqs,
             seen, owed, keyed)
