@@ -528,6 +528,10 @@ CREATE TABLE awa.dlq_entries (
     fingerprint text NOT NULL,
     error text
 );
+CREATE TABLE awa.fleet_members (
+    node integer NOT NULL,
+    name text NOT NULL
+);
 CREATE TABLE awa.fleet_operations (
     operation_id uuid NOT NULL,
     databases text[] NOT NULL,
@@ -1046,6 +1050,8 @@ ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.finished_jobs
     ADD CONSTRAINT finished_jobs_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.fleet_members
+    ADD CONSTRAINT fleet_members_pkey PRIMARY KEY (node);
 ALTER TABLE ONLY awa.fleet_operations
     ADD CONSTRAINT fleet_operations_pkey PRIMARY KEY (operation_id);
 ALTER TABLE ONLY awa.granted_roles
@@ -1133,7 +1139,7 @@ CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_log
 CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER end_once BEFORE UPDATE OF state, finalized_at, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
