@@ -134,3 +134,13 @@ def test_finished_operation_is_not_listed_as_running_during_an_outage(
 
 def test_worker_check_refuses_to_check_one_database(bare: Awa) -> None:
     assert bare("worker", "check", "--database", "eu").code == 2
+
+
+def test_command_notes_that_a_url_overrides_the_fleet(
+    bare: Awa, database_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "context").write_text(f'[databases]\neu = "{database_url}"')
+    monkeypatch.setenv("AWA_CONTEXT", str(tmp_path / "context"))
+    assert bare("queue", "list").err == ""
+    monkeypatch.setenv("DATABASE_URL", database_url)
+    assert "--database all" in bare("queue", "list").err

@@ -280,3 +280,17 @@ async def test_database_outside_the_citus_cluster_does_not_decide(
     await until(lambda: fleet._placement._groups)
     line.repair()
     assert await placing == "us"
+
+
+@pytest.mark.parametrize("fault", ["no schema", "read-only"])
+async def test_jobs_without_a_key_avoid_a_database_that_refuses_them(
+    urls: dict[str, str], fault: str
+) -> None:
+    if fault == "read-only":
+        urls["us"] += " options=-cdefault_transaction_read_only=on"
+    async with awa.Fleet(urls, settings=PATIENT) as fleet:
+        if fault == "no schema":
+            await sql(fleet["us"], "ALTER SCHEMA awa RENAME TO gone")
+        for _ in range(20):
+            await fleet.insert(Mail())
+        assert await sql(fleet["eu"], "SELECT count(*) FROM awa.jobs") == 20

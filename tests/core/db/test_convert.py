@@ -140,3 +140,10 @@ async def test_different_counts_roll_the_conversion_back(
     assert await rows(canonical) == before
     assert await storage_of(canonical.conn) == "canonical"
     await check_schema(canonical.conn)
+
+
+async def test_conversion_does_not_drop_a_view_of_the_application(canonical: World) -> None:
+    await canonical.conn.execute(GONE)
+    await canonical.conn.execute("CREATE VIEW public.backlog AS SELECT id FROM awa.jobs")
+    with pytest.raises(Conflict, match="backlog"):
+        await convert_to_lanes(canonical.conn, stale_s=STALE_S)

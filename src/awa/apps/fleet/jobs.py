@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property, wraps
 from time import monotonic
@@ -12,9 +12,11 @@ from typing import Any, Final, TypeVar, Unpack
 from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.members import FleetBase, Listed, log
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.db.errors import sqlstate
 from awa.core.engine.change import check_job_id
-from awa.core.errors import DatabaseError, invalid_field
+from awa.core.errors import DatabaseError, SchemaNotMigrated, invalid_field
 from awa.core.fleet import nodes
+from awa.core.fleet.gather import with_name
 from awa.core.fleet.placement import Key, KeyMoved, Place
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
@@ -27,6 +29,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 PLACE_MAX_ATTEMPTS: Final = 3
 # How long jobs without a key avoid a database that didn't respond.
 AVOID_S: Final = 30.0
+# read_only_sql_transaction and insufficient_privilege
+_REFUSALS: Final = frozenset({"25006", "42501"})
 _RELATED: Final = DEPENDENT | {"ordering_key"}
 
 
@@ -73,10 +77,10 @@ class FleetJobs(FleetBase):
         Without either, any reachable database gets it. But jobs with a unique, ordering or
         concurrency key then all go to one database, because these keys hold per database.
         """
-        member = await self._target(key, database) or await self._any(
-            prepare(args, check_options(options), self.tasks).options
-        )
-        return await member.insert(args, **options)
+        if (member := await self._target(key, database)) is not None:
+            return await member.insert(args, **options)
+        used = prepare(args, check_options(options), self.tasks).options
+        return await self._anywhere(used, lambda member: member.insert(args, **options))
 
     async def insert_many(
         self,
@@ -92,7 +96,8 @@ class FleetJobs(FleetBase):
             jobs, checked = list(jobs), check_options(options)
             alike = prepare_alike(jobs, checked, self.tasks)
             each = [] if alike else prepare_many(jobs, checked, self.tasks)
-            member = await self._any(alike[0] if alike else {n for j in each for n in j.options})
+            used = alike[0] if alike else {name for job in each for name in job.options}
+            return await self._anywhere(used, lambda member: member.insert_many(jobs, **options))
         return await member.insert_many(jobs, **options)
 
     @asynccontextmanager
@@ -181,19 +186,26 @@ class FleetJobs(FleetBase):
             return self.databases[(await self._place(key)).database]
         return next(iter(self.databases.values())) if len(self.databases) == 1 else None
 
-    async def _any(self, options: Iterable[str]) -> AsyncClient:
-        """Choose a database for jobs without a key that have these options."""
+    async def _anywhere(
+        self, options: Iterable[str], insert: Callable[[AsyncClient], Awaitable[A]]
+    ) -> A:
+        """Insert jobs that have these options and no key into a database that accepts them."""
         if not _RELATED.isdisjoint(options):
-            return await self._home()
+            return await insert(await self._home())
         avoided, now_s = self._avoided_until_s, monotonic()
         *names, last = sorted(avoided, key=lambda name: (avoided[name] > now_s, random.random()))
         for name in names:
+            member = None
             try:
-                return await self._responding(name)
-            except DatabaseError as error:
+                member = await self._responding(name)
+                return await insert(member)
+            except (DatabaseError, SchemaNotMigrated) as error:
+                refused = isinstance(error, SchemaNotMigrated) or sqlstate(error) in _REFUSALS
+                if member is not None and not refused:
+                    raise  # the jobs may have been stored
                 avoided[name] = monotonic() + AVOID_S
-                log.warning("jobs without a key avoid %s", error.message)
-        return await self._responding(last)
+                log.warning("jobs without a key avoid %s", with_name(name, error).message)
+        return await insert(await self._responding(last))
 
     def _twin(self) -> JobMethods:
         return FleetJobs(

@@ -41,7 +41,13 @@ async def convert_to_lanes(
     async with conn.transaction():
         await run.script(conn, "db/lock")
         await _refuse_if_at_work(conn, stale_s)
-        say("counting jobs")
+        if dependents := await run.rows(conn, "db/dependents"):
+            names = ", ".join(row["name"].removeprefix("rule _RETURN on ") for row in dependents)
+            raise Conflict(
+                f"the conversion would drop objects that depend on Awa's: {names}",
+                hint="drop them first, and create them again afterwards",
+            )
+        say("Counting jobs")
         before = await run.rows(conn, "db/counts")
         say("Creating the new schema")
         await run.script(conn, "db/set_aside")

@@ -69,6 +69,16 @@ SELECT j.state, j.queue, j.kind, count(*) AS jobs, coalesce(sum(j.attempt), 0)::
   FROM awa.jobs j GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
 
 
+-- name: dependents
+-- Returns objects of other schemas, such as views, that would be dropped together with Awa's.
+SELECT DISTINCT pg_describe_object(d.classid, d.objid, d.objsubid) AS name
+  FROM pg_depend d, pg_identify_object(d.refclassid, d.refobjid, 0) used,
+       pg_identify_object_as_address(d.classid, d.objid, 0) own
+ WHERE d.deptype = 'n' AND d.refobjid >= 16384 AND used.schema = 'awa'
+   AND split_part(own.object_names[1], '.', 1) <> 'awa'
+ ORDER BY 1 LIMIT 10
+
+
 -- name: drop_aside
 -- Drops the renamed schema.
 DROP SCHEMA awa_canonical CASCADE

@@ -14,6 +14,7 @@ from contextlib import (
     asynccontextmanager,
     contextmanager,
     nullcontext,
+    suppress,
 )
 from dataclasses import dataclass, field
 from enum import Enum
@@ -30,6 +31,7 @@ from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connect
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, ValidationError
+from awa.core.fleet.config import from_context_file
 from awa.core.fleet.gather import Borrow, Databases, gather
 from awa.core.fleet.nodes import locate
 from awa.toolkit.cli.errors import Interrupted
@@ -240,7 +242,18 @@ async def _check_schema(conn: Connection) -> None:
 
 def whole_fleet(options: Options) -> dict[str, str] | None:
     """Return the URLs of the fleet by name, or None if the command is for one database."""
-    return find_fleet(options) if options.member is None else None
+    if options.member is not None:
+        return None
+    urls = find_fleet(options)
+    is_chosen = urls or options.database_url or options.embedded
+    with suppress(ValidationError):  # a context file that isn't used may be invalid
+        if not is_chosen and not options.as_json and from_context_file():
+            typer.echo(
+                "Note: the database URL in the environment overrides the fleet of the context "
+                "file. To use the fleet, add --database all.",
+                err=True,
+            )
+    return urls
 
 
 def connections(urls: Mapping[str, str]) -> Databases:
