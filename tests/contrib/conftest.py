@@ -13,20 +13,20 @@ from tests.contrib import django_site
 
 
 @pytest.fixture
-def site(database_url: str) -> Iterator[Any]:
+def django_db(database_url: str) -> Iterator[Any]:
     """`django.db.connection` on this test's database."""
     with django_site.on_database(database_url) as connection:
         yield connection
 
 
 @pytest.fixture
-def jobs(site: Any) -> Any:
+def jobs(django_db: Any) -> Any:
     """The module with the tasks."""
     return import_module("tests.contrib.django_jobs")
 
 
 @pytest.fixture
-def work(site: Any) -> Callable[..., list[Ran]]:
+def work(django_db: Any) -> Callable[..., list[Ran]]:
     """Run all due jobs in the queues of the backend."""
     from awa.contrib.django.clients import make_client
 

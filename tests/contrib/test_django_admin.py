@@ -16,7 +16,7 @@ JOBS, QUEUES = "/admin/awa/job/", "/admin/awa/queue/"
 
 
 @pytest.fixture
-def client(site: Any, database_url: str) -> Iterator[awa.Client]:
+def client(django_db: Any, database_url: str) -> Iterator[awa.Client]:
     with awa.Client(database_url) as client:
         client.insert_many(
             [{"to": "<ada>", "password": "hunter2"}] * 60, kind="mail", queue="email"
@@ -89,7 +89,7 @@ def test_queues_are_paused_and_resumed(client: awa.Client) -> None:
         assert ("paused by ada" in page.text) == client.queue_stats("email")[0]["paused"] == paused
 
 
-def test_pages_require_permissions_and_a_csrf_token(site: Any) -> None:
+def test_pages_require_permissions_and_a_csrf_token(django_db: Any) -> None:
     viewer, pause = browser("view_job", "view_queue"), {"action": "pause", "selected": "email"}
     responses = [
         *(browser().get(url) for url in (JOBS, f"{JOBS}1/", QUEUES)),
@@ -101,7 +101,7 @@ def test_pages_require_permissions_and_a_csrf_token(site: Any) -> None:
 
 
 def test_action_that_cannot_be_undone_requires_the_permission_to_delete(
-    site: Any, monkeypatch: pytest.MonkeyPatch
+    django_db: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(KINDS["cancel"], "undoable", False)
     for permission, status in ("change_job", 403), ("delete_job", 200):
@@ -111,6 +111,6 @@ def test_action_that_cannot_be_undone_requires_the_permission_to_delete(
         )
 
 
-def test_dumpdata_skips_the_models_without_tables(site: Any) -> None:
+def test_dumpdata_skips_the_models_without_tables(django_db: Any) -> None:
     call_command("dumpdata", "awa", "--all", stdout=(out := StringIO()))
     assert out.getvalue().strip() == "[]"

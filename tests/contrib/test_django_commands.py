@@ -103,7 +103,7 @@ def test_project_can_migrate_enqueue_and_run_tasks(project: Path, worker: str) -
 
 
 def test_worker_reports_invalid_options(
-    site: Any, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    django_db: Any, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTHONPATH", "")  # restores what the command changes
     for option in "--queue=email=many", "--roles=cook", "--processes=0":

@@ -42,7 +42,9 @@ def test_task_runs_and_its_result_can_be_read(jobs: Any, work: Work) -> None:
     assert jobs.add.get_result(result.id).return_value == 3
 
 
-def test_task_is_enqueued_when_the_transaction_commits(jobs: Any, site: Any, work: Work) -> None:
+def test_task_is_enqueued_when_the_transaction_commits(
+    jobs: Any, django_db: Any, work: Work
+) -> None:
     with transaction.atomic():
         kept = jobs.add.enqueue(1)
         assert jobs.add.get_result(kept.id).status == "READY"
@@ -68,10 +70,10 @@ def test_async_tasks_can_be_enqueued_and_run(jobs: Any, work: Work, database_url
     assert f"/{result.return_value['database']}?" in database_url
 
 
-def test_task_can_be_delayed_and_use_another_queue(jobs: Any, site: Any, work: Work) -> None:
+def test_task_can_be_delayed_and_use_another_queue(jobs: Any, django_db: Any, work: Work) -> None:
     tomorrow = datetime.now(UTC) + timedelta(days=1)
     result = jobs.add.using(run_after=tomorrow, queue_name="email", priority=-60).enqueue(1)
-    (job,) = assert_enqueued_sync(site, jobs.add.module_path, queue="email", priority=4)
+    (job,) = assert_enqueued_sync(django_db, jobs.add.module_path, queue="email", priority=4)
     assert (job.state, job.run_at, result.status) == (awa.JobState.SCHEDULED, tomorrow, "READY")
     assert work() == []
     (ran,) = work(tomorrow)
@@ -154,23 +156,23 @@ def test_result_contains_the_class_of_built_in_errors(jobs: Any, work: Work) -> 
     assert result.errors[0].exception_class is TypeError
 
 
-def test_only_return_values_are_stored_as_results(jobs: Any, site: Any, work: Work) -> None:
+def test_only_return_values_are_stored_as_results(jobs: Any, django_db: Any, work: Work) -> None:
     jobs.add.enqueue(1, b=2)
     result = jobs.nothing.enqueue()
     work()
     result.refresh()
     assert (result.status, result.return_value) == ("SUCCESSFUL", None)
-    with site.cursor() as cursor:
+    with django_db.cursor() as cursor:
         cursor.execute("SELECT count(*) FROM awa.finished_jobs")
         assert cursor.fetchone() == (0,)
         cursor.execute("SELECT value::text FROM awa.job_results")
         assert cursor.fetchall() == [("3",)]
 
 
-def test_handlers_that_are_not_tasks_cannot_run(jobs: Any, site: Any, work: Work) -> None:
+def test_handlers_that_are_not_tasks_cannot_run(jobs: Any, django_db: Any, work: Work) -> None:
     for path in ("tests.contrib.django_jobs.NOT_A_TASK", "no.such.module", "tests.no_such_name"):
         call = {"args": [], "kwargs": {}, "backend": "default"}
-        awa.bridge.insert_job_sync(site, call, kind=path, max_attempts=1)
+        awa.bridge.insert_job_sync(django_db, call, kind=path, max_attempts=1)
     ran = work()
     assert [r.job.state for r in ran] == ["failed"] * 3
     assert "Django" in ran[0].job.errors[0]["error"]
@@ -209,26 +211,26 @@ async def test_broken_task_is_retried_and_logged_but_a_missing_one_loses_no_atte
     assert "client.task" not in caplog.text
 
 
-def test_result_of_an_unknown_or_foreign_job_does_not_exist(jobs: Any, site: Any) -> None:
+def test_result_of_an_unknown_or_foreign_job_does_not_exist(jobs: Any, django_db: Any) -> None:
     from awa.contrib.django.library import task_backends
 
-    other: int = awa.bridge.insert_job_sync(site, {"args": []}, kind="other").id
+    other: int = awa.bridge.insert_job_sync(django_db, {"args": []}, kind="other").id
     for wrong in (str(other), "0", "-1", "x", "9" * 30, "٣"):
         with pytest.raises(TaskResultDoesNotExist):
             task_backends["default"].get_result(wrong)
 
 
-def test_arguments_must_be_json(jobs: Any, site: Any) -> None:
+def test_arguments_must_be_json(jobs: Any, django_db: Any) -> None:
     with pytest.raises(TypeError):
         jobs.add.enqueue(object())
-    assert_enqueued_sync(site, count=0)
+    assert_enqueued_sync(django_db, count=0)
 
 
 @override_settings(USE_TZ=False, TIME_ZONE="America/New_York")
-def test_times_are_local_if_django_uses_no_time_zones(jobs: Any, site: Any) -> None:
+def test_times_are_local_if_django_uses_no_time_zones(jobs: Any, django_db: Any) -> None:
     later = datetime(2030, 1, 1, 12)  # noqa: DTZ001 - as Django has it then
     result = jobs.add.using(run_after=later).enqueue(1)
-    (job,) = assert_enqueued_sync(site, count=1)
+    (job,) = assert_enqueued_sync(django_db, count=1)
     assert job.run_at == datetime(2030, 1, 1, 17, tzinfo=UTC)
     assert result.enqueued_at.tzinfo is None
     result.refresh()
@@ -292,16 +294,16 @@ async def test_task_can_be_scheduled(jobs: Any, client: awa.AsyncClient) -> None
 
 
 def test_client_from_app_start_uses_the_test_database_and_transaction(
-    jobs: Any, site: Any, database_url: str
+    jobs: Any, django_db: Any, database_url: str
 ) -> None:
-    site.settings_dict["NAME"] = "production"
+    django_db.settings_dict["NAME"] = "production"
     client = make_client()
     task = client.task(jobs.query)
     use_database(database_url)
     with transaction.atomic():
         task.enqueue_sync(False)
         async_to_sync(task.enqueue_many)([(False,)])
-        assert_enqueued_sync(site, count=2)
+        assert_enqueued_sync(django_db, count=2)
         transaction.set_rollback(True)
 
     async def committed() -> object:
@@ -309,3 +311,8 @@ def test_client_from_app_start_uses_the_test_database_and_transaction(
             return await client.list_jobs()
 
     assert asyncio.run(committed()) == []
+
+
+def test_function_task_enqueues_many_outside_a_transaction(jobs: Any, django_db: Any) -> None:
+    make_client().task(jobs.query).enqueue_many_sync([(False,), (False,)])
+    assert_enqueued_sync(django_db, count=2)

@@ -8,7 +8,7 @@ from typing import Any
 import psycopg
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from psycopg.conninfo import make_conninfo
 
 from awa.apps.client.client import AsyncClient
@@ -44,7 +44,8 @@ class _Database:
 
     def insert_sync(self, jobs: Call | list[Call]) -> Any:
         if isinstance(jobs, list):
-            return insert_many_jobs_sync(connections[self.alias], jobs)
+            with transaction.atomic(self.alias):
+                return insert_many_jobs_sync(connections[self.alias], jobs)
         return insert_job_sync(connections[self.alias], jobs)
 
 
