@@ -34,7 +34,7 @@ RESERVE_MAX_S: Final = 3.0
 
 
 class Shared:
-    """What the workers of a fleet's databases have in common."""
+    """The slots, threads and processes that the workers of a fleet share."""
 
     def __init__(
         self, tasks: Tasks, settings: Settings, databases: int, max_workers: int | None
@@ -104,7 +104,7 @@ class SharedQueue:
 
     @property
     def room(self) -> int:
-        """How many jobs may be claimed now."""
+        """The number of jobs that may be claimed now."""
         room = self.slots.room
         return room if self.rate is None else min(room, self.rate.room() - self.reserved)
 
@@ -136,7 +136,7 @@ class MemberSlots(Slots):
 
     @property
     def wants(self) -> bool:
-        """Whether this database has more jobs, as far as is known."""
+        """True while this database is expected to have more jobs."""
         return self in self._queue.wanting
 
     @wants.setter

@@ -57,7 +57,7 @@ RETRY_DATABASE_S: Final = 15.0
 
 
 class Scope(Enum):
-    """What a command does in a fleet, unless --database names one database."""
+    """The way a command runs in a fleet, unless --database names one database."""
 
     EACH = "runs in one database after the other"
     CHOSEN = "runs in each database only with --database all"
