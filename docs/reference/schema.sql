@@ -307,7 +307,8 @@ CREATE TABLE awa.lane_claims (
     owed int8multirange NOT NULL,
     keyed int8multirange,
     total bigint DEFAULT 0 NOT NULL,
-    tiebreaker double precision DEFAULT random() NOT NULL
+    tiebreaker double precision DEFAULT random() NOT NULL,
+    alone boolean
 )
 PARTITION BY LIST (slot);
 ALTER TABLE ONLY awa.lane_claims REPLICA IDENTITY FULL;
@@ -355,7 +356,8 @@ CREATE VIEW awa.lane_heads AS
             c.owed,
             c.keyed,
             c.total,
-            c.tiebreaker
+            c.tiebreaker,
+            c.alone
            FROM awa.lane_claims c
           WHERE (c.lane_id = l.lane_id)
           ORDER BY c.claim_no DESC

@@ -43,6 +43,20 @@ async def test_job_of_a_transaction_beyond_the_snapshot_is_late(stage: Stage) ->
     await stage.audit()
 
 
+@pytest.mark.lanes
+async def test_job_of_a_transaction_younger_than_the_claims_is_late(stage: Stage) -> None:
+    """The claim's transaction is the oldest, as when it has claimed from another lane before."""
+    claimer, producer = await stage.actors(2)
+    await move_cursor_past(claimer)
+    (waiting,) = await claimer.enqueue()
+    async with producer.conn.transaction(), claimer.conn.transaction():
+        await claimer.fetch("SELECT pg_current_xact_id()")
+        (job,) = await producer.enqueue()
+        assert await claimer.claim_ids() == [waiting]
+    await served_once(job, claimer, producer, queues=("default",))
+    await stage.audit()
+
+
 async def test_late_jobs_are_claimed_once_and_in_order(stage: Stage) -> None:
     claimer, producer = await stage.actors(2)
     ids = await make_late(claimer, producer, jobs=5)

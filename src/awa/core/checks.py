@@ -145,6 +145,8 @@ def _check_name(name: object, field: str, max_chars: int) -> str:
         raise invalid_field(field, f"at most {max_chars} characters, got {len(name)}")
     if name != name.strip():
         raise invalid_field(field, f"must not begin or end with white space, got {name!r}")
+    if name.isprintable():
+        return name
     if any(ord(char) < 32 or ord(char) == 127 for char in name):
         raise invalid_field(field, f"must not contain control characters, got {name!r}")
     _refuse_surrogates(field, name)

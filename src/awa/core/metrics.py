@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import cache
 from typing import Literal, NamedTuple, TypeAlias
 
 import prometheus_client
@@ -94,21 +95,19 @@ def capturing(families: dict[str, Family], database: str) -> Iterator[None]:
 class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
-    __slots__ = ("_labels", "_otel", "_prometheus", "name")
+    __slots__ = ("_child", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
         self.name, self._labels = name, tuple(labels)
         self._prometheus = prometheus_client.Counter(name, about, labels, registry=registry)
+        self._child = cache(self._prometheus.labels)
         self._otel = _meter.create_counter(name.removesuffix("_total"), description=about)
 
     def add(self, amount: float, *values: str) -> None:
         """Add `amount`, with a value for each label in order."""
         if amount <= 0:
             return
-        if values:
-            self._prometheus.labels(*values).inc(amount)
-        else:
-            self._prometheus.inc(amount)
+        (self._child(*values) if values else self._prometheus).inc(amount)
         self._otel.add(amount, dict(zip(self._labels, values, strict=True)))
 
     def begin(self, *values: str) -> None:
@@ -155,16 +154,17 @@ class Gauge:
 class Duration:
     """A histogram of durations in seconds. Its name ends with `_seconds`."""
 
-    __slots__ = ("_labels", "_otel", "_prometheus", "name")
+    __slots__ = ("_child", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
         self.name, self._labels = name, tuple(labels)
         self._prometheus = prometheus_client.Histogram(
             name, about, labels, registry=registry, buckets=DURATION_BUCKETS_S
         )
+        self._child = cache(self._prometheus.labels)
         self._otel = _meter.create_histogram(name, unit="s", description=about)
 
     def observe(self, seconds: float, *values: str) -> None:
         """Record a duration, with a value for each label in order."""
-        (self._prometheus.labels(*values) if values else self._prometheus).observe(seconds)
+        (self._child(*values) if values else self._prometheus).observe(seconds)
         self._otel.record(seconds, dict(zip(self._labels, values, strict=True)))

@@ -151,11 +151,13 @@ class ClientBase:
         async with self.connection() as conn:
             return await migrate.migrate(conn, storage)
 
+    def connection(self) -> AbstractAsyncContextManager[psycopg.AsyncConnection[Any]]:
+        """Borrow a connection of the pool in autocommit mode. Its errors are AwaErrors."""
+        return self._borrow() if self._opened else self._open_and_borrow()
+
     @asynccontextmanager
-    async def connection(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
-        """Yield a connection of the pool in autocommit mode. Its errors are AwaErrors."""
-        if not self._opened:
-            await self.open()
+    async def _open_and_borrow(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
+        await self.open()
         async with self._borrow() as conn:
             yield conn
 

@@ -13,6 +13,8 @@ TRY_LANE = "IF NOT awa.take_lock(4712, p_lane) THEN RETURN; END IF;"
 
 READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
+AFTER_SNAPSHOT = "IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;"
+
 READ_HEAD = "g.last_txid, g.current_slot, pg_current_snapshot()\n"
 
 HEAD_INTO = "ids_until, open_slot, snap\n      FROM awa.ring g\n"
@@ -137,8 +139,8 @@ MUTATIONS = (
             Rewrite("200_claim_lane", TRY_LANE, ""),
             Rewrite(
                 "200_claim_lane",
-                "PERFORM awa.pause_point('claim.after_snapshot');",
-                f"PERFORM awa.pause_point('claim.after_snapshot'); {TRY_LANE}",
+                AFTER_SNAPSHOT,
+                f"{AFTER_SNAPSHOT} {TRY_LANE}",
             ),
         ),
         test_claim_heads.test_claim_skips_a_lane_that_another_claim_has_locked,
@@ -158,7 +160,7 @@ MUTATIONS = (
             ),
             Rewrite(
                 "200_claim_lane",
-                "PERFORM awa.pause_point('claim.after_snapshot');",
+                AFTER_SNAPSHOT,
                 "IF NOT at_limit THEN RETURN; END IF; at_limit := false;",
             ),
         ),

@@ -64,13 +64,14 @@ MUTATIONS = (
         test_ending_twice.test_claim_committed_after_its_runtime_was_declared_dead_is_rescued,
     ),
     Mutation(
-        "a claim checks its runtime again after getting its transaction id",
+        "a claim checks its runtime after getting its transaction id",
         (
             Rewrite(
                 "210_claim",
-                "    PERFORM awa.require_alive(p_runtime);\n    RETURN QUERY\n",
-                "    RETURN QUERY\n",
+                "awa.pause_point('claim.before_alive'), awa.require_alive(p_runtime);",
+                "awa.pause_point('claim.before_alive');",
             ),
+            Rewrite("210_claim", "awa.require_read_committed()", "awa.require_alive(p_runtime)"),
         ),
         test_settling.test_claim_that_started_before_its_runtime_ended_is_rejected,
     ),

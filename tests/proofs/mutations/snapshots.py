@@ -14,6 +14,16 @@ PAUSE_POINT = "CREATE OR REPLACE FUNCTION awa.pause_point(place text)"
 
 MUTATIONS = (
     Mutation(
+        "a claim is alone only if all older transactions have ended",
+        (Rewrite("200_claim_lane", "= pg_snapshot_xmin(snap)", "= pg_snapshot_xmax(snap)"),),
+        test_open_transactions.test_job_of_a_transaction_listed_as_running_is_late,
+    ),
+    Mutation(
+        "a claim is alone only if it got its id after its snapshot",
+        (Rewrite("200_claim_lane", "NOT had_id AND", ""),),
+        test_open_transactions.test_job_of_a_transaction_younger_than_the_claims_is_late,
+    ),
+    Mutation(
         "the deciding snapshot is taken before the row locks",
         (
             Rewrite(
@@ -29,8 +39,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                f"AND {SHOWN_BY_SNAPSHOT}\n                   AND (NOT has_tombstones",
-                "AND (NOT has_tombstones",
+                f"AND {SHOWN_BY_SNAPSHOT}\n                   AND NOT r.lane_seq",
+                "AND NOT r.lane_seq",
             ),
         ),
         test_open_transactions.test_job_committed_after_the_claims_snapshot_is_claimed_once,
@@ -81,6 +91,7 @@ MUTATIONS = (
                 "awa.late_positions(p_lane, head_cursor,",
                 "awa.late_positions(p_lane, 9223372036854775807,",
             ),
+            Rewrite("200_claim_lane", "ELSIF head_alone", "ELSIF false"),
         ),
         test_open_transactions.test_new_jobs_beyond_the_cursor_are_claimed_once_in_several_claims,
     ),

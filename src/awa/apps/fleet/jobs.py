@@ -17,7 +17,7 @@ from awa.core.engine.change import check_job_id
 from awa.core.errors import DatabaseError, SchemaNotMigrated, invalid_field
 from awa.core.fleet import nodes
 from awa.core.fleet.gather import with_name
-from awa.core.fleet.placement import Key, KeyMoved, Place
+from awa.core.fleet.placement import Key, KeyMoved, Place, check_key
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
 from awa.core.prepare import DEPENDENT, prepare, prepare_alike, prepare_many
@@ -77,6 +77,10 @@ class FleetJobs(FleetBase):
         Without either, any reachable database gets it. But jobs with a unique, ordering or
         concurrency key then all go to one database, because these keys hold per database.
         """
+        if database is None and (only := self._only) is not None:
+            if key is not None:
+                check_key(key)
+            return await only.insert(args, **options)
         if (member := await self._target(key, database)) is not None:
             return await member.insert(args, **options)
         used = prepare(args, check_options(options), self.tasks).options
@@ -150,6 +154,13 @@ class FleetJobs(FleetBase):
         # Old ids can repeat, and the next page begins below the last id.
         least = jobs[:limit][-1].id if jobs else 0
         return Listed([job for job in jobs if job.id >= least], found.unreachable)
+
+    @property
+    def _only(self) -> AsyncClient | None:
+        """The database of a fleet of one, unless a rule or Citus has to confirm each key."""
+        if len(self.databases) > 1 or self._rule or self._citus_table:
+            return None
+        return next(iter(self.databases.values()))
 
     @cached_property
     def _numbers(self) -> dict[str, int | None]:

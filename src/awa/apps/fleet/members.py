@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
@@ -78,21 +78,24 @@ class Member(AsyncClient):
                 raise no_response(timeout_s) from None
         await super().open()
 
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        """Borrow a connection of the pool in autocommit mode."""
+        if self.probe_after_s is None:  # a fleet of one
+            return super().connection()
+        return self._watched(self.probe_after_s)
+
     @asynccontextmanager
-    async def connection(self) -> AsyncIterator[Connection]:
-        """Yield a connection of the pool in autocommit mode."""
+    async def _watched(self, probe_after_s: float) -> AsyncIterator[Connection]:
         if not self._opened:
             await self.open()
         watch = None
         try:
             async with self._borrow() as conn:
-                if self.probe_after_s is not None:
-                    watch = ServerWatch(conn, str(self.pool.conninfo), self.probe_after_s)
+                watch = ServerWatch(conn, str(self.pool.conninfo), probe_after_s)
                 try:
                     yield conn
                 finally:
-                    if watch is not None:
-                        watch.stop()
+                    watch.stop()
         except AwaError as error:
             if is_lost_connection(error):
                 if watch is not None and watch.has_given_up:

@@ -111,6 +111,7 @@ class QueueLoop:
         elif backlog:
             await self.wake.stay_busy()
         elif not claimed.more:
+            await asyncio.sleep(0)  # start the handlers before preparing to sleep
             await self.wake.sleep(poll=claimed.locked)
 
     def stop(self) -> None:
@@ -180,7 +181,10 @@ class QueueLoop:
             return claimed
         attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
         self._take(attempts, ledger, number)
-        metrics.claimed(self.queue, len(claimed.jobs), now_s - began_s)
+        # Recorded after the first handler has started.
+        asyncio.get_running_loop().call_soon(
+            metrics.claimed, self.queue, len(claimed.jobs), now_s - began_s
+        )
         return claimed
 
     def _take(self, attempts: list[Attempt], ledger: HeldAttempts, number: int) -> None:

@@ -6,8 +6,6 @@ connection never decides the result of a job.
 """
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
 from enum import Enum
 from typing import Final
 
@@ -42,13 +40,15 @@ class RuntimeGone(DatabaseError):
     """The runtime was declared dead or never registered. Its attempts belong to others now."""
 
 
-@contextmanager
-def mapped_errors() -> Iterator[None]:
+class mapped_errors:  # noqa: N801 (every statement uses it, and a class is faster than a generator)
     """Raise `AwaError` instead of the driver's errors."""
-    try:
-        yield
-    except (psycopg.Error, PoolTimeout, PoolClosed, TooManyRequests) as error:
-        raise translate(error) from error
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if isinstance(error, psycopg.Error):  # includes the errors of the pool
+            raise translate(error) from error
 
 
 def is_transient(error: BaseException) -> bool:

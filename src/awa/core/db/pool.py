@@ -161,26 +161,36 @@ async def open_pool(
         await pool.close()
 
 
-@asynccontextmanager
-async def connection(
-    pool: Pool, timeout_s: float | None = None
-) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
-    """Yield a connection of the pool, and translate its errors to AwaError.
+class connection:  # noqa: N801 (every job uses it, and a class is faster than a generator)
+    """Borrow a connection of the pool, and translate its errors to AwaError.
 
-    Before Python 3.12, `asyncio.wait_for` can lose a cancellation that arrives together with the
-    connection. This function raises it.
+    A transaction that the block leaves open is committed, or rolled back after an error.
     """
-    task = asyncio.current_task()
-    requests = task.cancelling() if task is not None else 0
-    with mapped_errors():
-        conn = await _borrow(pool, timeout_s)
-        try:
-            async with conn:
-                if task is not None and task.cancelling() > requests:
-                    raise asyncio.CancelledError
-                yield conn
-        finally:
-            await pool.putconn(conn)
+
+    def __init__(self, pool: Pool, timeout_s: float | None = None) -> None:
+        self._pool, self._timeout_s = pool, timeout_s
+
+    async def __aenter__(self) -> psycopg.AsyncConnection[Any]:
+        task = asyncio.current_task()
+        requests = task.cancelling() if task is not None else 0
+        with mapped_errors():
+            self._conn = await _borrow(self._pool, self._timeout_s)
+        # Before Python 3.12, `asyncio.wait_for` can lose a cancellation that arrives together with
+        # the connection.
+        if task is not None and task.cancelling() > requests:
+            await self._pool.putconn(self._conn)
+            raise asyncio.CancelledError
+        return self._conn
+
+    async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
+        with mapped_errors():
+            try:
+                if run.in_transaction(self._conn):
+                    await self._conn.__aexit__(kind, error, trace)
+            finally:
+                await self._pool.putconn(self._conn)
+        if isinstance(error, psycopg.Error):
+            raise translate(error) from error
 
 
 async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnection[Any]:

@@ -81,12 +81,13 @@ async def frequent_tuples(conn: Connection, name: str, params: Params) -> Sequen
     The connection keeps the cursor, so that the driver doesn't look up its adapters again. A cursor
     also keeps its result in memory, so one with many rows is dropped.
     """
+    if conn in needs_transaction:
+        return await tuples(conn, name, params, binary=True)
     kept = vars(conn).setdefault("_awa_cursors", {})
     with mapped_errors():
         cursor = kept.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
-        async with _transaction(conn):
-            await cursor.execute(_named(name), params)
-            found: list[tuple[Any, ...]] = await cursor.fetchall()
+        await cursor.execute(_named(name), params)
+        found: list[tuple[Any, ...]] = await cursor.fetchall()
     if len(found) <= KEPT_MAX_ROWS:
         kept[name] = cursor
     return found
@@ -135,7 +136,7 @@ async def together(conn: Connection, asked: Sequence[Statement]) -> list[list[Ro
 
 def in_transaction(conn: Connection) -> bool:
     """Return whether a transaction is open."""
-    return conn.info.transaction_status != TransactionStatus.IDLE
+    return conn.pgconn.transaction_status != TransactionStatus.IDLE
 
 
 def statement(name: str) -> sql.SQL:

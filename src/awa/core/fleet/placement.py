@@ -39,6 +39,8 @@ class Place(NamedTuple):
 
 def check_key(key: object) -> str:
     """Return the text of a key, so that 42 and "42" are the same."""
+    if type(key) is str and key:
+        return key
     if isinstance(key, bool) or not isinstance(key, Key) or key == "":
         raise invalid_field("key", f"expected a non-empty string, integer or UUID, got {key!r}")
     return str(key.value if isinstance(key, Enum) else key)

@@ -35,10 +35,13 @@ DECLARE
     first_slot int;
     last_slot int;
 BEGIN
-    PERFORM awa.require_read_committed(), awa.require_alive(p_runtime);
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
-    IF meta.paused THEN RETURN; END IF;
+    PERFORM awa.require_read_committed();
+    IF meta.paused THEN
+        PERFORM awa.require_alive(p_runtime);
+        RETURN;
+    END IF;
     IF meta.limited THEN
         SELECT * INTO cut FROM awa.limit_claim(p_queue, p_limit);
         p_limit := cut.allowed;
@@ -70,6 +73,10 @@ BEGIN
             last_slot := greatest(last_slot, coalesce(one.o_slot, 32767));
         END IF;
     END LOOP;
+    -- A new statement, after this transaction has its id. A rescue that sees the runtime as ended
+    -- then knows that all its claims have lower transaction ids, and can wait for them before its
+    -- final search for open attempts.
+    PERFORM awa.pause_point('claim.before_alive'), awa.require_alive(p_runtime);
     IF served = 0 THEN
         IF note.kind IS NOT NULL AND p_limit = 0 THEN
             RETURN NEXT note;
@@ -81,11 +88,6 @@ BEGIN
         END IF;
         RETURN;
     END IF;
-    PERFORM awa.pause_point('claim.before_alive');
-    -- A new statement, after this transaction has its id. A rescue that sees the runtime as ended
-    -- then knows that all its claims have lower transaction ids, and can wait for them before its
-    -- final search for open attempts.
-    PERFORM awa.require_alive(p_runtime);
     RETURN QUERY
     SELECT r.job_id, c.lane_id, c.claim_no, r.lane_seq, p_queue, c.priority, r.kind, r.args,
            (r.attempt + 1)::smallint, r.max_attempts, r.tags, r.metadata, r.errors,

@@ -122,7 +122,6 @@ DECLARE
     shown int8multirange;
     shown_count bigint;
 BEGIN
-    IF p_to - p_from = p_taken_count THEN RETURN '{}'; END IF;
     SELECT count(*) INTO shown_count FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
        AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap));

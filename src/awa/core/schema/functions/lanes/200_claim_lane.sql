@@ -17,12 +17,15 @@ DECLARE
     walk_limit constant int := 5000;  -- rows skipped in one call if there are tombstones among them
     -- The head of an idle lane is renewed after this many positions have been assigned
     renew_after constant bigint := 5000;
+    few constant int := 16;  -- locking this many rows costs about as much as another query
     high bigint;  -- the last assigned position, read before the snapshot
     snap pg_snapshot;  -- decides everything in this claim
     head_cursor bigint;
     head_seen pg_snapshot;
     head_owed int8multirange;
     head_total bigint;
+    head_alone boolean;
+    had_id boolean;
     trusted bigint;
     ids_until xid8;  -- the newest transaction id recorded in the ring
     open_slot smallint;
@@ -33,8 +36,9 @@ DECLARE
     cursor_ bigint;
     window_end bigint;
     has_tombstones boolean;
+    dead int8multirange := '{}';  -- the tombstones of the window
     at_limit boolean := false;
-    last_slot smallint := -1;  -- of the tombstones to read; -1 saves opening their partitions
+    pauses constant boolean := current_setting('awa.pause_points', true) <> '';
     keyed_ int8multirange;
 BEGIN
     o_jobs := 0; o_seqs := '{}';
@@ -44,16 +48,17 @@ BEGIN
     -- id, so a row up to there that the snapshot doesn't show will be recognized as late.
     SELECT CASE WHEN p.is_called THEN p.last_value ELSE p.last_value - 1 END INTO high
       FROM awa.job_positions p;
-    PERFORM awa.pause_point('claim.before_snapshot');
+    IF pauses THEN PERFORM awa.pause_point('claim.before_snapshot'); END IF;
     -- A new statement: head and snapshot together, after the lane's lock and before any row lock.
-    SELECT h.claim_no, h.cursor, h.seen, h.owed, h.total, g.trusted_from, g.last_txid,
+    SELECT h.claim_no, h.cursor, h.seen, h.owed, h.total, h.alone, g.trusted_from, g.last_txid,
            g.current_slot, pg_current_snapshot()
-      INTO o_claim_no, head_cursor, head_seen, head_owed, head_total, trusted, ids_until, open_slot,
-      snap
+      INTO o_claim_no, head_cursor, head_seen, head_owed, head_total, head_alone, trusted,
+           ids_until, open_slot, snap
       FROM awa.ring g
-      LEFT JOIN LATERAL (SELECT c.claim_no, c.cursor, c.seen, c.owed, c.total FROM awa.lane_claims c
+      LEFT JOIN LATERAL (SELECT c.claim_no, c.cursor, c.seen, c.owed, c.total, c.alone
+                           FROM awa.lane_claims c
                           WHERE c.lane_id = p_lane ORDER BY c.claim_no DESC LIMIT 1) h ON true;
-    PERFORM awa.pause_point('claim.after_snapshot');
+    IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;
     IF pg_snapshot_xmax(snap) < ids_until THEN
         RAISE EXCEPTION
             'transaction ids went backwards: this database was restored into another cluster'
@@ -61,6 +66,8 @@ BEGIN
     END IF;
     IF o_claim_no IS NULL THEN
         o_claim_no := 0; head_cursor := 0; head_seen := snap; head_owed := '{}'; head_total := 0;
+    ELSIF head_alone THEN
+        due := head_owed;
     ELSE
         due := head_owed + awa.late_positions(p_lane, head_cursor, head_seen, snap, trusted);
     END IF;
@@ -75,18 +82,21 @@ BEGIN
 
     IF NOT at_limit THEN
         -- Tombstoned ranges are skipped without locks, because a committed tombstone is final.
-        SELECT coalesce((SELECT t.last_seq FROM awa.ready_tombstones t WHERE t.lane_id = p_lane
-                          ORDER BY t.first_seq DESC LIMIT 1), -1) >= head_cursor
-                           INTO has_tombstones;
+        -- If all new positions fit into this claim, the check after the locks is enough.
+        IF high - head_cursor >= least(p_limit - o_jobs, few) THEN
+            SELECT t.last_seq >= head_cursor INTO has_tombstones FROM awa.ready_tombstones t
+             WHERE t.lane_id = p_lane ORDER BY t.first_seq DESC LIMIT 1;
+        END IF;
         window_end := 9223372036854775807;
         IF has_tombstones THEN
-            last_slot := 32767;
             cursor_ := awa.pass_tombstones(p_lane, cursor_);
             SELECT coalesce(min(w.lane_seq), window_end) INTO window_end
               FROM (SELECT r.lane_seq FROM awa.ready_entries r
                      WHERE r.lane_id = p_lane AND r.lane_seq >= cursor_ ORDER BY r.lane_seq
                     OFFSET walk_limit LIMIT 1) w;
+            dead := coalesce(awa.dead_between(p_lane, cursor_, window_end), '{}');
         END IF;
+        had_id := pg_current_xact_id_if_assigned() IS NOT NULL;
         SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}') AS seqs,
                count(*)::int AS n, max(q.lane_seq) AS last, min(q.slot) AS slot,
                min(q.slot) = max(q.slot) AND NOT bool_or(q.keyed) AS plain INTO found
@@ -95,11 +105,7 @@ BEGIN
                   FROM awa.ready_entries r
                  WHERE r.lane_id = p_lane AND r.lane_seq >= cursor_ AND r.lane_seq < window_end
                    AND (r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))
-                   AND (NOT has_tombstones
-                        OR coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
-                                      WHERE t.slot = r.slot AND t.lane_id = p_lane
-                                        AND t.first_seq <= r.lane_seq AND t.slot <= last_slot
-                                   ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq)
+                   AND NOT r.lane_seq <@ dead
                  ORDER BY r.lane_seq LIMIT p_limit - o_jobs FOR UPDATE SKIP LOCKED) q;
         IF o_jobs = 0 AND found.plain THEN o_slot := found.slot; END IF;
         o_jobs := o_jobs + found.n;
@@ -114,21 +120,26 @@ BEGIN
         END IF;
         IF o_jobs > 0 OR owed <> head_owed OR cursor_ > head_cursor OR o_more
             OR window_end - head_cursor >= renew_after THEN
-            PERFORM awa.pause_point('claim.after_locks');
+            IF pauses THEN PERFORM awa.pause_point('claim.after_locks'); END IF;
             -- Visible rows of the window that others had locked become pending.
-            owed := owed + awa.passed_over(p_lane, cursor_, window_end, found.seqs, found.n, snap,
-                                           trusted);
+            IF window_end - cursor_ <> found.n THEN
+                owed := owed + awa.passed_over(p_lane, cursor_, window_end, found.seqs, found.n,
+                                               snap, trusted);
+            END IF;
             cursor_ := window_end;
         END IF;
     END IF;
 
     IF NOT isempty(taken) THEN
-        PERFORM awa.pause_point('claim.before_tombstones');
+        IF pauses THEN PERFORM awa.pause_point('claim.before_tombstones'); END IF;
         -- A new statement after the row locks, so that it sees the tombstones of a mover that
         -- committed before the locks were granted.
-        taken := taken - awa.tombstones_within(p_lane, taken);
-        o_more := o_more OR (at_limit AND isempty(taken));
-        o_jobs := awa.positions_in(taken);
+        IF o_slot IS NULL OR EXISTS (SELECT FROM awa.ready_tombstones t
+                                      WHERE t.slot = o_slot AND t.lane_id = p_lane) THEN
+            taken := taken - awa.tombstones_within(p_lane, taken);
+            o_more := o_more OR (at_limit AND isempty(taken));
+            o_jobs := awa.positions_in(taken);
+        END IF;
     END IF;
     o_seqs := taken;
     IF NOT o_more AND NOT at_limit AND NOT isempty(owed) THEN o_more := NULL; END IF;
@@ -140,10 +151,13 @@ BEGIN
         VALUES (o_claim_no, cursor_, p_claimed_at, head_total, p_lane, 0, open_slot, '{}', snap,
                 owed);
     ELSIF o_slot IS NOT NULL THEN
+        -- Alone: the row locks gave this transaction its id, and all lower ids had ended in the
+        -- snapshot. Higher ids get positions beyond the cursor, so no row can be late.
         INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, deadline_at, total, runtime_id,
-                                     lane_id, jobs, slot, seqs, seen, owed)
+                                     lane_id, jobs, slot, seqs, seen, owed, alone)
         VALUES (o_claim_no, cursor_, p_claimed_at, p_deadline_at, head_total + o_jobs, p_runtime,
-                p_lane, o_jobs, o_slot, taken, snap, owed);
+                p_lane, o_jobs, o_slot, taken, snap, owed,
+                NOT had_id AND pg_current_xact_id() = pg_snapshot_xmin(snap));
     ELSE
         -- Keyed jobs need more than a closure when they end. The claim records them, so that
         -- awa.complete doesn't have to read job rows.
