@@ -73,6 +73,8 @@ PASS_WALK_ROWS: Final = 20_000
 PASS_WAIT_S: Final = 0.2
 PASS_WAIT_MAX_S: Final = 5.0
 
+# These never change, so the scan's check is enough.
+CONSTANT_FIELDS: Final = ("kind", "kinds", "kind_prefix", "created_at_gte", "created_at_lt")
 ROWS: Final = ("runner/recheck_rows", "runner/recheck_ended_rows")
 PLACES: Final = ("runner/recheck_places", "runner/recheck_ended_places")
 
@@ -145,7 +147,8 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
 
 
 def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
-    predicate = compile_filter(parsed.filter, recheck=True, ids=False, stored=True)
+    changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS))
+    predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
     waiting, ended = PLACES if predicate.asks_for_places_only else ROWS
     sources = [waiting, ended] if parsed.spec.jobs.ended else [waiting]
     statement = run.statement("runner/change").format(

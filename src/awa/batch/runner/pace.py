@@ -23,7 +23,7 @@ GROWTH_MAX: Final = 2.0
 # Lower than the limit, because the duration of chunks varies.
 CHUNK_AIM: Final = 0.6
 # A page locks no jobs. It only delays a pause and other operations.
-PAGE_AIM: Final = 1.0
+PAGE_AIM: Final = 2.0
 SAMPLES_MAX: Final = 12
 # If two sizes differ by less than this ratio, the difference in their durations is mostly noise.
 CONTRAST_MIN: Final = 1.8
