@@ -18,12 +18,13 @@ from awa.core.errors import NotFound
 from awa.core.formatting import ZERO, Bound, Count
 from awa.core.paging import BY_NAME
 from awa.core.query import sample
+from awa.core.query.count import AT_MOST_JOBS
 from awa.core.query.secrets import mask_filters
 from awa.queues import service
 
 SEARCH_MAX_CHARS: Final = 200
 # Up to this number, all waiting jobs are counted.
-LANES_LOOKED_MAX: Final = 120_000
+LANES_LOOKED_MAX: Final = AT_MOST_JOBS
 ELSEWHERE_LOOKED_MAX: Final = 100_000
 ELSEWHERE_LEAST: Final = 1_000
 RUNTIMES_MAX_ROWS: Final = 100

@@ -17,7 +17,7 @@ from awa.core.query.sql import Split, compile_filter
 from awa.core.query.walk import NARROW_HINT
 from awa.core.states import JobState
 
-AT_MOST_JOBS: Final = 100_000
+AT_MOST_JOBS: Final = 120_000
 # Lower, because filters on arguments have to parse them.
 AT_MOST_PARSED_JOBS: Final = 20_000
 # A sample with fewer matches is unreliable. The jobs are then counted exactly, unless their number
