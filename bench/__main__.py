@@ -32,7 +32,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     rounds = 1 if asked.quick else asked.rounds
     verdicts = measure(asked.rows, quick=asked.quick, rounds=rounds, console=console)
     scale = "scaled down, for a look whether all rows run" if asked.quick else "full size"
-    table.show(console, verdicts, title=f"Budgets, {scale}")
+    selected = [verdict for verdict in verdicts if verdict.line.row in asked.rows]
+    table.show(console, selected, title=f"Budgets, {scale}")
     console.print(f"kept in {table.keep(verdicts, quick=asked.quick)}", soft_wrap=True)
     wanted = {"met", "shown", "not run"}
     return 0 if all(verdict.word in wanted for verdict in verdicts) else 1

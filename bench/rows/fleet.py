@@ -19,10 +19,8 @@ def measure(arena: Arena) -> dict[str, Figure]:
     """
     drains = {str(size): partial(_drain_cpu_us, arena, size) for size in (0, *SIZES)}
     drain = {size: median(runs) for size, runs in in_turns(arena.rounds, drains).items()}
-    inserts = {str(size): partial(_insert_cpu_us, arena, size) for size in (0, 1)}
-    insert = {size: median(runs) for size, runs in in_turns(arena.rounds, inserts).items()}
     figures = {f"fleet-{size}": Figure(drain[str(size)], "µs/job", drain["0"]) for size in SIZES}
-    return figures | {"fleet-insert": Figure(insert["1"], "µs/job", insert["0"])}
+    return figures | {"fleet-insert": _insert_cpu(arena)}
 
 
 def _drain_cpu_us(arena: Arena, size: int) -> float:
@@ -37,9 +35,8 @@ def _drain_cpu_us(arena: Arena, size: int) -> float:
         return (worker_s + max(map(arena.server_cpu_s, urls)) - before_s) / jobs * 1e6
 
 
-def _insert_cpu_us(arena: Arena, size: int) -> float:
+def _insert_cpu(arena: Arena) -> Figure:
     """Return the producer's CPU time per single insert, which has a key in a fleet."""
-    jobs = arena.scaled(5_000, 100)
     with arena.fresh(AWA) as url:
-        seconds: float = run(AWA, "singles", url, count=jobs, fleet=[url] * size)["cpu_seconds"]
-    return seconds / jobs * 1e6
+        seen = run(AWA, "alternate", url, count=arena.scaled(5_000, 100), fleet=[url])
+    return Figure(seen["fleet"] * 1e6, "µs/job", seen["plain"] * 1e6)

@@ -2,6 +2,8 @@
 
 import asyncio
 import time
+from dataclasses import replace
+from statistics import median
 from typing import Any
 
 import sampling
@@ -44,15 +46,30 @@ async def enqueue(order: words.Order) -> dict[str, Any]:
 
 async def singles(order: words.Order) -> dict[str, Any]:
     """Enqueue single jobs from several tasks."""
-    place: dict[str, Any] = {"key": "tenant"} if order.fleet else {}
     async with _client(order, order.concurrency) as client:
         watch = words.Stopwatch()
         await words.concurrently(
             order.count,
             order.concurrency,
-            lambda: client.insert(words.SMALL, kind="noop", queue=order.queue, **place),
+            lambda: client.insert(words.SMALL, kind="noop", queue=order.queue),
         )
         return watch.read()
+
+
+async def alternate(order: words.Order) -> dict[str, Any]:
+    """Insert with a plain client and a fleet in turns, and return the median CPU seconds of each.
+
+    The machine's speed varies more between two processes than the clients differ.
+    """
+    seen: dict[str, list[float]] = {"plain": [], "fleet": []}
+    async with _client(replace(order, fleet=())) as plain, _client(order) as fleet:
+        for number in range(order.count):
+            key: dict[str, Any] = {"key": f"tenant-{number}"}
+            for name, client, place in (("plain", plain, {}), ("fleet", fleet, key)):
+                began_s = time.process_time()
+                await client.insert(words.SMALL, kind="noop", queue=order.queue, **place)
+                seen[name].append(time.process_time() - began_s)
+    return {name: median(seconds) for name, seconds in seen.items()}
 
 
 async def drain(order: words.Order) -> dict[str, Any]:
@@ -185,6 +202,7 @@ COMMANDS = {
     "install": install,
     "enqueue": enqueue,
     "singles": singles,
+    "alternate": alternate,
     "drain": drain,
     "listen": listen,
     "produce": produce,

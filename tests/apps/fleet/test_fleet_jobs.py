@@ -282,6 +282,17 @@ async def test_database_outside_the_citus_cluster_does_not_decide(
     assert await placing == "us"
 
 
+async def test_key_is_not_placed_while_only_a_removed_citus_node_responds(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    await sql(fleet["eu"], CITUS.format(1) + "; DELETE FROM pg_dist_partition WHERE partmethod='h'")
+    line.cut()
+    assert await fleet.database_for(42) == rendezvous(fleet.databases, "42")
+    await sql(fleet["eu"], "DELETE FROM pg_dist_partition")
+    with pytest.raises(awa.DatabaseError, match="database us"):
+        await fleet.database_for(42)
+
+
 @pytest.mark.parametrize("fault", ["no schema", "read-only"])
 async def test_jobs_without_a_key_avoid_a_database_that_refuses_them(
     urls: dict[str, str], fault: str

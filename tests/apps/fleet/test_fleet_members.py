@@ -1,6 +1,7 @@
 """Databases that join, leave, are restored or stop responding."""
 
 import asyncio
+import json
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ import awa
 from awa.apps.fleet import members
 from awa.core.fleet.placement import rendezvous
 from tests.apps.fleet.conftest import PATIENT, Line, Mail, sql, until
+from tests.fixtures.commands import Awa
 
 
 async def test_unique_jobs_stay_in_the_database_that_had_them(urls: dict[str, str]) -> None:
@@ -85,3 +87,31 @@ async def test_insert_into_a_silent_database_fails_but_a_slow_statement_does_not
         with pytest.raises(awa.DatabaseError, match=r"^database us: no response"):
             await asyncio.wait_for(fleet.insert(Mail(), database="us"), 10)
         line.repair()
+
+
+async def test_task_refuses_a_database_together_with_a_connection(fleet: awa.Fleet) -> None:
+    @fleet.task
+    async def greet() -> None: ...
+
+    async with fleet.transaction(database="eu") as tx:
+        with pytest.raises(awa.ValidationError, match="connection"):
+            greet.options(database="us").options(connection=tx)
+
+
+async def test_fleet_of_one_checks_keys_and_the_placement_rule(database_url: str) -> None:
+    async with awa.Fleet({"eu": database_url}) as fleet:
+        assert (await fleet.insert(Mail(), key=42)).id
+        with pytest.raises(awa.ValidationError, match="key"):
+            await fleet.insert(Mail(), key="")
+    async with awa.Fleet({"eu": database_url}, placement=str) as fleet:
+        with pytest.raises(awa.ValidationError, match="us"):
+            await fleet.insert(Mail(), key="us")
+
+
+async def test_pending_migrations_include_a_missing_node_number(
+    urls: dict[str, str], bare: Awa, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AWA_DATABASES", json.dumps(urls))
+    assert "node number" in (await asyncio.to_thread(bare, "migrate", "--pending")).out
+    await asyncio.to_thread(bare, "migrate")
+    assert "node number" not in (await asyncio.to_thread(bare, "migrate", "--pending")).out

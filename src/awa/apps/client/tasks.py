@@ -118,6 +118,8 @@ class FunctionTask(Draftable, Generic[P, R]):
             if not self._client._places_jobs:
                 raise invalid_field("database" if key is None else "key", "requires an awa.Fleet")
             changed._place = {"key": key, "database": database}
+        if changed._connection is not None and changed._place.get("database") is not None:
+            raise invalid_field("database", "can't be combined with connection")
         if delay is not None and "run_at" in checked:
             raise invalid_field("delay", "can't be combined with run_at")
         if delay is not None or "run_at" in checked:

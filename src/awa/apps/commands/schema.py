@@ -16,7 +16,7 @@ from awa.core.db.migrate import pending, render_sql
 from awa.core.db.pool import connect
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, gather
-from awa.core.fleet.nodes import migrate_all
+from awa.core.fleet.nodes import migrate_all, node_number
 from awa.core.formatting import quantity
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
@@ -81,11 +81,15 @@ async def _migrate_fleet(
         out.result({"databases": done}, f"The fleet is ready: {nodes}.")
         return
     found = await gather(databases, lambda _, conn: pending(conn, storage=storage))
+    current = {name: databases[name] for name, names in found.results.items() if not names}
+    numbers = await gather(current, lambda _, conn: node_number(conn))
     for name, names in found.results.items():
+        if numbers.results.get(name, 0) is None:
+            names.append("node number")
         report(name, names)
     if out.as_json:
         out.json({"databases": {name: {"pending": one} for name, one in found.results.items()}})
-    check_all_done(list(databases), found.errors)
+    check_all_done(list(databases), found.errors | numbers.errors)
 
 
 def _print_sql(out: Output, script: str) -> None:

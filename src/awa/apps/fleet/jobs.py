@@ -14,6 +14,7 @@ from awa.apps.fleet.members import FleetBase, Listed, log
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.errors import sqlstate
 from awa.core.engine.change import check_job_id
+from awa.core.engine.insert import insert_job
 from awa.core.errors import DatabaseError, SchemaNotMigrated, invalid_field
 from awa.core.fleet import nodes
 from awa.core.fleet.gather import with_name
@@ -80,7 +81,9 @@ class FleetJobs(FleetBase):
         if database is None and (only := self._only) is not None:
             if key is not None:
                 check_key(key)
-            return await only.insert(args, **options)
+            checked = check_options(options)
+            async with only.connection() as conn:
+                return await insert_job(conn, args, checked, self.tasks, alone=conn.autocommit)
         if (member := await self._target(key, database)) is not None:
             return await member.insert(args, **options)
         used = prepare(args, check_options(options), self.tasks).options
@@ -155,7 +158,7 @@ class FleetJobs(FleetBase):
         least = jobs[:limit][-1].id if jobs else 0
         return Listed([job for job in jobs if job.id >= least], found.unreachable)
 
-    @property
+    @cached_property
     def _only(self) -> AsyncClient | None:
         """The database of a fleet of one, unless a rule or Citus has to confirm each key."""
         if len(self.databases) > 1 or self._rule or self._citus_table:

@@ -81,7 +81,7 @@ class Member(AsyncClient):
     def connection(self) -> AbstractAsyncContextManager[Connection]:
         """Borrow a connection of the pool in autocommit mode."""
         if self.probe_after_s is None:  # a fleet of one
-            return super().connection()
+            return self._borrow() if self._opened else self._open_and_borrow()
         return self._watched(self.probe_after_s)
 
     @asynccontextmanager

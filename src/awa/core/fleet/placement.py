@@ -165,6 +165,7 @@ class Placement:
         errors: dict[str, AwaError] = {}
         known_first = dict.fromkeys([*self._groups, *self._databases])
         names = [name for name in known_first if self._groups.get(name, 0) is not None]
+        has_none = []
         for name in names:
             found = await gather(
                 {name: self._databases[name]},
@@ -175,8 +176,14 @@ class Placement:
             if (error := found.errors.get(name)) and is_unstorable(error):
                 raise invalid_field("key", error.message, hint=None if self._table else _NAME_TABLE)
             errors |= found.errors
+            has_none += list(found.results)
             if name in self._groups:
                 self._groups[name] = self._groups.pop(name)  # ask it last from now on
-        if len(errors) < len(names):
-            return []
-        raise next(iter(errors.values()))
+        if errors:
+            in_cluster = await gather(
+                {name: self._databases[name] for name in has_none},
+                lambda _, conn: run.value(conn, "fleet/citus_has_tables"),
+            )
+            if not any(in_cluster.results.values()):
+                raise next(iter(errors.values()))
+        return []

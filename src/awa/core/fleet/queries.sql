@@ -27,6 +27,11 @@ SELECT to_regclass('pg_catalog.pg_dist_local_group') IS NOT NULL AS found
 SELECT groupid FROM pg_catalog.pg_dist_local_group
 
 
+-- name: citus_has_tables
+-- Returns whether this node knows any distributed table. A removed node knows none.
+SELECT EXISTS (SELECT FROM pg_catalog.pg_dist_partition) AS found
+
+
 -- name: citus_shards
 -- Returns the key's shard and its node: that of the given table, otherwise that of the schema with
 -- the key's name, otherwise one for each group of co-located tables.
