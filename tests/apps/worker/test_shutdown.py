@@ -5,12 +5,14 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import Any
 
 import psycopg
 import pytest
 
 import awa
 from awa.apps.worker.runtime import Worker
+from awa.core.engine import runtimes
 
 
 @dataclass
@@ -235,3 +237,19 @@ async def test_second_call_ends_the_wait_for_handlers(client: awa.AsyncClient) -
     assert await stopping == 1
     seen = await client.get_job(job.id)
     assert (seen.state, seen.attempt) == (awa.JobState.AVAILABLE, 0)
+
+
+async def test_worker_that_is_stopped_while_it_registers_is_not_listed_as_alive(
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    register = runtimes.register
+
+    async def interrupted(*args: Any, **named: Any) -> None:
+        await register(*args, **named)
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(runtimes, "register", interrupted)
+    with pytest.raises(asyncio.CancelledError):
+        await client.start()
+    async with client.transaction() as tx:
+        assert await tx.fetch_one("SELECT state FROM awa.runtimes") == {"state": "stopped"}

@@ -141,10 +141,14 @@ class Worker:
         enable_loggers()
         with mapped_errors():
             await self.pool.open(wait=True, timeout=self.settings.pool_timeout_s)
+        runtime_id = uuid4()
         try:
-            self.ledger = await self._register()
+            self.ledger = await self._register(runtime_id)
         except BaseException:
-            await self.pool.close()
+            try:
+                await self._unregister(runtime_id, UNWIND_S)  # the row may have been stored
+            finally:
+                await self.pool.close()
             raise
         metrics.started(self.runtime_id, self.roles, self.queues)
         self.watchdog.start()
@@ -195,7 +199,7 @@ class Worker:
             self.hooks.close()
             await end_tasks(self._calling_hooks, self.end_s - monotonic())
         self.watchdog.stop()
-        await self._unregister(self.end_s - monotonic())
+        await self._unregister(self.runtime_id, self.end_s - monotonic())
         await end_tasks(self._services, 0.0)
         await self.pool.close(max(self.end_s - monotonic(), 0.0))
         await self._stop_executors()
@@ -215,7 +219,7 @@ class Worker:
         retry = Retry("registering again")
         while True:
             try:
-                self.ledger = await self._register()
+                self.ledger = await self._register(uuid4())
                 break
             except AwaError as problem:
                 await retry.after(problem)
@@ -258,8 +262,7 @@ class Worker:
         self.threads.stop()
         await self.processes.close(self.end_s - monotonic())
 
-    async def _register(self) -> HeldAttempts:
-        runtime_id = uuid4()
+    async def _register(self, runtime_id: UUID) -> HeldAttempts:
         queues = {loop.queue: loop.options.max_workers for loop in self.queues.values()}
         app, schedules = self._declares
         on_failed = kinds_with_on_failed(self.tasks) if self.queues else []
@@ -308,11 +311,11 @@ class Worker:
         for attempt in running:
             self.finisher.end(attempt, RETURNED, 0.0)
 
-    async def _unregister(self, timeout_s: float) -> None:
+    async def _unregister(self, runtime_id: UUID, timeout_s: float) -> None:
         """Unregister. If that fails, a rescue ends the runtime later."""
         with contextlib.suppress(AwaError, TimeoutError):
             async with asyncio.timeout(timeout_s), connection(self.pool) as conn:
-                await runtimes.stop(conn, self.runtime_id)
+                await runtimes.stop(conn, runtime_id)
 
     def _ready(self, queue: str) -> None:
         if (sleeper := self._sleepers.get(queue)) is not None:
