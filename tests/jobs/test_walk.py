@@ -1,5 +1,6 @@
 """A search by descending ids reads a similar number of rows each time."""
 
+import itertools
 from typing import Any
 
 import pytest
@@ -48,3 +49,19 @@ async def _rows_between(world: World, from_id: int, before_id: int) -> int:
     query = b"SELECT count(*) FROM awa.ready_entries r WHERE r.job_id >= %s AND r.job_id < %s"
     (count,) = await (await world.conn.execute(query, (from_id, before_id))).fetchone() or (0,)
     return int(count)
+
+
+async def test_continued_search_gets_more_time_than_its_first_page(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rare = await world.enqueue(1, kind="rare")
+    await world.enqueue(18)
+    for name in ("NEWEST_FEW_ROWS", "RANGE_FIRST_ROWS", "RANGE_MAX_ROWS", "FEW_WAITING_JOBS"):
+        monkeypatch.setattr(walk, name, 4)
+    monkeypatch.setattr(walk, "WALK_BUDGET_S", 1)
+    monkeypatch.setattr(walk, "monotonic", itertools.count().__next__)
+    given = JobFilter(kind="rare")
+    rows, cursor = await jobs.page(world.conn, given)
+    assert rows == []
+    rows, _ = await jobs.page(world.conn, given, cursor=cursor)
+    assert [row["id"] for row in rows] == rare

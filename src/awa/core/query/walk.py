@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from awa.core.checks import PAGE_DEFAULT_ROWS, check_page
+from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS, check_page
 from awa.core.db import run
 from awa.core.db.run import Connection, Params, Row
 from awa.core.engine import change as engine
@@ -195,6 +195,8 @@ async def newest_passed(
 
 # The time limit of a page.
 WALK_BUDGET_S: Final = 0.1
+# Users who continue a search prefer a wait to another empty page.
+CONTINUED_FACTOR: Final = 10
 RANGE_FIRST_ROWS: Final = 4_000
 RANGE_MIN_ROWS: Final = 500
 RANGE_MAX_ROWS: Final = 250_000
@@ -216,7 +218,6 @@ class Walk:
         given: JobFilter,
         wanted: int,
         below: int,
-        budget_s: float | None = None,
     ) -> None:
         self.rows: list[Row] = []
         # All jobs with this id or higher have been examined.
@@ -226,7 +227,7 @@ class Walk:
         self._conn = conn
         self._given = given
         self._wanted = wanted
-        self._budget_s = WALK_BUDGET_S if budget_s is None else budget_s
+        self._budget_s = WALK_BUDGET_S * (1 if below == JOB_ID_MAX else CONTINUED_FACTOR)
         self._split = Split.of(given)
         self._predicate = compile_filter(given)
 
