@@ -174,6 +174,7 @@ CREATE TABLE awa.deferred_jobs (
     concurrency_key text,
     concurrency_limit smallint,
     unknown_until timestamp with time zone,
+    first_deferred_at timestamp with time zone,
     CONSTRAINT deferred_jobs_callback_check CHECK (((state = 'waiting_external'::text) = (callback_id IS NOT NULL))),
     CONSTRAINT deferred_jobs_concurrency_check CHECK (((concurrency_key IS NULL) = (concurrency_limit IS NULL))),
     CONSTRAINT deferred_jobs_parked_check CHECK (((state <> 'available'::text) OR (concurrency_key IS NOT NULL))),
@@ -181,6 +182,23 @@ CREATE TABLE awa.deferred_jobs (
     CONSTRAINT deferred_jobs_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200))),
     CONSTRAINT deferred_jobs_state_check CHECK ((state = ANY (ARRAY['scheduled'::text, 'retryable'::text, 'waiting_external'::text, 'available'::text])))
 );
+CREATE TABLE awa.batch_operation_items (
+    operation_id uuid NOT NULL,
+    job_id bigint NOT NULL,
+    state text DEFAULT 'pending'::text NOT NULL,
+    error text,
+    processed_at timestamp with time zone,
+    reason text,
+    lane_id integer,
+    lane_seq bigint,
+    slot smallint,
+    before jsonb,
+    attempt smallint,
+    found_seq bigint,
+    found_deferred_at timestamp with time zone,
+    CONSTRAINT batch_operation_items_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
+)
+WITH (fillfactor='40');
 CREATE TABLE awa.cron_jobs (
     name text NOT NULL,
     app text NOT NULL,
@@ -494,21 +512,6 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
-CREATE TABLE awa.batch_operation_items (
-    operation_id uuid NOT NULL,
-    job_id bigint NOT NULL,
-    state text DEFAULT 'pending'::text NOT NULL,
-    error text,
-    processed_at timestamp with time zone,
-    reason text,
-    lane_id integer,
-    lane_seq bigint,
-    slot smallint,
-    before jsonb,
-    attempt smallint,
-    CONSTRAINT batch_operation_items_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
-)
-WITH (fillfactor='40');
 CREATE VIEW awa.lane_entries AS
  SELECT lane_id,
     lane_seq,
@@ -977,7 +980,9 @@ CREATE VIEW awa.pending_items AS
     lane_seq,
     slot,
     before,
-    attempt
+    attempt,
+    found_seq,
+    found_deferred_at
    FROM awa.batch_operation_items i
   WHERE (state = 'pending'::text);
 CREATE TABLE awa.plan_secret (

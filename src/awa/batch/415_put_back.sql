@@ -50,7 +50,7 @@ END $$;
 
 -- Returns the values that each job had before the operation, or why the job can't be restored.
 -- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys; ready_entries
---        (lane_id, lane_seq) for jobs that were left deferred
+--        (lane_id, lane_seq) for jobs with a new position
 -- bound: the given rows
 -- params: as awa.put_back
 -- An item without a lane belongs to a job that the operation has ended.
@@ -68,15 +68,7 @@ LANGUAGE sql VOLATILE AS $$
                         WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i, f.finalized_at) THEN NULL
                         WHEN f.state = 'cancelled' THEN 'cancelled'
                         WHEN f.job_id IS NOT NULL THEN 'finished'
-                        WHEN i.lane_id IS NULL THEN 'changed_since'
-                        WHEN d.state = 'waiting_external' AND NOT i.before ? 'state'
-                             THEN 'waiting_external'
-                        WHEN i.lane_seq IS NULL AND i.before ? 'state'
-                             AND d.deferred_at > i.processed_at THEN 'changed_since'
-                        ELSE awa.why_not_as_left(l.queue, l.priority, i.lane_seq, i.attempt,
-                                                 coalesce(d.queue, n.queue),
-                                                 coalesce(d.priority, n.priority), u.lane_seq,
-                                                 coalesce(d.attempt, r.attempt)) END AS why
+                        ELSE w.why END AS why
               FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
               LEFT JOIN LATERAL (SELECT x.* FROM awa.batch_operation_items x
                                   WHERE x.operation_id = p_operation AND x.job_id = u.id
@@ -91,9 +83,14 @@ LANGUAGE sql VOLATILE AS $$
               LEFT JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id
                                     AND u.lane_id IS NULL OFFSET 0) f ON true
               LEFT JOIN LATERAL (SELECT x.attempt FROM awa.ready_entries x
-                                  WHERE i.lane_seq IS NULL AND x.slot = u.slot
+                                  WHERE i.lane_seq IS DISTINCT FROM u.lane_seq AND x.slot = u.slot
                                     AND x.lane_id = u.lane_id
                                     AND x.lane_seq = u.lane_seq OFFSET 0) r ON true
+             CROSS JOIN LATERAL awa.check_waiting(
+                   p_operation, u.id, i.before, i.processed_at, i.lane_id, l.queue, l.priority,
+                   i.lane_seq, i.attempt, d.state, coalesce(d.queue, n.queue),
+                   coalesce(d.priority, n.priority), u.lane_seq, coalesce(d.attempt, r.attempt),
+                   coalesce(d.first_deferred_at, d.deferred_at)) w
              OFFSET 0) k;
 $$;
 
@@ -129,3 +126,78 @@ LANGUAGE sql IMMUTABLE
                 WHEN p_seq IS NULL AND p_now_attempt = p_attempt THEN NULL
                 WHEN p_seq = p_now_seq THEN NULL
                 ELSE 'changed_since' END;
+
+-- Returns true if a job has the position that an item recorded. A job that was left deferred must
+-- not have run or been deferred again.
+-- params: the item's position, attempt and time; then those of the job
+CREATE OR REPLACE FUNCTION awa.is_same_place(
+    p_seq bigint, p_attempt smallint, p_at timestamptz,
+    p_now_seq bigint, p_now_attempt smallint, p_deferred_at timestamptz) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN p_seq IS NOT NULL THEN p_now_seq = p_seq
+                ELSE p_attempt = p_now_attempt AND (p_deferred_at > p_at) IS NOT TRUE END;
+
+-- Returns a job's current place, and the earlier ones that are equivalent to it. A job that is
+-- where an undo left it counts as being where the undone operation found it, and so on backwards.
+-- Any other change in between ends the chain.
+-- index: batch_operations (submitted_at, id), batch_operation_items primary key
+-- bound: for each step, one look-up per undo that was submitted after the operation
+-- params: the operation, the job, and when the operation changed it; the job's current values
+CREATE OR REPLACE FUNCTION awa.earlier_places(
+    p_operation uuid, p_id bigint, p_at timestamptz, p_seq bigint, p_attempt smallint,
+    p_deferred_at timestamptz)
+RETURNS TABLE (seq bigint, deferred_at timestamptz)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    WITH RECURSIVE undos AS MATERIALIZED (
+        SELECT o.id, o.undo_of FROM awa.batch_operations o
+         WHERE o.undo_of <> p_operation
+           AND o.submitted_at > (SELECT x.submitted_at FROM awa.batch_operations x
+                                  WHERE x.id = p_operation)
+    ), places(seq, deferred_at, until) AS (
+        SELECT p_seq, p_deferred_at, 'infinity'::timestamptz
+        UNION ALL
+        SELECT s.* FROM places p CROSS JOIN LATERAL (
+            SELECT b.found_seq, b.found_deferred_at, least(b.processed_at, u.processed_at)
+              FROM undos o
+             CROSS JOIN LATERAL (SELECT x.job_id, x.state, x.lane_seq, x.attempt, x.processed_at
+                                   FROM awa.batch_operation_items x
+                                  WHERE x.operation_id = o.id AND x.job_id = p_id OFFSET 0) u
+             CROSS JOIN LATERAL (SELECT x.found_seq, x.found_deferred_at, x.processed_at
+                                   FROM awa.batch_operation_items x
+                                  WHERE x.operation_id = o.undo_of AND x.job_id = u.job_id
+                                 OFFSET 0) b
+             WHERE u.state = 'processed' AND u.processed_at < p.until AND b.processed_at > p_at
+               AND num_nonnulls(b.found_seq, b.found_deferred_at) > 0
+               AND awa.is_same_place(u.lane_seq, u.attempt, u.processed_at, p.seq, p_attempt,
+                                     p.deferred_at)
+             ORDER BY u.processed_at DESC LIMIT 1) s
+    )
+    SELECT p.seq, p.deferred_at FROM places p;
+END;
+
+-- Returns one row: why a job that hasn't ended can't be restored, or null if it can. An undo and
+-- its preview both use it.
+-- index: those of awa.earlier_places, only for jobs that seem to have changed
+-- params: the operation; the values of its item, with the queue and priority of the item's lane;
+--         then the job's current values
+-- Returns a table, because PostgreSQL doesn't inline a scalar function with a subquery.
+CREATE OR REPLACE FUNCTION awa.check_waiting(
+    p_operation uuid, p_id bigint, p_before jsonb, p_at timestamptz, p_lane int, p_queue text,
+    p_priority smallint, p_seq bigint, p_attempt smallint, p_now_state text, p_now_queue text,
+    p_now_priority smallint, p_now_seq bigint, p_now_attempt smallint, p_deferred_at timestamptz)
+RETURNS TABLE (why text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT CASE WHEN p_lane IS NULL THEN 'changed_since'
+                WHEN p_now_state = 'waiting_external' AND NOT p_before ? 'state'
+                     THEN 'waiting_external'
+                WHEN k.why IS NULL AND (p_deferred_at > p_at AND p_before ? 'state') IS NOT TRUE
+                     THEN NULL
+                WHEN k.why = 'moved_away' THEN k.why
+                WHEN NOT EXISTS (SELECT FROM awa.earlier_places(p_operation, p_id, p_at, p_now_seq,
+                                                                p_now_attempt, p_deferred_at) e
+                                  WHERE awa.is_same_place(p_seq, p_attempt, p_at, e.seq,
+                                                          p_now_attempt, e.deferred_at))
+                     THEN 'changed_since' END
+      FROM (SELECT awa.why_not_as_left(p_queue, p_priority, p_seq, p_attempt, p_now_queue,
+                                       p_now_priority, p_now_seq, p_now_attempt) AS why) k;
+END;

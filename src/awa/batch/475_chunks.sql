@@ -55,6 +55,18 @@ BEGIN
     CLOSE chunk;
 END $$;
 
+-- Returns the positions of a chunk's jobs in the order of its items. Jobs that aren't locked in a
+-- lane get 0, because subscripts are slow in an array with nulls.
+-- params: items, ids and seqs of awa.picked_chunk
+CREATE OR REPLACE FUNCTION awa.positions_by_item(p_items bigint[], p_ids bigint[], p_seqs bigint[])
+RETURNS bigint[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF p_ids = p_items THEN RETURN array_replace(p_seqs, NULL, 0); END IF;
+    RETURN ARRAY(SELECT coalesce(max(u.seq), 0) FROM unnest(p_ids || p_items, p_seqs) u(id, seq)
+                  GROUP BY u.id ORDER BY u.id);
+END $$;
+
 -- Returns how far an operation is, and the time from which it computes due times.
 -- params: the operation, and the seconds over which it spreads its jobs (null: it doesn't)
 -- A spread begins with the first chunk. If the operation falls behind it, for example during a

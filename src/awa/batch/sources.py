@@ -105,8 +105,8 @@ RETRIABLE_OR_AVAILABLE: Final = JobSource(
     ended=True,
 )
 UNDONE: Final = JobSource(
-    _statement("batch/undone_by_id"),
-    _statement("batch/undone_by_walk"),
+    _statement("batch/undone", waiting=_statement("batch/undone_by_id")),
+    _statement("batch/undone", waiting=_statement("batch/undone_by_walk")),
     lambda _: ("undone",),
     ended=True,
 )

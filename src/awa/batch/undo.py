@@ -18,8 +18,8 @@ from psycopg import sql
 
 from awa.batch import read
 from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
-from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, SubmitOptions
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, Counts, preview_candidates, rows_if_quick
@@ -205,7 +205,8 @@ async def preview_undo(
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
-    return found | {"undo_of": operation["id"]}
+    warnings = Undo.parse(undo_spec(operation)).warnings()
+    return found | {"undo_of": operation["id"], "warnings": warnings}
 
 
 async def _target(

@@ -43,20 +43,37 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.before
  LIMIT %(limit)s
 
 
--- name: undone_by_id
+-- name: undone
 -- Returns the jobs that an operation changed and no undo has restored, with their current values.
--- For few jobs.
--- index: batch_operation_items primary key, then one look-up per job
+-- `why` predicts the outcome of awa.put_back for those that can't be restored.
+-- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; that of
+--        {waiting}
 -- params: undo_of, undos (the earlier ones)
-SELECT i.job_id AS id, coalesce(j.kind, f.kind) AS kind, coalesce(j.queue, f.queue) AS queue,
-       coalesce(j.state, f.state) AS state, coalesce(j.priority, f.priority) AS priority, i.before,
-       CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
-            WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
-            WHEN j.id IS NULL THEN 'not_waiting'
-            WHEN i.lane_id IS NULL THEN 'changed_since'
-            ELSE awa.why_not_as_left(l.queue, l.priority, i.lane_seq, i.attempt, j.queue,
-                                     j.priority, j.lane_seq, j.attempt) END AS why
-  FROM (SELECT x.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x AS item
+SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
+       i.before,
+       coalesce(
+           CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
+                WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
+                WHEN j.id IS NULL AND d.job_id IS NULL THEN 'not_waiting'
+                ELSE c.why END,
+           CASE WHEN j.max_attempts <> (i.before ->> 'instead_of')::int THEN 'changed_since'
+                WHEN i.before ? 'with_tags' AND to_jsonb(j.tags) @> (i.before -> 'with_tags')
+                     OR NOT (i.before -> 'without_tags') ?| j.tags THEN 'noop'
+                -- Only jobs that wait again or change their queue need to take a key.
+                WHEN NOT EXISTS (SELECT FROM awa.unique_keys)
+                     OR i.before ->> 'state' IN ('failed', 'cancelled')
+                     OR f.unique_key IS NULL AND NOT i.before ? 'queue' THEN NULL
+                WHEN (SELECT (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = h.key)
+                        FROM (SELECT coalesce(f.unique_key, d.unique_key, (
+                                  SELECT r.unique_key FROM awa.ready_entries r
+                                   WHERE r.slot = j.slot AND r.lane_id = j.lane_id
+                                     AND r.lane_seq = j.lane_seq)) AS recipe OFFSET 0) u,
+                             LATERAL (SELECT awa.held_key(
+                                 u.recipe, coalesce(i.before ->> 'queue', n.queue)) AS key) h
+                       WHERE awa.holds_key_in(u.recipe, coalesce(i.before ->> 'state', n.state))
+                         AND (f.job_id IS NOT NULL OR h.key <> awa.held_key(u.recipe, n.queue)))
+                     <> i.job_id THEN 'unique_conflict' END) AS why
+  FROM (SELECT x.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x.processed_at, x AS item
           FROM awa.batch_operation_items x
          WHERE x.operation_id = %(undo_of)s AND x.state = 'processed'
            AND NOT EXISTS (SELECT FROM awa.batch_operation_items k
@@ -66,34 +83,31 @@ SELECT i.job_id AS id, coalesce(j.kind, f.kind) AS kind, coalesce(j.queue, f.que
   LEFT JOIN awa.lanes l ON l.lane_id = i.lane_id
   LEFT JOIN LATERAL (SELECT k.* FROM awa.finished_jobs k
                       WHERE i.lane_id IS NULL AND k.job_id = i.job_id OFFSET 0) f ON true
-  LEFT JOIN LATERAL (SELECT w.* FROM awa.waiting_jobs w WHERE w.id = i.job_id OFFSET 0) j ON true
+  LEFT JOIN LATERAL {waiting} j ON j.id = i.job_id
+  LEFT JOIN LATERAL (SELECT k.* FROM awa.deferred_jobs k
+                      WHERE j.lane_id IS NULL AND f.job_id IS NULL AND k.job_id = i.job_id
+                     OFFSET 0) d ON true
+ CROSS JOIN LATERAL (SELECT coalesce(j.queue, d.queue, f.queue) AS queue,
+                            coalesce(j.state, d.state, f.state) AS state,
+                            coalesce(j.priority, d.priority, f.priority) AS priority) n
+ CROSS JOIN LATERAL awa.check_waiting(
+       %(undo_of)s, i.job_id, i.before, i.processed_at, i.lane_id, l.queue, l.priority, i.lane_seq,
+       i.attempt, n.state, n.queue, n.priority, j.lane_seq, coalesce(j.attempt, d.attempt),
+       coalesce(d.first_deferred_at, d.deferred_at)) c
+
+
+-- name: undone_by_id
+-- Looks up the waiting job of one item of batch/undone. For few jobs.
+-- index: that of awa.waiting_jobs
+SELECT w.* FROM awa.waiting_jobs w WHERE w.id = i.job_id OFFSET 0
 
 
 -- name: undone_by_walk
 -- As undone_by_id, for many jobs: reads the backlog once instead of looking up each job.
--- index: batch_operation_items primary key; that of awa.waiting_backlog
--- params: undo_of, undos (the earlier ones)
-SELECT i.job_id AS id, coalesce(j.kind, f.kind) AS kind, coalesce(j.queue, f.queue) AS queue,
-       coalesce(j.state, f.state) AS state, coalesce(j.priority, f.priority) AS priority, i.before,
-       CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
-            WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
-            WHEN j.id IS NULL THEN 'not_waiting'
-            WHEN i.lane_id IS NULL THEN 'changed_since'
-            ELSE awa.why_not_as_left(l.queue, l.priority, i.lane_seq, i.attempt, j.queue,
-                                     j.priority, j.lane_seq, j.attempt) END AS why
-  FROM (SELECT x.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x AS item
-          FROM awa.batch_operation_items x
-         WHERE x.operation_id = %(undo_of)s AND x.state = 'processed'
-           AND NOT EXISTS (SELECT FROM awa.batch_operation_items k
-                            WHERE k.operation_id = ANY (%(undos)s::uuid[]) AND k.job_id = x.job_id
-                              AND k.state = 'processed')
-        OFFSET 0) i
-  LEFT JOIN awa.lanes l ON l.lane_id = i.lane_id
-  LEFT JOIN LATERAL (SELECT k.* FROM awa.finished_jobs k
-                      WHERE i.lane_id IS NULL AND k.job_id = i.job_id OFFSET 0) f ON true
-  LEFT JOIN (SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_seq, w.attempt
-               FROM awa.waiting_backlog w OFFSET 0) j
-    ON j.id = i.job_id
+-- index: that of awa.waiting_backlog
+SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot, w.attempt,
+       w.max_attempts, w.tags
+  FROM awa.waiting_backlog w OFFSET 0
 
 
 -- name: undos

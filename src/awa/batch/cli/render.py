@@ -267,7 +267,7 @@ def _ineligible(ineligible: Mapping[str, int] | None, *, undo: bool) -> list[Ren
     if not ineligible:
         return []
     named = ", ".join(f"{reason} {count:,}" for reason, count in sorted(ineligible.items()))
-    why = "because they have changed since" if undo else "because of their state"
+    why = "because they can't be restored" if undo else "because of their state"
     return [Text(f"Skipped, {why}: {named}.")]
 
 

@@ -43,6 +43,15 @@ class Undo(Kind):
     def _operation_id(cls, value: str) -> str:
         return str(UUID(value))
 
+    def warnings(self) -> list[str]:
+        if get(self.op_kind).sql in ("amend", "move_to_dlq"):  # these never change a position
+            return []
+        warning = (
+            "Restored jobs that are available go to the end of their queue. "
+            "Newer jobs with the same ordering key may run before them."
+        )
+        return [warning]
+
     def params(self) -> dict[str, Any]:
         return {"undo_of": UUID(self.operation_id)}
 

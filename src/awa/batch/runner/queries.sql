@@ -63,7 +63,15 @@ WITH picked AS MATERIALIZED (
            reason = CASE o.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
                          ELSE o.outcome END,
            error = o.detail, before = o.before, processed_at = clock_timestamp(),
-           lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt
+           lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt,
+           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM picked)
+                              [width_bucket(o.job_id, (SELECT items FROM picked))], 0),
+           -- This statement's snapshot still shows the rows that the change has replaced.
+           found_deferred_at = CASE
+               WHEN EXISTS (SELECT FROM given)
+                    AND o.before ->> 'state' NOT IN ('failed', 'cancelled')
+               THEN (SELECT coalesce(d.first_deferred_at, d.deferred_at) FROM awa.deferred_jobs d
+                      WHERE d.job_id = o.job_id) END
       FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
             UNION ALL
             SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted

@@ -38,6 +38,7 @@ BEGIN
          WHERE d.job_id = ANY (p_ids) AND d.concurrency_key IS NOT NULL
     ), kept AS (
         UPDATE awa.deferred_jobs d SET state = 'available', deferred_at = clock_timestamp(),
+               first_deferred_at = coalesce(d.first_deferred_at, d.deferred_at),
                unknown_until = NULL
           FROM old o WHERE d.job_id = o.job_id AND o.state <> 'available'
     ), keys AS MATERIALIZED (
