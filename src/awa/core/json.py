@@ -80,11 +80,16 @@ def loads_strictly(text: bytes | str) -> Any:
     NaN, lone surrogates and very deep nesting.
     """
     value = orjson.loads(text)
+    refuse_duplicates(text)
+    return value
+
+
+def refuse_duplicates(text: bytes | str) -> None:
+    """Raise ValueError if an object in the JSON text has two values for one key."""
     try:
         json.loads(text, object_pairs_hook=without_duplicates)
     except RecursionError:
         raise ValueError("it is nested too deeply") from None
-    return value
 
 
 def without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -24,6 +24,11 @@ def test_invalid_json_error_names_the_option(text: str, value: str) -> None:
     assert [problem.field for problem in caught.value.fields] == ["filter"]
 
 
+def test_duplicate_json_keys_are_refused() -> None:
+    with pytest.raises(ValidationError, match="--filter has a duplicate key 'queue'"):
+        json_object('{"queue": "cold", "queue": "mail"}', "--filter")
+
+
 def test_hint_uses_the_option_that_was_typed(tmp_path: Path) -> None:
     with pytest.raises(ValidationError) as caught:
         json_object("{to: ada}", "--args")

@@ -5,8 +5,6 @@ from datetime import UTC, date, datetime, time
 from pathlib import Path
 from typing import Any
 
-import orjson
-
 from awa.core import json
 from awa.core.errors import FieldProblem, ValidationError
 
@@ -25,8 +23,11 @@ def json_value(text: str, option: str) -> Any:
     if text.startswith("@"):
         text = _read(Path(text[1:]), option)
     try:
-        return json.loads(text)
-    except orjson.JSONDecodeError as error:
+        value = json.loads(text)
+        json.refuse_duplicates(text)
+    except json.DuplicateKey as error:
+        raise wrong(option, f"{option} has a {error}", "use each key only once") from None
+    except ValueError as error:
         if given is not text:
             raise wrong(
                 option, f"{option} names the file {given[1:]}, which is not JSON: {error}"
@@ -34,6 +35,7 @@ def json_value(text: str, option: str) -> Any:
         shown = text if len(text) <= 60 else f"{text[:57]}…"
         message = f"{option} is not valid JSON: {error}; got {shown!r}"
         raise wrong(option, message, _quoting(option)) from None
+    return value
 
 
 def _quoting(option: str) -> str:
