@@ -330,3 +330,17 @@ def test_any_text_is_parsed_or_rejected_with_a_message(text: str) -> None:
             assert text[problem["start"] : problem["end"]] == problem["word"]
     else:
         assert search.parse(search_text.write(line.filter), now=NOW).filter == line.filter
+
+
+@pytest.mark.parametrize(
+    ("text", "advice", "instead"),
+    [
+        ("customer:acme", "write tag:customer:acme", "tag:customer:acme"),
+        ("match:$.a > 100 queue:b", "quotation marks", 'match:"$.a > 100" queue:b'),
+        ("state:waiting", "for waiting jobs", "state:scheduled,available,retryable"),
+    ],
+)
+def test_common_mistakes_get_one_correction(text: str, advice: str, instead: str) -> None:
+    with pytest.raises(ValidationError, match=advice) as caught:
+        search.parse(text, now=NOW)
+    assert [one["suggestion"] for one in (caught.value.details or {})["problems"]] == [instead]

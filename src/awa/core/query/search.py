@@ -22,7 +22,7 @@ from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.search_reader import Problem, SearchTerm, Value, words_of
 from awa.core.query.search_text import phrases, write
 from awa.core.query.search_words import NO_IDS, TEXTS, Word, duration, time_of_day
-from awa.core.states import JobState
+from awa.core.states import WAITING_STATES, JobState
 
 SEARCH_MAX_CHARS: Final = 32_000
 _TICK: Final = timedelta(microseconds=1)
@@ -225,6 +225,9 @@ def _state(term: SearchTerm) -> dict[str, Any]:
         return {"state": value}
     if "," in value:
         return {"states": value.removesuffix(",").split(",")}
+    if value == "waiting":
+        instead = f"state:{','.join(state for state in JobState if state in WAITING_STATES)}"
+        raise _Wrong(f"state: unknown state 'waiting'; for waiting jobs, write {instead}", instead)
     meant = nearest(value, JobState)
     known = f"expected one of {', '.join(JobState)}"
     if meant is None:

@@ -13,6 +13,7 @@ from awa.core.query.search_words import BY_NAME, NEARBY, WORDS, Word, quoted
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
+_PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=without_duplicates)
 
 
@@ -92,6 +93,12 @@ def _word(text: str, start: int) -> SearchTerm:
         found, end = _json(text, at)
         return SearchTerm(start, end, text[start:end], word, json=found)
     values, end = _values(word, text, at)
+    if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):
+        raise Unreadable(
+            rest.end(),
+            f"match: put a predicate with spaces in quotation marks, such as {word.example}",
+            f"match:{quoted(text[at : rest.end()])}",
+        )
     return SearchTerm(start, end, text[start:end], word, operator[0] if operator else "", values)
 
 
@@ -110,11 +117,10 @@ def _known(name: str, text: str, start: int, at: int) -> Word:
     if meant is None or (
         len(name) > len(meant) + 2 and meant not in name.lower() and name.lower() not in NEARBY
     ):
-        raise Unreadable(
-            end,
-            f"unknown search field {name!r}; expected one of {', '.join(w.name for w in WORDS)}",
-            None if name.startswith("-") else f"tag:{text[start:end]}",
-        )
+        tag = None if name.startswith("-") else f"tag:{text[start:end]}"
+        advice = f"to search for a tag, write {tag[:100]}; otherwise use" if tag else "expected"
+        known = ", ".join(word.name for word in WORDS)
+        raise Unreadable(end, f"unknown search field {name!r}; {advice} one of {known}", tag)
     message = f"unknown search field {name!r}; did you mean {meant!r}?"
     raise Unreadable(end, message, f"{meant}:{rest}")
 

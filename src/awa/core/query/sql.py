@@ -108,7 +108,7 @@ CONDITIONS: Final[dict[str, Condition]] = {
     ),
     "error_contains": Condition(
         "EXISTS (SELECT FROM jsonb_array_elements(j.errors) e"
-        " WHERE strpos(e ->> 'error', %(f_error_contains)s) > 0)",
+        " WHERE strpos(concat_ws(': ', e ->> 'kind', e ->> 'error'), %(f_error_contains)s) > 0)",
         "scan",
         _ERRORS,
     ),
