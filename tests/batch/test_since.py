@@ -41,3 +41,16 @@ async def test_rare_failures_are_exact_although_many_jobs_are_estimated(
     await world.finish(await world.claim(1), "failed")
     jobs = (await since.since(conn, done["id"])).jobs
     assert (jobs["waiting"], jobs["failed"]) == (Count(29, "about"), Count(1))
+
+
+async def test_running_jobs_are_exact_and_within_the_slots(
+    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(since, "SAMPLE_MAX_JOBS", 4)
+    world = await World.on(conn)
+    await fail(conn, 30)
+    done = await operate(conn, runner, "retry", {}, WORK)
+    await conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 3}'""")
+    await world.claim(5)
+    jobs = (await since.since(conn, done["id"])).jobs
+    assert (jobs["waiting"], jobs["running"]) == (Count(27, "about"), Count(3))

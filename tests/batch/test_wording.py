@@ -70,3 +70,9 @@ def test_reason_is_shown_if_an_operation_cannot_be_undone() -> None:
     lasting, final = kinds.parse("move_queue", MOVE_FIRST), Discard.parse(MOVE_FIRST)
     assert lasting.warnings() == []
     assert len(final.warnings()) == 1
+
+
+def test_old_times_and_lists_are_formatted() -> None:
+    assert wording.old_value("run_at", "2026-06-01T11:55:54.48+02:00") == "2026-06-01 09:55:54 UTC"
+    assert wording.old_value("run_at", "infinity") == "infinity"
+    assert wording.old_value("without_tags", ["slow", "acme"]) == "slow, acme"

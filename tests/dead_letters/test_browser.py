@@ -8,7 +8,7 @@ from playwright.async_api import expect
 import awa
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.site import TOKENS, Site, eventually, site_of
-from tests.fixtures.steps import DONE, button_to, log_in
+from tests.fixtures.steps import COMPLETED, DONE, button_to, follow, log_in, submit_button
 from tests.fixtures.watched import visit
 
 
@@ -41,15 +41,19 @@ async def test_groups_can_be_retried_in_another_queue_and_purged(
     await page.locator('.nav a[href$="/dead-letters"]').click()
     await expect(page.locator(".page-head")).to_contain_text("5 jobs")
     full = page.get_by_role("row", name=re.compile("is full"))
-    await full.locator('a[href*="/retry/confirm"]').click()
-    await page.locator("[name=to_queue]").fill("quarantine")
-    await expect(button_to(page, "dead-letters/retry")).to_contain_text("3")
-    await button_to(page, "dead-letters/retry").click()
-    await expect(page.locator(DONE)).to_contain_text("3")
+    await full.locator('a[href*="retry_from_dlq"]').click()
+    await page.locator("[name='retry_from_dlq.queue']").fill("quarantine")
+    await follow(page, page.locator("[name=check]"))
+    await expect(page.locator(".op-summary")).to_contain_text("is full")
+    await follow(page, submit_button(page, "3 jobs"))
+    await site.work()
+    await expect(page.locator(COMPLETED)).to_be_visible()
     assert await site.count(queue="quarantine", state="available") == 3
 
+    await visit(page, "dead-letters")
     route = page.get_by_role("row", name=re.compile("route"))
     await route.locator('a[href*="/purge/confirm"]').click()
+    await expect(page.locator(".facts")).to_contain_text("no <b>route</b>")
     await page.locator("[name=typed]").fill("2")
     await expect(button_to(page, "dead-letters/purge")).to_contain_text("2 jobs")
     await button_to(page, "dead-letters/purge").click()
@@ -74,9 +78,10 @@ async def test_dead_letters_that_changed_since_the_preview_are_skipped(
     await letters(site)
     watched = await open_page(site)
     page = watched.page
-    await visit(page, "dead-letters/retry/confirm?queue=email")
+    await visit(page, "dead-letters/purge/confirm?queue=email")
     await site.client.retry_from_dlq((await site.client.list_dlq())[0]["id"])
-    await button_to(page, "dead-letters/retry").click()
+    await page.locator("[name=typed]").fill("5")
+    await button_to(page, "dead-letters/purge").click()
     await expect(page.locator(DONE)).to_contain_text("4")
     assert await _are(site, 0)
 
@@ -116,7 +121,7 @@ async def test_operator_can_retry_and_not_purge(database_url: str, open_page: Op
         await visit(page, "dead-letters")
         await log_in(page, "operator")
         group = page.locator("[data-part=groups] .actions").first
-        await expect(group.locator('a[href*="/retry/confirm"]')).to_be_visible()
+        await expect(group.locator('a[href*="retry_from_dlq"]')).to_be_visible()
         await expect(group.locator("a.danger")).to_have_attribute("aria-disabled", "true")
         headers = {"authorization": f"Bearer {TOKENS['operator']}"}
         async with httpx.AsyncClient(timeout=60, base_url=site.url, headers=headers) as program:

@@ -21,7 +21,7 @@ PAGES = (
     "/operations/new", "/operations/new?q=queu:email", "/operations/new?q=state:completed",
     "/operations/new?q=queue:email&check=1&op_kind=move_queue&move_queue.queue=new",
     "/operations/new?q=&check=1&op_kind=set_priority&set_priority.priority=1",
-    "/dead-letters", "/dead-letters/list?queue=invoices", "/dead-letters/retry/confirm?queue=invoices",
+    "/dead-letters", "/dead-letters/list?queue=invoices",
     "/dead-letters/purge/confirm?queue=invoices", "/cron", "/cron/schedule?name=monthly", "/login", "/jobs/4711",
 )  # fmt: skip
 MOVE = {"op_kind": "move_queue", "filter": {"queue": "email"}, "spec": {"queue": "other"}}

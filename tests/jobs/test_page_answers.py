@@ -10,6 +10,7 @@ import awa
 from awa.core.formatting import STATES
 from awa.dead_letters import service as dead_letters
 from awa.jobs import pages, table
+from awa.monitoring import diagnosis, queue_findings
 from awa.queues import service
 from tests.core.query.test_causes import fail
 from tests.fixtures.engine import World
@@ -197,3 +198,55 @@ async def test_other_tables_sort_by_each_column(console: Visitor, world: World) 
                     await console.get(cell.one("a").attributes["href"])
     page = await console.get("/dead-letters", sort="-queue")
     assert [cell.text for cell in page.all("th", class_="name")][-2:] == ["b", "a"]
+
+
+async def test_error_can_be_searched_as_it_is_shown(console: Visitor, world: World) -> None:
+    await fail(world, 2, "host is down", "failed")
+    for text, jobs in ("OSError", 2), ("OSError: host", 2), ("is down", 2), ("KeyError", 0):
+        assert len(names(await console.get("/jobs", q=f'error:"{text}"'))) == jobs
+
+
+async def test_holder_of_a_busy_key_is_named(
+    console: Visitor, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def slow_jobs() -> list[str | None]:
+        found = await diagnosis.examine(world.conn)
+        return [one.command for one in found if one.code == "slow_jobs"]
+
+    monkeypatch.setattr(queue_findings, "LONG_WAIT_S", -1)
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 3}'""")
+    await world.enqueue()
+    await world.claim()
+    holder, waiting = await world.enqueue(2, concurrency_key="tenant-7", concurrency_limit=1)
+    assert await world.claim_ids() == [holder]
+    assert (await console.get(f"/jobs/{waiting}")).says(f"held by job {holder}")
+    assert await slow_jobs() == [f"awa job show {holder}"]
+
+
+async def test_estimate_is_rounded_and_explains_ageing(console: Visitor, world: World) -> None:
+    await world.enqueue(22, priority=1)
+    _, job_id = await world.enqueue(2, priority=3)
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 2}'""")
+    await record_minute(world, "default", started=12)
+    page = await console.get(f"/jobs/{job_id}")
+    assert page.says("23 jobs ahead, starts in about 2 min")
+    assert not page.says("priority ageing")
+    await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
+    assert (await console.get(f"/jobs/{job_id}")).says("priority ageing")
+
+
+async def test_overview_lists_further_causes(console: Visitor, world: World) -> None:
+    for message in "one", "two", "three", "four", "five":
+        await fail(world, 1, message, "failed")
+    assert len(list((await console.get("/")).one(id="more-causes").all("li"))) == 2
+
+
+async def test_kind_without_available_jobs_shows_its_queue(console: Visitor, world: World) -> None:
+    await fail(world, 1, "no", "failed", "pay")
+    assert (await console.get("/kinds")).one(data_label="Queues").text == "pay"
+
+
+async def test_queue_says_how_many_waiting_jobs_are_due(console: Visitor, world: World) -> None:
+    await fail(world, 2, "no", "retried")
+    await world.enqueue()
+    assert (await console.get("/queues/default")).says("3 waiting (1 due now), 0 running")

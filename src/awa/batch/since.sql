@@ -1,11 +1,19 @@
 -- name: since
 -- Counts the jobs that an operation changed by what became of them, and failed ones by cause.
 -- index: batch_operation_items, deferred_jobs and finished_jobs primary keys
--- bound: the items of the operation, and sample_max calls of awa.find_job
+-- bound: the items of the operation, the running jobs, and sample_max calls of awa.find_job
 -- params: id, sample_max
 -- Jobs in lanes are slow to look up, so they are sampled. `weight` is the number of jobs that a
--- sampled one represents.
-WITH placed AS MATERIALIZED (
+-- sampled one represents. Running jobs are too few for a sample. Those that a worker has claimed
+-- beyond its slots count as waiting.
+WITH claimed AS MATERIALIZED (
+    SELECT r.id, r.runtime_id, r.queue, i.processed_at,
+           row_number() OVER (PARTITION BY r.runtime_id, r.queue) AS position
+      FROM awa.running_jobs r
+     CROSS JOIN LATERAL (SELECT x.state, x.processed_at FROM awa.batch_operation_items x
+                          WHERE x.operation_id = %(id)s AND x.job_id = r.id OFFSET 0) i
+     WHERE i.state = 'processed'
+), placed AS MATERIALIZED (
     SELECT i.job_id, i.processed_at, coalesce(d.state, f.state) AS state,
            coalesce(d.errors, f.errors) -> -1 AS error, d.queue
       FROM awa.batch_operation_items i
@@ -14,6 +22,7 @@ WITH placed AS MATERIALIZED (
       LEFT JOIN LATERAL (SELECT x.state, x.errors FROM awa.finished_jobs x
                           WHERE x.job_id = i.job_id OFFSET 0) f ON true
      WHERE i.operation_id = %(id)s AND i.state = 'processed'
+       AND i.job_id NOT IN (SELECT c.id FROM claimed c)
 ), sample AS MATERIALIZED (
     SELECT p.job_id, p.processed_at FROM placed p WHERE p.state IS NULL
      ORDER BY hashint8(p.job_id) LIMIT %(sample_max)s
@@ -21,7 +30,14 @@ WITH placed AS MATERIALIZED (
     SELECT p.processed_at, p.state, p.error, p.queue, 1 AS weight
       FROM placed p WHERE p.state IS NOT NULL
     UNION ALL
-    SELECT s.processed_at, j.state, j.errors -> -1, j.queue,
+    SELECT c.processed_at,
+           CASE c.position WHEN awa.within_slots(c.runtime_id, c.queue, c.position) THEN 'running'
+                ELSE 'available' END, NULL, c.queue, 1
+      FROM claimed c
+    UNION ALL
+    -- awa.find_job takes a new snapshot, in which a worker may have claimed the job.
+    SELECT s.processed_at, CASE j.state WHEN 'running' THEN 'available' ELSE j.state END,
+           j.errors -> -1, j.queue,
            (SELECT greatest(count(*) / %(sample_max)s::float8, 1) FROM placed WHERE state IS NULL)
       FROM sample s LEFT JOIN LATERAL awa.find_job(s.job_id) j ON true
 ), fates AS (

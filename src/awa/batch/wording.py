@@ -6,6 +6,8 @@ with its kind and spec.
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.batch import kinds
@@ -101,6 +103,16 @@ def selection(row: Row) -> str:
         return json_text(row["filter"])
 
 
+def old_value(name: str, value: Any) -> str:
+    """Format a value that a job had before an operation changed it."""
+    if isinstance(value, list):
+        return ", ".join(map(str, value)) or "none"
+    if name.endswith("_at") and isinstance(value, str):
+        with suppress(ValueError, OverflowError):  # PostgreSQL has a wider range of times
+            return f"{datetime.fromisoformat(value).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    return str(value)
+
+
 def json_text(value: Any) -> str:
     """Return indented JSON."""
     return json.dumps(value, ensure_ascii=False, indent=2, default=str)
@@ -114,6 +126,7 @@ TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {
     "headline": headline,
     "selection": selection,
     "json_text": json_text,
+    "old_value": old_value,
     "phase": phase,
     "pace_of": pace,
     "changes_in_words": changes_in_words,

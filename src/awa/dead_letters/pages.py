@@ -2,17 +2,16 @@
 
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
 from awa.core import formatting
 from awa.core.checks import check_queue
-from awa.core.errors import ValidationError, invalid_field
+from awa.core.errors import invalid_field
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
-from awa.toolkit.console.pages import PageRoute, go, is_typed, must_be_typed
+from awa.toolkit.console.pages import PageRoute, go, is_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
@@ -70,16 +69,6 @@ async def letters(
     )
 
 
-@router.get(PATH + "/retry/confirm")
-@needs(Right.CHANGE)
-async def ask_retry(
-    request: Request, queue: str = "", kind: str = "", fingerprint: str = ""
-) -> Response:
-    """Ask before retrying a group."""
-    chosen = _chosen({"queue": queue, "kind": kind, "fingerprint": fingerprint})
-    return await _ask(request, "retry", chosen)
-
-
 @router.get(PATH + "/purge/confirm")
 @needs(Right.ADMIN)
 async def ask_purge(
@@ -87,7 +76,7 @@ async def ask_purge(
 ) -> Response:
     """Ask before purging a group."""
     chosen = _chosen({"queue": queue, "kind": kind, "fingerprint": fingerprint})
-    return await _ask(request, "purge", chosen)
+    return await _ask(request, chosen)
 
 
 @router.post(PATH + "/retry/one")
@@ -114,22 +103,10 @@ async def keep(request: Request) -> Response:
     return go(request, PATH, notice=notice)
 
 
-@router.post(PATH + "/retry")
-@needs(Right.CHANGE)
-async def retry(request: Request) -> Response:
-    """Retry a group."""
-    return await _do(request, "retry")
-
-
 @router.post(PATH + "/purge")
 @needs(Right.ADMIN)
 async def purge(request: Request) -> Response:
-    """Purge a group."""
-    return await _do(request, "purge")
-
-
-async def _do(request: Request, action: str) -> Response:
-    """Process the letters that were shown, if they still exist and the confirmation is right."""
+    """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
     chosen = _chosen({name: form.get(name) for name in NAMES})
     seen = int(form.one("seen")) if form.one("seen").isdecimal() else -1
@@ -140,52 +117,42 @@ async def _do(request: Request, action: str) -> Response:
             f"There are now {formatting.quantity(now, 'dead letter')}, not {seen:,}. Nothing was "
             "changed. Check the new number."
         )
-        return await _ask(request, action, chosen, status=409, refusal=changed)
-    if (action == "purge" or must_be_typed(seen)) and not is_typed(form, seen):
-        return await _ask(request, action, chosen, status=422, problem=f"Type {seen:,} to continue")
-    to_queue = form.get("to_queue").strip() or None
-    try:
-        async with bulk_of(request) as bulk:
-            if action == "purge":
-                result = await service.purge_all(bulk, chosen)
-            else:
-                result = await service.retry_all(bulk, chosen, queue=to_queue)
-    except ValidationError as wrong:
-        return await _ask(request, action, chosen, status=422, field_problem=wrong.message)
+        return await _ask(request, chosen, status=409, refusal=changed)
+    if not is_typed(form, seen):
+        return await _ask(request, chosen, status=422, problem=f"Type {seen:,} to continue")
+    async with bulk_of(request) as bulk:
+        result = await service.purge_all(bulk, chosen)
     if result.more:
         return go(request, "/operations/{}", result.operation["id"])
-    done, kept = result.changed, result.operation["errored"]
-    verb = "retried" if action == "retry" else "permanently deleted"
-    was = "was" if done == 1 else "were"
-    stay = f" Not retried, because other jobs hold their unique keys: {kept:,}." if kept else ""
-    return go(
-        request, PATH, notice=f"{formatting.quantity(done, 'dead letter')} {was} {verb}.{stay}"
-    )
+    deleted = formatting.quantity(result.changed, "dead letter")
+    was = "was" if result.changed == 1 else "were"
+    return go(request, PATH, notice=f"{deleted} {was} permanently deleted.")
 
 
 async def _ask(
     request: Request,
-    action: str,
     chosen: DeadLetterFilter,
     *,
     status: int = 200,
-    **problems: str | None,
+    refusal: str | None = None,
+    problem: str | None = None,
 ) -> Response:
     # Only letters that existed when the page was shown are changed.
     async with reading(request) as conn:
         chosen = await service.frozen(conn, replace(chosen, before=None))
         count = await service.count(conn, chosen)
-    context: dict[str, Any] = {"refusal": None, "problem": None, "field_problem": None, **problems}
-    typed = action == "purge" or must_be_typed(count)
+        newest, _ = await service.page(conn, chosen, limit=1)
+    error = newest[0]["error"] if newest else None
+    cause = f"errors like “{error}”" if error else "no error recorded"
     return render(
         request,
         "dead_letters/dead_letters_confirm.html",
         status=status,
-        action=action,
         chosen=chosen,
         count=count,
-        typed=typed,
-        **context,
+        cause=cause if chosen.fingerprint else "any",
+        refusal=refusal,
+        problem=problem,
     )
 
 

@@ -87,6 +87,18 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.
  ORDER BY {order} NULLS LAST, j.id DESC OFFSET %(skipped)s LIMIT %(max_rows)s
 
 
+-- name: key_holders
+-- Returns the jobs that hold the concurrency key for which a job waits.
+-- index: deferred_jobs and concurrency_admissions primary keys
+-- bound: the admitted jobs of one key
+-- params: id, limit
+SELECT a.job_id
+  FROM awa.deferred_jobs d JOIN awa.concurrency_admissions a ON a.key = d.concurrency_key
+ WHERE d.job_id = %(id)s
+ ORDER BY a.job_id
+ LIMIT %(limit)s
+
+
 -- name: ahead
 -- Returns the number of jobs that workers claim before one in a lane, and of those with its
 -- priority. `aged` is true if ageing has raised its lane. No row if it doesn't wait in a lane.

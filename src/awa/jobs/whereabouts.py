@@ -13,6 +13,7 @@ from awa.core.states import WAITING_STATES
 
 # The share of each claim that awa.claim gives to lanes raised by ageing.
 AGED_SHARE: Final = 0.2
+HOLDERS_MAX_JOBS: Final = 5
 
 
 async def wait_of(conn: Connection, job: Row) -> Row | None:
@@ -21,14 +22,26 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
     if queue is None:
         return None
     ahead = starts_in_s = None
+    holders: list[Row] = []
+    overtakes = False
     if job["state"] == "available":
         params = {"id": job["id"], "queue": job["queue"], "sample": sample.SAMPLE_JOBS}
         async with bounded(conn, "counting the jobs ahead", "try again in a moment"):
             ahead = await run.row(conn, "jobs/ahead", params)
+            if ahead is None:
+                params = {"id": job["id"], "limit": HOLDERS_MAX_JOBS}
+                holders = await run.rows(conn, "jobs/key_holders", params)
     if ahead and queue["started_per_s"] and queue["workers"] and not queue["paused"]:
         claims = min(ahead["jobs"], ahead["peers"] / AGED_SHARE) if ahead["aged"] else ahead["jobs"]
         starts_in_s = claims / queue["started_per_s"]
-    return {"queue": queue, "ahead": ahead and sample.count_of([ahead]), "starts_in_s": starts_in_s}
+        overtakes = claims < ahead["jobs"]
+    return {
+        "queue": queue,
+        "ahead": ahead and sample.count_of([ahead]),
+        "starts_in_s": starts_in_s,
+        "overtakes": overtakes,
+        "holders": [row["job_id"] for row in holders],
+    }
 
 
 async def request_stack(conn: Connection, job_id: int) -> None:

@@ -90,6 +90,7 @@ class _Known:
             self.queues[row["kind"]].add(row["queue"])
             self._add(row["kind"], "available", row, WAITING_LOOKED_MAX)
         for row in elsewhere:
+            self.queues[row["kind"]].add(row["queue"])
             self._add(row["kind"], row["state"], row, ELSEWHERE_LOOKED_MAX)
         for row in completed:
             self.counts[row["name"]]["completed"] = row["jobs"]

@@ -12,18 +12,18 @@ SELECT awa.storage() AS storage,
 
 
 -- name: kinds_elsewhere
--- Returns deferred, running and ended jobs by kind and state, without the completed jobs that have
--- no row in finished_jobs.
+-- Returns deferred, running and ended jobs by kind, state and queue, without the completed jobs
+-- that have no row in finished_jobs.
 -- index: primary keys; running as awa.open_attempts
 -- bound: looked_max rows of each table; the newest ended jobs
 -- params: looked_max
-SELECT j.kind, j.state, awa.within_slots(j.runtime_id, j.queue, count(*)) AS jobs,
+SELECT j.kind, j.state, j.queue, awa.within_slots(j.runtime_id, j.queue, count(*)) AS jobs,
        sum(count(*)) OVER (PARTITION BY j.place)::bigint AS looked
-  FROM ((SELECT 'deferred' AS place, d.kind, d.state, NULL::uuid AS runtime_id, NULL AS queue
+  FROM ((SELECT 'deferred' AS place, d.kind, d.state, NULL::uuid AS runtime_id, d.queue
            FROM awa.deferred_jobs d
           WHERE d.state <> 'available' ORDER BY d.job_id DESC LIMIT %(looked_max)s)
         UNION ALL
-        (SELECT 'finished', f.kind, f.state, NULL, NULL FROM awa.finished_jobs f
+        (SELECT 'finished', f.kind, f.state, NULL, f.queue FROM awa.finished_jobs f
           ORDER BY f.job_id DESC LIMIT %(looked_max)s)
         UNION ALL
         (SELECT 'running', r.kind, r.state, r.runtime_id, r.queue FROM awa.running_jobs r
@@ -52,14 +52,23 @@ SELECT k.kind, coalesce(k.queue, l.queue) AS queue, sum(k.jobs)::bigint AS jobs,
 
 -- name: long_running
 -- Returns the queues with long-running jobs, and the job of each that has been running longest.
+-- Jobs that hold a concurrency key for which others of the queue wait come first, with that key.
+-- index: ready_entries (job_id), deferred_jobs (concurrency_key, …)
 -- bound: max_rows running jobs
 -- params: longer_than_s, max_rows
-SELECT DISTINCT ON (r.queue) r.queue, r.id, r.kind,
+SELECT DISTINCT ON (r.queue) r.queue, r.id, r.kind, h.key,
        extract(epoch FROM clock_timestamp() - r.attempted_at)::float8 AS age_s
   FROM (SELECT k.queue, k.id, k.kind, k.attempted_at FROM awa.running_jobs k
          LIMIT %(max_rows)s) r
+  LEFT JOIN LATERAL (
+       SELECT e.concurrency_key AS key FROM awa.ready_entries e
+        WHERE e.job_id = r.id AND e.concurrency_key IS NOT NULL
+          AND EXISTS (SELECT FROM awa.deferred_jobs d
+                       WHERE d.concurrency_key = e.concurrency_key AND d.state = 'available'
+                         AND d.queue = r.queue OFFSET 0)
+        LIMIT 1) h ON true
  WHERE r.attempted_at < clock_timestamp() - make_interval(secs => %(longer_than_s)s)
- ORDER BY r.queue, r.attempted_at
+ ORDER BY r.queue, h.key IS NULL, r.attempted_at
 
 
 -- name: missing_rights

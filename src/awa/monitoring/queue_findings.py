@@ -44,7 +44,12 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
             next_step="Resume processing, or move the jobs to another queue.",
             command="awa queue resume {argument}",
         )
-    slow = {name: late.pop(name) for name in facts["long_running"] if name in late}
+    # If all jobs wait for their concurrency keys, only the holder of such a key can be the cause.
+    slow = {
+        name: late.pop(name)
+        for name, job in facts["long_running"].items()
+        if name in late and (job["key"] or late[name].parked.jobs < late[name].total.jobs)
+    }
     if slow:
         longest = max((facts["long_running"][name] for name in slow), key=lambda row: row["age_s"])
         yield _queue_finding(
@@ -52,9 +57,7 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
             "held up by long-running jobs",
             slow,
             now,
-            next_step=f"Job {longest['id']} of kind {longest['kind']} has been running for "
-            f"{format_span(longest['age_s'])}. If it hangs, cancel it, and set a deadline for the "
-            "queue. Otherwise add workers.",
+            next_step=_about_slow_job(longest),
             command=f"awa job show {longest['id']}",
         )
     if late:
@@ -68,6 +71,15 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
         )
     if not (unserved or held or late or slow):
         yield Finding("queues", Severity.OK, "All queues are keeping up")
+
+
+def _about_slow_job(job: Row) -> str:
+    holds = f" Other jobs wait for its concurrency key “{job['key']}”." if job["key"] else ""
+    otherwise = "use a higher concurrency limit" if job["key"] else "add workers"
+    return (
+        f"Job {job['id']} of kind {job['kind']} has been running for {format_span(job['age_s'])}."
+        f"{holds} If it hangs, cancel it, and set a deadline for the queue. Otherwise {otherwise}."
+    )
 
 
 def _pause(row: Row) -> str:

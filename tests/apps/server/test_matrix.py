@@ -23,7 +23,7 @@ METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 EXCEPTIONS = {
     "stranger": r"GET /(healthz|readyz|login|static/.*)|POST /(login|api/session)",
     "viewer": r"POST /(api/batch-ops/.*preview|logout|theme)|DELETE /api/session",
-    "operator": r"GET /(queue/(drain|limits)|dead-letters/retry/confirm)",
+    "operator": r"GET /queue/(drain|limits)",
     "admin": r"DELETE /api/batch-ops|POST /api/dlq/purge|\w+ /dead-letters/purge.*",
 }
 

@@ -47,6 +47,7 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
 
     # The new check contains all values of the old one.
     await expect(page.locator("[name=reason]")).to_have_value("provider is down")
+    await expect(page.locator("[name=no_newer]")).not_to_be_checked()
     await page.locator("[name=typed]").fill("1200")
     await submit_button(page, "1,200 jobs").click()
     await all_accounted_for(page, "1,200")

@@ -4,7 +4,7 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.kinds.base import Kind, Tags, register, tag_words
+from awa.batch.kinds.base import Kind, Tags, register
 
 
 @register
@@ -23,4 +23,4 @@ class AddTags(Kind):
         return {"changes": Jsonb({"with_tags": self.tags})}
 
     def target(self) -> str:
-        return f"with {tag_words(self.tags)}"
+        return f"with {', '.join(self.tags)}"

@@ -5,6 +5,7 @@ attributes describe the kind, and an instance is the checked spec of one operati
 """
 
 from collections.abc import Callable, Mapping
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Self, TypeVar
 
@@ -60,6 +61,14 @@ Spread = Annotated[float, Field(gt=0, le=SPREAD_MAX_S)]
 def spread_words(seconds: float | None) -> str:
     """Return ", spread over 10 min", or nothing."""
     return "" if seconds is None else f", spread over {format_span(seconds)}"
+
+
+def past_warnings(run_at: datetime | None, spread_s: float | None) -> list[str]:
+    """Warn about a due time that has passed, unless it is so recent that it means "now"."""
+    if run_at is None or datetime.now(UTC) - run_at < timedelta(minutes=1):
+        return []
+    when = f"from now on{spread_words(spread_s)}" if spread_s else "immediately"
+    return [f"{run_at:%Y-%m-%d %H:%M:%S %Z} is in the past, so the jobs become due {when}."]
 
 
 def tag_words(tags: list[str]) -> str:

@@ -4,7 +4,15 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from awa.batch.kinds.base import Kind, Priority, QueueName, Spread, register, spread_words
+from awa.batch.kinds.base import (
+    Kind,
+    Priority,
+    QueueName,
+    Spread,
+    past_warnings,
+    register,
+    spread_words,
+)
 from awa.batch.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
 from awa.core.checks import check_dlq_reason
 from awa.core.pydantic_errors import checked_by
@@ -83,6 +91,9 @@ class RetryFromDlq(EndedKind):
             "to_run_at": self.run_at,
             "spread_s": self.spread_seconds,
         }
+
+    def warnings(self) -> list[str]:
+        return past_warnings(self.run_at, self.spread_seconds)
 
     def target(self) -> str:
         queue = f" in {self.queue}" if self.queue else ""

@@ -5,7 +5,7 @@ from typing import Any, Self
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from awa.batch.kinds.base import Kind, Seconds, Spread, register, spread_words
+from awa.batch.kinds.base import Kind, Seconds, Spread, past_warnings, register, spread_words
 from awa.core.formatting import format_span
 from awa.core.query.filter import Moment
 
@@ -45,6 +45,9 @@ class Reschedule(Kind):
                 "awa_bounds", "expected either run_at or shift_seconds", {"field": "run_at"}
             )
         return self
+
+    def warnings(self) -> list[str]:
+        return past_warnings(self.run_at, self.spread_seconds)
 
     def params(self) -> dict[str, Any]:
         return {

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from awa.batch.kinds.base import Kind, MaxAttempts, Spread, register, spread_words
 from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
+from awa.core.formatting import format_span
 from awa.core.states import JobState
 
 
@@ -64,4 +65,6 @@ class Retry(Kind):
 
     def target(self) -> str:
         limit = "" if self.max_attempts is None else f"with at most {self.max_attempts} attempts"
-        return (limit + spread_words(self.spread_seconds)).lstrip(", ")
+        if self.spread_seconds and not limit:
+            return f"over a period of {format_span(self.spread_seconds)}"
+        return limit + spread_words(self.spread_seconds)

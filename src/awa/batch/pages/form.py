@@ -182,8 +182,12 @@ def _expand(name: str, text: str, now: datetime) -> str:
         try:
             moment = search_words.time_of_day(clock, now + timedelta(days=days), past=False)
         except ValueError:
-            raise invalid_field(name, f"expected a time of day, got {clock[:40]!r}") from None
-        return moment.isoformat() if moment else text
+            moment = None
+        if moment is None:
+            raise invalid_field(
+                name, f"expected a time of day, such as {day} 09:00, got {text[:40]!r}"
+            )
+        return moment.isoformat()
     return text
 
 

@@ -36,6 +36,8 @@ from awa.toolkit.http.forms import Form, read_form
 
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _NO_NEWER_FIELD: Final = "no_newer"
+_DEAD: Final = "in dead letters"
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _NOT_SUBMITTED: Final = Refusal()
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
@@ -97,7 +99,7 @@ async def _page(
             except TooSlow as error:
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
-                operation.problems["q"] = ". ".join(filter(None, [error.message, error.hint]))
+                operation.problems |= _misfit(operation.spec, operation.filter, error)
     return render(
         request,
         "batch/new_operation.html",
@@ -108,9 +110,17 @@ async def _page(
         **_third_step(request, operation, check, which["cause"]),
         slow=slow,
         wanted=wanted,
-        no_newer=form is None or refusal.drift is not None or _NO_NEWER_FIELD in form,
+        no_newer=form is None or _NO_NEWER_FIELD in form,
         search_words=search_words.WORDS,
     )
+
+
+def _misfit(spec: Kind, given: JobFilter, error: ValidationError) -> dict[str, str]:
+    """Return the problem for the field that the operator has to change."""
+    if given.state in spec.eligible - spec.states:
+        problem = f"The search selects only {given.state} jobs. Include them to continue."
+        return {f"{spec.name}.{given.state}": problem}
+    return {"q": ". ".join(filter(None, [error.message, error.hint]))}
 
 
 async def _check(request: Request, target: Target, spec: Kind, given: JobFilter) -> Check:
@@ -156,7 +166,7 @@ class MatchCounts:
     @property
     def alternatives(self) -> list[type[Kind]]:
         """The kinds that could change some of the other jobs."""
-        return [kind for kind in KINDS.values() if not kind.eligible.isdisjoint(self.rest)]
+        return [kind for kind in KINDS.values() if not _groups(kind).isdisjoint(self.rest)]
 
 
 async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
@@ -182,15 +192,36 @@ def _offered(counts: MatchCounts | None) -> list[str]:
     return fitting or list(KINDS)
 
 
-def _states(operation: OperationForm) -> frozenset[JobState]:
+def _groups(kind: Kind | type[Kind]) -> frozenset[str]:
+    """Return the states that a kind changes. Dead letters count as a state of their own."""
+    if kind.source.letters:
+        return frozenset({_DEAD})
+    return kind.states if isinstance(kind, Kind) else kind.eligible
+
+
+def _states(operation: OperationForm) -> frozenset[str]:
     """Return the job states that are eligible for the change chosen so far."""
-    if operation.spec is not None:
-        return operation.spec.states
-    kinds = KINDS.values() if operation.kind is None else [operation.kind]
-    return frozenset(state for kind in kinds for state in kind.eligible)
+    if chosen := operation.spec or operation.kind:
+        return _groups(chosen)
+    return frozenset(state for kind in KINDS.values() for state in _groups(kind))
 
 
-async def _count(target: Target, given: JobFilter, eligible: frozenset[JobState]) -> MatchCounts:
+async def _split_failed(target: Target, given: JobFilter, failed: Count) -> dict[str, Count]:
+    """Count dead letters and other failed jobs. Return nothing if they can't be told apart."""
+    only_letters = given.model_copy(
+        update={"state": JobState.FAILED, "dlq_at_gte": given.dlq_at_gte or _EPOCH}
+    )
+    try:
+        dead = total((await each(target, lambda conn: query.count(conn, only_letters))).values())
+    except TooSlow:
+        return {}
+    bound = (failed + dead).bound
+    if bound == "at_least":
+        return {}
+    return {JobState.FAILED: Count(max(failed.jobs - dead.jobs, 0), bound), _DEAD: dead}
+
+
+async def _count(target: Target, given: JobFilter, eligible: frozenset[str]) -> MatchCounts:
     if given.state is not None:
         counts = await each(target, lambda conn: query.count(conn, given))
         by_state = {given.state: total(counts.values())}
@@ -198,13 +229,18 @@ async def _count(target: Target, given: JobFilter, eligible: frozenset[JobState]
         found = await each(target, lambda conn: query.counts_by_state(conn, given))
         counted = totals_by_key(found.values())
         by_state = {state: counted[state] for state in STATES if state in counted}
+    groups: dict[str, Count] = {state.value: count for state, count in by_state.items()}
+    failed = by_state.get(JobState.FAILED, ZERO)
+    # This takes another count, which isn't needed if the change applies to both groups.
+    if failed != ZERO and not eligible >= {JobState.FAILED, _DEAD}:
+        groups |= await _split_failed(target, given, failed)
+    if _DEAD in eligible and _DEAD not in groups:
+        eligible |= {JobState.FAILED}
     return MatchCounts(
         matched=total(by_state.values()),
-        eligible=total(count for state, count in by_state.items() if state in eligible),
+        eligible=total(count for state, count in groups.items() if state in eligible),
         states=frozenset(state for state, count in by_state.items() if count != ZERO),
         rest={
-            state.value: count
-            for state, count in by_state.items()
-            if state not in eligible and count.jobs
+            state: count for state, count in groups.items() if state not in eligible and count.jobs
         },
     )

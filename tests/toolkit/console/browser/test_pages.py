@@ -54,7 +54,7 @@ PAGES: Final = {
     "new-operation-checked": f"operations/new?q=queue:email kind:send_text&{CHECK}",
     "dead-letters": "dead-letters",
     "dead-letters-list": "dead-letters/list?queue=invoices",
-    "dead-letters-retry": "dead-letters/retry/confirm?queue=invoices",
+    "dead-letters-retry": "operations/new?q=queue:invoices&op_kind=retry&check=1",
     "dead-letters-purge": "dead-letters/purge/confirm?queue=invoices",
     "cron": "cron",
     "schedule": "cron/schedule?name=monthly-report",

@@ -67,6 +67,11 @@ class Live {
     document.addEventListener("visibilitychange", () =>
       this.resting ? this.rest() : this.begin({ stale: true }),
     );
+    // Parts with their own, slower updates catch up when the enclosing ones end.
+    place.parentElement.closest("[data-live]")?.addEventListener("live-done", () => {
+      if (this.busy) this.again = true;
+      else this.refresh();
+    });
     this.begin();
   }
 
@@ -157,6 +162,10 @@ class Live {
     } finally {
       this.busy = false;
     }
+    if (this.again) {
+      this.again = false;
+      await this.refresh();
+    }
   }
 
   swap(fresh) {
@@ -172,6 +181,7 @@ class Live {
       this.done = true;
       this.rest();
       this.show("done");
+      this.place.dispatchEvent(new Event("live-done"));
     }
   }
 

@@ -1,0 +1,23 @@
+"""The page of an operation shows the results as soon as the operation ends."""
+
+from playwright.async_api import expect
+
+from tests.fixtures.browser import OpenPage
+from tests.fixtures.site import Site
+from tests.fixtures.watched import visit
+
+WITHOUT_SLOW_POLLS = """
+const original = window.setTimeout;
+window.setTimeout = (call, ms) => (ms === 5000 ? 0 : original(call, ms));
+"""
+
+
+async def test_results_do_not_wait_for_the_next_poll(site: Site, open_page: OpenPage) -> None:
+    await site.enqueue(17, queue="email")
+    operation = await site.client.move_queue("bulk", filter={"queue": "email"})
+    page = (await open_page(site)).page
+    await page.add_init_script(WITHOUT_SLOW_POLLS)
+    await visit(page, f"operations/{operation['id']}")
+    await expect(page.locator("[data-part=since] table")).to_have_count(0)
+    await site.work()
+    await expect(page.locator("[data-part=since] tr").first).to_contain_text("17")

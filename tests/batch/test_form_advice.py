@@ -1,0 +1,56 @@
+"""The form of a new operation explains what it leaves out, and how to include it."""
+
+import pytest
+
+from awa.batch.preview import preview
+from awa.dead_letters import service as dead_letters
+from tests.core.query.test_causes import fail
+from tests.fixtures.engine import World
+from tests.fixtures.pages import Visitor
+from tests.fixtures.reading import Page
+
+NEW = "/operations/new"
+
+
+def link(page: Page, text: str) -> str:
+    return next(one.attributes["href"] for one in page.all("a") if one.text == text)
+
+
+@pytest.mark.parametrize("q", ["queue:default", "state:failed,retryable,available attempt:>=1"])
+@pytest.mark.parametrize(("op_kind", "verb"), [("retry", "Retry"), ("discard", "Purge")])
+async def test_dead_letters_are_counted_separately_and_offered(
+    console: Visitor, world: World, q: str, op_kind: str, verb: str
+) -> None:
+    await fail(world, 2, "no", "failed")
+    await dead_letters.enable(world.conn, "default", enabled=True)
+    await fail(world, 3, "no", "failed")
+    page = await console.get(NEW, q=q, op_kind=op_kind, check="1")
+    assert page.says("2 jobs can be changed")
+    letters = await console.get(link(page, f"{verb} 3 dead letters…"))
+    assert letters.says("3 jobs can be changed")
+    assert letters.says("3 jobs will be")
+
+
+@pytest.mark.parametrize("q", ["kind:k", "state:running"])
+async def test_cancel_offers_to_include_running_jobs(
+    console: Visitor, world: World, q: str
+) -> None:
+    await world.enqueue()
+    await world.claim()
+    page = await console.get(NEW, q=q, op_kind="cancel", check="1")
+    assert not page.says("These changes apply")
+    included = await console.get(link(page, "Include the running jobs"))
+    assert included.says("1 job will be cancelled")
+
+
+@pytest.mark.parametrize("op_kind", ["reschedule", "retry_from_dlq"])
+async def test_preview_warns_about_a_past_time(world: World, op_kind: str) -> None:
+    past = await preview(world.conn, op_kind, {}, {"run_at": "2020-01-01T09:00:00Z"})
+    future = await preview(world.conn, op_kind, {}, {"run_at": "2099-01-01T09:00:00Z"})
+    assert "in the past" in past["warnings"][0]
+    assert future["warnings"] == []
+
+
+async def test_day_without_a_time_gets_an_example(console: Visitor) -> None:
+    page = await console.get(f"{NEW}?op_kind=reschedule&reschedule.run_at=tomorrow")
+    assert "tomorrow 09:00" in page.one(id="h-reschedule.run_at").text
