@@ -250,3 +250,14 @@ async def test_queue_says_how_many_waiting_jobs_are_due(console: Visitor, world:
     await fail(world, 2, "no", "retried")
     await world.enqueue()
     assert (await console.get("/queues/default")).says("3 waiting (1 due now), 0 running")
+
+
+async def test_estimates_respect_a_new_rate_limit(console: Visitor, world: World) -> None:
+    ids = await world.enqueue(30)
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 2}'""")
+    await record_minute(world, "default", started=600)
+    await world.conn.execute("UPDATE awa.activity SET arrived = 60")
+    await service.set_limits(world.conn, "default", {"rate_limit": 6, "rate_period_s": 60})
+    assert (await console.get(f"/jobs/{ids[18]}")).says("starts in about 3 min")
+    assert (await console.get("/queues/default")).says("starts in about 5 min")
+    assert (await console.get("/")).says("the jobs that are due now will have started")

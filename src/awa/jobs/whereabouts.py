@@ -31,9 +31,9 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
             if ahead is None:
                 params = {"id": job["id"], "limit": HOLDERS_MAX_JOBS}
                 holders = await run.rows(conn, "jobs/key_holders", params)
-    if ahead and queue["started_per_s"] and queue["workers"] and not queue["paused"]:
+    if ahead and queue["expected_per_s"] and queue["workers"] and not queue["paused"]:
         claims = min(ahead["jobs"], ahead["peers"] / AGED_SHARE) if ahead["aged"] else ahead["jobs"]
-        starts_in_s = claims / queue["started_per_s"]
+        starts_in_s = claims / queue["expected_per_s"]
         overtakes = claims < ahead["jobs"]
     return {
         "queue": queue,

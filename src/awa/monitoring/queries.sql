@@ -158,6 +158,12 @@ SELECT m.queue, m.paused_by, m.paused_at, m.paused_reason FROM awa.queue_meta m 
  ORDER BY m.queue LIMIT %(max_rows)s
 
 
+-- name: rate_limits
+-- Returns the queues that have a rate limit.
+-- bound: queue_meta, a small table
+SELECT m.queue, m.rate_limit, m.rate_period_s FROM awa.queue_meta m WHERE m.rate_limit IS NOT NULL
+
+
 -- name: ring
 -- Returns the open ring slot, its age, and the size of each slot.
 -- bound: the slots

@@ -75,6 +75,7 @@ def _queries() -> dict[str, Query[Any]]:
         **Counting(JobFilter()).elsewhere(),
         "operations": Query("monitoring/open_operations", {"max_rows": OPERATIONS_MAX_ROWS}, list),
         "done": statistics.sums("all", None, statistics.NOW_S),
+        "rate_limits": Query("monitoring/rate_limits", {}, list),
         "rates": statistics.sums("queue", None, statistics.NOW_S),
         "notes": statistics.notes("all", ""),
         "waits": statistics.histograms("all", None),
@@ -116,6 +117,7 @@ def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[st
 def _backlog(
     waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]
 ) -> list[dict[str, Any]]:
+    limits = {row["queue"]: row for row in found["rate_limits"]}
     fullest = sorted(waiting.items(), key=lambda item: (-item[1].total.jobs, item[0]))
     return [
         {
@@ -123,7 +125,9 @@ def _backlog(
             "available": one.total,
             "oldest_age_s": one.age_s(found["now"]),
             "paused": name in found["paused"],
-            **queues.flow(one.total.jobs, found["rates"].get(name), found["statistics"]),
+            **queues.flow(
+                one.total.jobs, found["rates"].get(name), found["statistics"], limits.get(name)
+            ),
         }
         for name, one in fullest
         if one.total.jobs

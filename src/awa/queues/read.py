@@ -92,6 +92,7 @@ async def status(conn: Connection, queue: str) -> Row | None:
             **row,
             "workers": seen["servers"].get(queue, {}).get("workers", 0),
             "started_per_s": seen["fresh"].rate(started),
+            "expected_per_s": _within_limit(seen["fresh"].rate(started) or 0.0, row),
             "held_by": await service.held_by(conn, row),
         }
     return None
@@ -205,15 +206,25 @@ async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
         row["oldest_available_at"] = here.oldest
         age_s = (seen["now"] - here.oldest).total_seconds() if here.oldest else None
         row["oldest_available_age_s"] = None if age_s is None else max(0.0, age_s)
-        row.update(flow(here.total.jobs, seen["rates"].get(name), seen["fresh"]))
+        row.update(flow(here.total.jobs, seen["rates"].get(name), seen["fresh"], row))
         serving = seen["servers"].get(name)
         row["workers"] = serving["workers"] if serving else 0
         row["slots"] = serving["slots"] if serving else 0
     return rows
 
 
+def _within_limit(per_s: float, limits: Row | None) -> float:
+    """Cap a measured rate at the queue's rate limit, which may be newer than the measurement."""
+    if limits is None or limits["rate_limit"] is None:
+        return per_s
+    return min(per_s, float(limits["rate_limit"] / limits["rate_period_s"]))
+
+
 def flow(
-    waiting: int, noted: Mapping[str, Any] | None, fresh: statistics.Freshness
+    waiting: int,
+    noted: Mapping[str, Any] | None,
+    fresh: statistics.Freshness,
+    limits: Row | None = None,
 ) -> dict[str, Any]:
     """Return the rates in and out, the trend of the backlog, and when it will be empty."""
     if not fresh.is_known:
@@ -226,7 +237,7 @@ def flow(
     def per_s(*names: str) -> float:
         return fresh.rate(sum(noted.get(name, 0) for name in names)) or 0.0
 
-    into, out_of = per_s("arrived"), per_s("started")
+    into, out_of = per_s("arrived"), _within_limit(per_s("started"), limits)
     net = out_of - into
     is_failing = per_s("failed", "retried") > per_s("completed")
     if is_failing and (waiting or per_s("retried")):
@@ -242,7 +253,7 @@ def flow(
     return {
         "rate_in_per_s": into,
         "rate_out_per_s": per_s("completed", "failed", "cancelled"),
-        "started_per_s": out_of,
+        "started_per_s": per_s("started"),
         "failed_per_s": per_s("failed", "retried"),
         "empty_in_s": empty_in_s,
         "worked_off_in_s": waiting / out_of if out_of and not is_failing else None,
