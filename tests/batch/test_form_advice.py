@@ -3,6 +3,7 @@
 import pytest
 
 from awa.batch.preview import preview
+from awa.core.errors import ValidationError
 from awa.dead_letters import service as dead_letters
 from tests.core.query.test_causes import fail
 from tests.fixtures.engine import World
@@ -54,3 +55,26 @@ async def test_preview_warns_about_a_past_time(world: World, op_kind: str) -> No
 async def test_day_without_a_time_gets_an_example(console: Visitor) -> None:
     page = await console.get(f"{NEW}?op_kind=reschedule&reschedule.run_at=tomorrow")
     assert "tomorrow 09:00" in page.one(id="h-reschedule.run_at").text
+
+
+@pytest.mark.parametrize("op_kind", ["reschedule", "retry_from_dlq"])
+async def test_spread_beyond_the_year_9999_is_refused(world: World, op_kind: str) -> None:
+    spec = {"run_at": "9999-12-28T00:00:00Z", "spread_seconds": 864_000}
+    with pytest.raises(ValidationError, match="run_at: must lie between"):
+        await preview(world.conn, op_kind, {}, spec)
+
+
+async def test_growth_up_to_twice_the_preview_can_be_accepted(
+    console: Visitor, world: World
+) -> None:
+    await world.enqueue(20)
+    await world.finish(await world.claim(2), "failed")
+    page = await console.get(NEW, q="state:failed", op_kind="retry", check="1")
+    assert not page.says("Submit even if")
+    await world.finish(await world.claim(1), "failed")
+    page = await console.send(page, NEW, 409, no_newer="1")
+    assert page.says("up to 6 jobs")
+    await world.finish(await world.claim(4), "failed")
+    page = await console.send(page, NEW, 409, no_newer="1", accept_growth="1")
+    await world.finish(await world.claim(7), "failed")
+    await console.send(page, NEW, no_newer="1", accept_growth="1")

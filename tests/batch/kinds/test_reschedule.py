@@ -10,6 +10,7 @@ from awa.batch.kinds import get
 from awa.batch.preview import preview
 from awa.batch.runner.runner import Runner
 from awa.core.errors import ValidationError
+from awa.core.options import RUN_AT_LAST
 from tests.batch.kit import (
     Conn,
     add_jobs,
@@ -117,3 +118,10 @@ def test_invalid_specs_are_rejected(spec: dict[str, Any], field: str) -> None:
     with pytest.raises(ValidationError) as refused:
         get("reschedule").parse(spec)
     assert [problem.field for problem in refused.value.fields] == [field]
+
+
+async def test_shift_stops_at_the_latest_valid_time(conn: Conn, runner: Runner) -> None:
+    world = await World.on(conn)
+    await world.enqueue(run_at=RUN_AT_LAST.replace(day=28))
+    await operate(conn, runner, "reschedule", {"shift_seconds": 864_000}, {"queue": "default"})
+    assert await world.fetch("SELECT run_at FROM awa.jobs") == (RUN_AT_LAST,)

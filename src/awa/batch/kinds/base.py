@@ -11,11 +11,13 @@ from typing import Annotated, Any, ClassVar, Final, Self, TypeVar
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
 from pydantic import ValidationError as PydanticError
+from pydantic_core import PydanticCustomError
 
 from awa.batch.sources import WAITING, JobSource
 from awa.core.checks import check_max_attempts, check_priority, check_queue, check_tags
 from awa.core.errors import FieldProblem, invalid_field, invalid_fields, suggestion
 from awa.core.formatting import format_span, plural, quantity
+from awa.core.options import RUN_AT_FIRST, RUN_AT_LAST
 from awa.core.pydantic_errors import checked_by, field_problems
 from awa.core.query.filter import JobFilter
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
@@ -61,6 +63,17 @@ Spread = Annotated[float, Field(gt=0, le=SPREAD_MAX_S)]
 def spread_words(seconds: float | None) -> str:
     """Return ", spread over 10 min", or nothing."""
     return "" if seconds is None else f", spread over {format_span(seconds)}"
+
+
+def check_due_times(run_at: datetime | None, spread_s: float | None) -> None:
+    """Raise an error for pydantic if a job would get a due time that Python can't represent."""
+    latest = RUN_AT_LAST - timedelta(seconds=spread_s or 0)
+    if run_at is not None and not RUN_AT_FIRST <= run_at <= latest:
+        raise PydanticCustomError(
+            "awa_bounds",
+            "must lie between {first} and {last}, including the spread",
+            {"field": "run_at", "first": str(RUN_AT_FIRST.date()), "last": str(RUN_AT_LAST.date())},
+        )
 
 
 def past_warnings(run_at: datetime | None, spread_s: float | None) -> list[str]:

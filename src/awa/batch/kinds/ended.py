@@ -1,14 +1,15 @@
 """The kinds for ended jobs and dead letters, except `retry`."""
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from awa.batch.kinds.base import (
     Kind,
     Priority,
     QueueName,
     Spread,
+    check_due_times,
     past_warnings,
     register,
     spread_words,
@@ -83,6 +84,11 @@ class RetryFromDlq(EndedKind):
         description="Leave it empty to retry all jobs at once.",
         examples=[600],
     )
+
+    @model_validator(mode="after")
+    def _valid_times(self) -> Self:
+        check_due_times(self.run_at, self.spread_seconds)
+        return self
 
     def params(self) -> dict[str, Any]:
         return super().params() | {

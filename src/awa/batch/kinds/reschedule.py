@@ -5,7 +5,15 @@ from typing import Any, Self
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from awa.batch.kinds.base import Kind, Seconds, Spread, past_warnings, register, spread_words
+from awa.batch.kinds.base import (
+    Kind,
+    Seconds,
+    Spread,
+    check_due_times,
+    past_warnings,
+    register,
+    spread_words,
+)
 from awa.core.formatting import format_span
 from awa.core.query.filter import Moment
 
@@ -44,6 +52,7 @@ class Reschedule(Kind):
             raise PydanticCustomError(
                 "awa_bounds", "expected either run_at or shift_seconds", {"field": "run_at"}
             )
+        check_due_times(self.run_at, self.spread_seconds)
         return self
 
     def warnings(self) -> list[str]:

@@ -5,7 +5,7 @@ The first two steps are one form, which loads the page again. The third is a for
 
 from collections.abc import Mapping
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -36,6 +36,7 @@ from awa.toolkit.http.forms import Form, read_form
 
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _NO_NEWER_FIELD: Final = "no_newer"
+_GROWTH_FIELD: Final = "accept_growth"
 _DEAD: Final = "in dead letters"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _NOT_SUBMITTED: Final = Refusal()
@@ -67,6 +68,8 @@ async def submit_operation(request: Request) -> Response:
 
     async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
         given = subject.filter
+        if _GROWTH_FIELD in form:
+            options["plan_limits"] = replace(options["plan_limits"], drift_percent=100)
         if _NO_NEWER_FIELD in form:
             given, options["plan_token"] = await service.without_newer_jobs(
                 target, subject, options["plan_token"], options["plan_limits"]
@@ -111,6 +114,7 @@ async def _page(
         slow=slow,
         wanted=wanted,
         no_newer=form is None or _NO_NEWER_FIELD in form,
+        accept_growth=form is not None and _GROWTH_FIELD in form,
         search_words=search_words.WORDS,
     )
 

@@ -28,10 +28,13 @@ LANGUAGE sql VOLATILE AS $$
                            WHEN k.state = 'available' THEN 'scheduled' ELSE k.state END) END)
                        AS changes
               FROM (SELECT u.*, coalesce(d.state, 'available') AS state, d.run_at,
-                           coalesce(p_run_at, greatest(d.run_at, p_start)
-                                              + make_interval(secs => p_shift_s))
-                           + awa.spread(p_spread_s, p_done + row_number() OVER (ORDER BY u.id) - 1,
-                                        p_total) AS new_run_at
+                           -- Clients can't read times after the year 9999.
+                           least('9999-12-29Z',
+                                 coalesce(p_run_at, greatest(d.run_at, p_start)
+                                                    + make_interval(secs => p_shift_s))
+                                 + awa.spread(p_spread_s,
+                                              p_done + row_number() OVER (ORDER BY u.id) - 1,
+                                              p_total)) AS new_run_at
                       FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
                       LEFT JOIN LATERAL (SELECT x.state, x.run_at FROM awa.deferred_jobs x
                                           WHERE x.job_id = u.id AND u.lane_id IS NULL
