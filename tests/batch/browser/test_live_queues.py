@@ -44,7 +44,7 @@ async def test_spread_retry_offers_to_spread_available_jobs(site: Site, page: Pa
     await page.set_viewport_size({"width": 390, "height": 800})
     await page.goto("operations/new?q=queue:email&op_kind=retry&retry.spread_seconds=90m&check=1")
     await follow(page, page.get_by_role("link", name="Include the available jobs"))
-    await expect(submit_button(page, "5 jobs")).to_contain_text("spread over 1 h 30 min")
+    await expect(submit_button(page, "5 jobs")).to_contain_text("over a period of 1 h 30 min")
     assert await page.evaluate("document.documentElement.scrollWidth") <= 390
     await submit_button(page, "5 jobs").click()
     await all_accounted_for(page, "5")

@@ -63,7 +63,7 @@ async def test_jobs_that_cannot_be_changed_are_counted_by_state(site: Site) -> N
     await site.client.cancel(1)
     await site.client.cancel(2)
     page = await page_of(site, q="queue:email", op_kind="set_priority")
-    assert re.search(r"3 jobs [^.]*\b5 jobs [^.]*\.[^.]*2 cancelled", page)
+    assert re.search(r"3 jobs [^.]*\b5 matching jobs\.[^.]*2 cancelled", page)
 
 
 async def test_jobs_with_the_target_values_are_not_counted(site: Site) -> None:
