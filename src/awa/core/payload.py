@@ -37,6 +37,8 @@ def kind_of(args_type: type[Any]) -> str:
 
 def encode(args: object) -> bytes:
     """Return the arguments of a job as JSON. Raises ValidationError."""
+    if type(args) is dict:
+        return _write(args)
     if isinstance(args, BaseModel):
         return _model(args)
     if not (isinstance(args, Mapping) or _is_dataclass(args)):

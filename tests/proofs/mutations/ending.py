@@ -68,10 +68,10 @@ MUTATIONS = (
         (
             Rewrite(
                 "210_claim",
-                "awa.pause_point('claim.before_alive'), awa.require_alive(p_runtime);",
-                "awa.pause_point('claim.before_alive');",
+                "IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;",
+                "",
             ),
-            Rewrite("210_claim", "awa.require_read_committed()", "awa.require_alive(p_runtime)"),
+            Rewrite("210_claim", "deadline := ", "PERFORM awa.require_alive(p_runtime); deadline := "),
         ),
         test_settling.test_claim_that_started_before_its_runtime_ended_is_rejected,
     ),

@@ -53,7 +53,11 @@ async def enqueue_one(conn: Connection, job: NewJob, *, alone: bool = False) -> 
     if DEPENDENT & job.options.keys():
         (inserted,) = await enqueue_many(conn, [job])
         return inserted
-    ((ids, state, at),) = await enqueue_alike(conn, job.options, [job.args_json], alone=alone)
+    if alone and len(job.args_json) <= SMALL_JOB_BYTES and conn not in run.needs_transaction:
+        params = {"args": json_array([job.args_json]), "options": json.dumps(job.options).decode()}
+        ((ids, state, at),) = await run.frequent_tuples(conn, "engine/enqueue_alone", params)
+    else:
+        ((ids, state, at),) = await enqueue_alike(conn, job.options, [job.args_json], alone=alone)
     return Inserted(ids[0], state, at)
 
 
@@ -105,10 +109,7 @@ async def enqueue_alike(
     inserted: list[InsertedAlike] = []
     for chunk in _chunks(args_json, len):
         params = {"args": json_array(chunk), "options": json.dumps(options).decode()}
-        if alone and len(chunk) == 1 and len(chunk[0]) <= SMALL_JOB_BYTES:
-            rows = await run.frequent_tuples(conn, statement, params)
-        else:
-            rows = await run.tuples(conn, statement, params, binary=True)
+        rows = await run.tuples(conn, statement, params, binary=True)
         inserted += [InsertedAlike(*row) for row in rows]
     return inserted
 

@@ -132,9 +132,9 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.wake_if_idle(p_queue text) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    PERFORM set_config('synchronous_commit', 'off', true);
     -- A full notification queue would fail the commit, where the handler below can't catch it.
-    IF pg_notification_queue_usage() < 0.9 THEN PERFORM awa.notify_if_idle(p_queue); END IF;
+    PERFORM set_config('synchronous_commit', 'off', true), awa.notify_if_idle(p_queue)
+      WHERE pg_notification_queue_usage() < 0.9;
 EXCEPTION WHEN OTHERS THEN
     RAISE LOG 'could not wake the workers of queue %: %', p_queue, SQLERRM;
 END $$;

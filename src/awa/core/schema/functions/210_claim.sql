@@ -21,8 +21,11 @@ DECLARE
     deadline timestamptz;
     aged_share int := 0;
     served int := 0;
+    room int;
     more boolean := false;
-    lane record;
+    lane awa.lanes;
+    turns awa.lanes[];
+    aged_turns int := 0;
     one record;
     meta record;
     cut record;
@@ -37,7 +40,10 @@ DECLARE
 BEGIN
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
-    PERFORM awa.require_read_committed();
+    -- Conditions are cheaper than calls, and this function decides how soon a job starts.
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        PERFORM awa.require_read_committed();
+    END IF;
     IF meta.paused THEN
         PERFORM awa.require_alive(p_runtime);
         RETURN;
@@ -50,20 +56,19 @@ BEGIN
         note.run_at := claimed_at_ + make_interval(secs => cut.again_s);
     END IF;
     deadline := claimed_at_ + make_interval(secs => p_deadline_s);
-    IF random() * 5 < p_limit THEN aged_share := greatest(1, p_limit / 5); END IF;
-    FOR lane IN
-        SELECT l.lane_id, l.priority, aged.first AS aged_turn
-          FROM awa.lanes l
-          CROSS JOIN (VALUES (true), (false)) aged(first)
-         WHERE l.queue = p_queue AND (NOT aged.first
-                                      OR (l.effective_priority < l.priority AND aged_share > 0))
-         ORDER BY aged.first DESC, l.effective_priority, l.priority, random()
-    LOOP
-        EXIT WHEN served >= p_limit;
-        CONTINUE WHEN lane.aged_turn AND served >= aged_share;
-        one := awa.claim_lane(
-            p_runtime, lane.lane_id, CASE WHEN lane.aged_turn THEN aged_share
-                ELSE p_limit END - served, claimed_at_, deadline);
+    turns := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
+    IF cardinality(turns) > 1 THEN
+        IF random() * 5 < p_limit THEN aged_share := greatest(1, p_limit / 5); END IF;
+        SELECT array_agg(l ORDER BY aged.first DESC, l.effective_priority, l.priority, random()),
+               count(*) FILTER (WHERE aged.first) INTO turns, aged_turns
+          FROM unnest(turns) l CROSS JOIN (VALUES (true), (false)) aged(first)
+         WHERE NOT aged.first OR l.effective_priority < l.priority;
+    END IF;
+    FOREACH lane IN ARRAY turns LOOP
+        room := CASE WHEN aged_turns > 0 THEN aged_share ELSE p_limit END - served;
+        aged_turns := aged_turns - 1;
+        CONTINUE WHEN room <= 0;
+        one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline);
         more := more OR one.o_more;
         IF one.o_jobs > 0 THEN
             served := served + one.o_jobs;
@@ -73,10 +78,14 @@ BEGIN
             last_slot := greatest(last_slot, coalesce(one.o_slot, 32767));
         END IF;
     END LOOP;
+    IF current_setting('awa.pause_points', true) <> '' THEN
+        PERFORM awa.pause_point('claim.before_alive');
+    END IF;
     -- A new statement, after this transaction has its id. A rescue that sees the runtime as ended
     -- then knows that all its claims have lower transaction ids, and can wait for them before its
     -- final search for open attempts.
-    PERFORM awa.pause_point('claim.before_alive'), awa.require_alive(p_runtime);
+    PERFORM FROM awa.runtimes t WHERE t.id = p_runtime AND t.state = 'alive';
+    IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;
     IF served = 0 THEN
         IF note.kind IS NOT NULL AND p_limit = 0 THEN
             RETURN NEXT note;
