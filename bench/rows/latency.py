@@ -1,15 +1,16 @@
 """Pickup latency: the time from the start of an enqueue to the start of the handler.
 
 One worker and one producer in separate processes, with 100 single jobs per second. The CPU time is
-that of the worker, with its maintenance.
+that of the worker, with its maintenance. The Python queues take turns every second, because the
+speed of a shared machine varies more within a minute than they differ.
 """
 
-from functools import partial
+from contextlib import ExitStack
 from typing import Any
 
 from bench.arena import Arena
-from bench.figures import in_turns, median, percentile
-from bench.peers import AWA, AWA_PG, OBAN, PGQUEUER, System, run, running
+from bench.figures import median, percentile
+from bench.peers import AWA, AWA_PG, OBAN, PGQUEUER, System, running
 from bench.wanted import Figure
 
 RATE = 100
@@ -22,8 +23,10 @@ def measure(arena: Arena) -> dict[str, Figure]:
     Returns the median over all rounds for each value.
     """
     count = arena.scaled(1_500, 30) + WARM_UP_JOBS
-    systems = (AWA, PGQUEUER, OBAN, AWA_PG)
-    seen = in_turns(arena.rounds, {s.name: partial(pickups, arena, s, count) for s in systems})
+    systems = (AWA, PGQUEUER, OBAN)
+    rounds = [pickups(arena, count, *systems) for _ in range(arena.rounds)]
+    seen = {system.name: [one[n] for one in rounds] for n, system in enumerate(systems)}
+    seen[AWA_PG.name] = pickups(arena, count, AWA_PG)
     figures = {}
     for key, share in (("pickup-p50", 0.5), ("pickup-p99", 0.99)):
         ms = {
@@ -38,9 +41,18 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return figures | {"pickup-cpu": Figure(cpu[AWA.name], "s", cpu[PGQUEUER.name], note)}
 
 
-def pickups(arena: Arena, system: System, count: int) -> dict[str, Any]:
-    """Return the latencies of `count` jobs in ms, and the CPU seconds of the worker."""
-    with arena.fresh(system) as url, running(system, "listen", url, count=count) as worker:
-        worker.event("ready")
-        run(system, "produce", url, count=count, rate=RATE)
-        return worker.result()
+def pickups(arena: Arena, count: int, *systems: System) -> list[dict[str, Any]]:
+    """Return for each system the latencies of `count` jobs in ms, and its worker's CPU seconds."""
+    with ExitStack() as stack:
+        urls = {s: stack.enter_context(arena.fresh(s, s.runner)) for s in systems}
+        workers = [stack.enter_context(running(s, "listen", urls[s], count=count)) for s in systems]
+        for worker in workers:
+            worker.event("ready")
+        order = {"count": count, "rate": RATE, "turns": len(systems)}
+        producers = [
+            stack.enter_context(running(system, "produce", urls[system], turn=turn, **order))
+            for turn, system in enumerate(systems)
+        ]
+        for producer in producers:
+            producer.result()
+        return [worker.result() for worker in workers]

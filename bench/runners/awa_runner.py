@@ -119,7 +119,7 @@ async def produce(order: words.Order) -> dict[str, Any]:
         async def one(sent: float) -> None:
             await client.insert({"sent": sent}, kind="stamped", queue=order.queue)
 
-        await words.at_rate(order.count, order.rate, one)
+        await words.at_rate(order, one)
     return {}
 
 

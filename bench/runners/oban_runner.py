@@ -50,7 +50,7 @@ async def produce(order: words.Order) -> dict[str, Any]:
         async def one(sent: float) -> None:
             await Stamped.enqueue({"sent": sent})  # type: ignore[attr-defined]
 
-        await words.at_rate(order.count, order.rate, one)
+        await words.at_rate(order, one)
     return {}
 
 

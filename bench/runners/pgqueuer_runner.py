@@ -122,7 +122,7 @@ async def produce(order: words.Order) -> dict[str, Any]:
     async def one(sent: float) -> None:
         await queries.enqueue(ENTRYPOINT, json.dumps({"sent": sent}).encode())
 
-    await words.at_rate(order.count, order.rate, one)
+    await words.at_rate(order, one)
     return {}
 
 

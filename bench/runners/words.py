@@ -32,6 +32,9 @@ class Order:
     batch: int = 1_000
     concurrency: int = 20
     rate: float = 100.0
+    turn: int = 0
+    turns: int = 1
+    """Producers take turns of one second. This one has the number `turn`."""
     payloads: str | None = None
     """A file with real jobs (gzipped NDJSON). None means the small argument {"n": 1}."""
     queue: str = "bench"
@@ -137,15 +140,18 @@ async def concurrently(count: int, concurrency: int, one: Callable[[], Awaitable
     await asyncio.gather(*(some(share) for share in shares))
 
 
-async def at_rate(count: int, rate: float, one: Callable[[float], Awaitable[Any]]) -> None:
-    """Make `count` calls at this rate, without waiting for earlier ones.
+async def at_rate(order: Order, one: Callable[[float], Awaitable[Any]]) -> None:
+    """Make the order's calls at its rate, without waiting for earlier ones.
 
     Each gets its start time.
     """
     start = time.monotonic()
+    if order.turns > 1:
+        start += (order.turn - start) % order.turns
     async with asyncio.TaskGroup() as running:
-        for i in range(count):
-            await asyncio.sleep(max(0.0, start + i / rate - time.monotonic()))
+        for i in range(order.count):
+            second, part = divmod(i / order.rate, 1)
+            await asyncio.sleep(max(0.0, start + second * order.turns + part - time.monotonic()))
             running.create_task(_sent(one))
 
 

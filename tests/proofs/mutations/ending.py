@@ -71,7 +71,9 @@ MUTATIONS = (
                 "IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;",
                 "",
             ),
-            Rewrite("210_claim", "deadline := ", "PERFORM awa.require_alive(p_runtime); deadline := "),
+            Rewrite(
+                "210_claim", "deadline := ", "PERFORM awa.require_alive(p_runtime); deadline := "
+            ),
         ),
         test_settling.test_claim_that_started_before_its_runtime_ended_is_rejected,
     ),
