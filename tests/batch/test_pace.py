@@ -34,14 +34,14 @@ def settled(pace: Pace, fixed_s: float, row_s: float) -> int:
 
 
 def test_chunk_size_settles_at_the_target_duration() -> None:
-    assert settled(chunk_pace(100), 0.01, 0.00002) == pytest.approx(2_500, rel=0.05)
+    assert settled(chunk_pace(100), 0.01, 0.00002) == pytest.approx(2_000, rel=0.05)
 
 
 def test_fixed_cost_of_an_overloaded_server_does_not_shrink_chunks_to_nothing() -> None:
     pace = chunk_pace(100)
     for _ in range(2):
         assert settled(pace, 0.1, 0.0002) == pytest.approx(1_000, rel=0.3)
-        assert settled(pace, 0.01, 0.00002) == pytest.approx(2_500, rel=0.05)
+        assert settled(pace, 0.01, 0.00002) == pytest.approx(2_000, rel=0.05)
 
 
 def test_single_slow_chunk_is_not_taken_for_fixed_cost() -> None:
@@ -89,3 +89,11 @@ def test_chunk_size_stays_within_its_limits(history: list[tuple[float, str]]) ->
 def test_chunk_size_limits_have_their_documented_values() -> None:
     pace = chunk_pace(100)
     assert (pace.rows, CHUNK_MIN_ROWS, CHUNK_MAX_ROWS) == (1_000, 10, 5_000)
+
+
+def test_slow_first_chunks_do_not_raise_the_duration_forever() -> None:
+    sizes = Pace(0.05)
+    for number in range(100):
+        rows = sizes.next_rows()
+        sizes.took(rows, rows * 20e-6 + (0.04 if number < 20 else 0.002))
+    assert sizes.rows * 20e-6 < 0.05

@@ -21,12 +21,14 @@ PAGE_MIN_ROWS: Final = 100
 PAGE_MAX_ROWS: Final = 20_000
 GROWTH_MAX: Final = 2.0
 # Lower than the limit, because the duration of chunks varies.
-CHUNK_AIM: Final = 0.6
+CHUNK_AIM: Final = 0.5
 # A page locks no jobs. It only delays a pause and other operations.
 PAGE_AIM: Final = 2.0
 SAMPLES_MAX: Final = 12
 # If two sizes differ by less than this ratio, the difference in their durations is mostly noise.
 CONTRAST_MIN: Final = 1.8
+# Chunks of similar size can't confirm the fixed cost, so it fades until sizes differ again.
+FIXED_DECAY: Final = 0.9
 
 
 @dataclass(slots=True)
@@ -72,7 +74,7 @@ class Pace:
         ]
         if not estimates and self.rows <= self.least:
             estimates = [math.inf]  # a larger chunk will show whether size matters
-        fixed_s = median(estimates or [self.fixed_s])
+        fixed_s = median(estimates or [FIXED_DECAY * self.fixed_s])
         self.fixed_s = max(0.0, min(fixed_s, *(seconds for _, seconds in self.samples)))
 
     def _set(self, rows: float) -> None:
