@@ -52,14 +52,17 @@ def measure(arena: Arena) -> dict[str, Figure]:
     million = arena.scaled(1_000_000, 1_200)
     small = median([_move(arena, few).rows_a_second for _ in range(arena.rounds)])
     middle = _move(arena, many)
-    large = _move(arena, million)
+    # In turns, because the speed of a shared machine varies from minute to minute.
+    turns = [(_move(arena, million), _update_rate(arena, million)) for _ in range(arena.rounds)]
+    large = median([moved.rows_a_second for moved, _ in turns])
+    plain = median([rows_a_second for _, rows_a_second in turns])
     loaded = _under_load(arena, million)
     by_size = f"{few:,}: {small:,.0f}, {many:,}: {middle.rows_a_second:,.0f} rows/s"
-    chunks = large.chunks_ms
+    chunks = [ms for moved, _ in turns for ms in moved.chunks_ms]
     spread = f"median {median(chunks):.0f}, longest {max(chunks):.0f} ms, {len(chunks)} chunks"
     return {
-        "move-rate": Figure(large.rows_a_second, "rows/s", _update_rate(arena, million), by_size),
-        "move-flat": Figure(large.rows_a_second, "rows/s", small),
+        "move-rate": Figure(large, "rows/s", plain, by_size),
+        "move-flat": Figure(large, "rows/s", small),
         "move-chunk": Figure(percentile(chunks, 0.99), "ms", note=spread),
         "move-pickup": Figure(
             max(loaded.scanning_ms, loaded.moving_ms),

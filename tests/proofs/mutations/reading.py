@@ -58,18 +58,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the waiting time starts again when a job moves to another lane",
-        (
-            Rewrite(
-                "405_leave_lane",
-                "(lane_seq, job_id, txid, created_at, run_at, lane_id,",
-                "(lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id,",
-            ),
-            Rewrite(
-                "405_leave_lane",
-                "k.job_id, p_txid, k.created_at,",
-                "k.job_id, p_txid, k.ready_at, k.created_at,",
-            ),
-        ),
+        (Rewrite("405_leave_lane", "p_txid, now_,", "p_txid, k.ready_at,"),),
         _alone(test_ageing.test_ageing_does_not_undo_a_lowered_priority),
     ),
     Mutation(
@@ -82,8 +71,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "405_leave_lane",
-                "ELSE k.stamp || k.metadata END",
-                "ELSE k.metadata || k.stamp END",
+                "ELSE m.stamp || k.metadata END",
+                "ELSE k.metadata || m.stamp END",
             ),
         ),
         _alone(test_relocate.test_metadata_records_the_original_queue_and_priority_once),

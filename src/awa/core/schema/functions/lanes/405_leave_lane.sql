@@ -10,6 +10,12 @@ BEGIN
     SELECT g.*, p_reason FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g;
 END $$;
 
+-- Returns the shard of a moved job that has an ordering key, and null for other jobs.
+-- params: its shard, the one that an undo restores (null: none), the destination's number of shards
+CREATE OR REPLACE FUNCTION awa.kept_shard(p_shard int, p_before int, p_width int) RETURNS int
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN p_shard IS NOT NULL THEN coalesce(p_before, p_shard) % p_width END;
+
 -- Moves locked waiting jobs to the end of another lane: inserts new rows and tombstones for the old
 -- ones.
 -- moves: available -> available (in another lane)
@@ -28,35 +34,34 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     shard_before constant int := p_before ->> 'shard';
+    now_ constant timestamptz := clock_timestamp();
+    open_slot constant smallint := (SELECT c.current_slot FROM awa.ring c);
 BEGIN
     WITH placed AS (
         INSERT INTO awa.ready_entries
-               (lane_seq, job_id, txid, created_at, run_at, lane_id, slot, attempt, max_attempts,
-                route_shard,
-                kind, args, tags, metadata, errors, kept_columns)
-        SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.created_at, k.run_at,
-               p_targets[k.first + k.shard], (SELECT c.current_slot FROM awa.ring c),
-               k.attempt, k.max_attempts, CASE WHEN k.route_shard IS NOT NULL THEN k.shard END,
-               k.kind, k.args, k.tags,
+               (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
+                max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
+        SELECT nextval('awa.job_positions'), k.job_id, p_txid, now_, k.created_at, k.run_at,
+               p_targets[m.first + CASE WHEN m.width = 1 THEN 0 ELSE coalesce(
+                   awa.kept_shard(k.route_shard, shard_before, m.width),
+                   awa.shard_for(m.width, NULL)) END],
+               open_slot, k.attempt, k.max_attempts,
+               awa.kept_shard(k.route_shard, shard_before, m.width), k.kind, k.args, k.tags,
                CASE WHEN p_before IS NOT NULL THEN awa.as_before(k.metadata, p_before)
-                    WHEN k.metadata IS NULL THEN k.stamp
-                         ELSE k.stamp || k.metadata END, k.errors, k.kept_columns
-          FROM (SELECT r.*, m.first, m.stamp,
-                       CASE WHEN r.route_shard IS NOT NULL
-                           THEN coalesce(shard_before, r.route_shard) % m.width
-                            ELSE awa.shard_for(m.width, NULL) END AS shard
-                  -- The lateral join keeps this order, so the jobs themselves needn't be sorted.
-                  FROM (SELECT * FROM awa.ranges_of(p_lanes, p_seqs, p_slots)
-                          JOIN unnest(p_left, p_widths, p_firsts, p_stamps)
-                               w(lane_id, width, first, stamp) USING (lane_id)
-                         ORDER BY first_seq OFFSET 0) m
-                 CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                                      WHERE e.slot = m.slot AND e.lane_id = m.lane_id
-                                        AND e.lane_seq BETWEEN m.first_seq AND m.last_seq
-                                      ORDER BY e.lane_seq OFFSET 0) r OFFSET 0) k
-        RETURNING job_id, lane_id, lane_seq, slot, route_shard
+                    WHEN k.metadata IS NULL THEN m.stamp
+                    ELSE m.stamp || k.metadata END, k.errors, k.kept_columns
+          -- The lateral join keeps this order, so the jobs themselves needn't be sorted.
+          FROM (SELECT * FROM awa.ranges_of(p_lanes, p_seqs, p_slots)
+                  JOIN unnest(p_left, p_widths, p_firsts, p_stamps)
+                       w(lane_id, width, first, stamp) USING (lane_id)
+                 ORDER BY first_seq OFFSET 0) m
+         CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                              WHERE e.slot = m.slot AND e.lane_id = m.lane_id
+                                AND e.lane_seq BETWEEN m.first_seq AND m.last_seq
+                              ORDER BY e.lane_seq OFFSET 0) k
+        RETURNING job_id, lane_id, lane_seq, route_shard
     )
-    SELECT array_agg(p.job_id), array_agg(p.lane_id), array_agg(p.lane_seq), max(p.slot),
+    SELECT array_agg(p.job_id), array_agg(p.lane_id), array_agg(p.lane_seq), open_slot,
            array_agg(p.job_id) FILTER (WHERE p.route_shard IS NOT NULL),
            array_agg(p.route_shard) FILTER (WHERE p.route_shard IS NOT NULL)
       INTO ids, lanes, seqs, slot, routed, shards FROM placed p;
