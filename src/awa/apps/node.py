@@ -108,12 +108,18 @@ class Node:
 def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
     """Log a warning for each queue that no task uses, such as a misspelt one."""
     known = tasks.queues()
-    if not known or not tasks.knows_all:
+    unused = sorted({one.queue for one in queues} - known)
+    if not unused or not tasks.knows_all:
         return
-    for name in sorted({one.queue for one in queues} - known):
+    if not known:
+        log.warning("the client has no tasks; import the modules that define them before it starts")
+        return
+    for name in unused:
         close = nearest(name, known)
+        if "," in name and known & {part.strip() for part in name.split(",")}:
+            log.warning("no task uses the queue %r; to name several queues, repeat --queue", name)
         # Jobs of a task without a queue of its own may be inserted into any queue.
-        if close or all(task.queue for task in tasks):
+        elif close or all(task.queue for task in tasks):
             hint = f"did you mean {close!r}?" if close else f"they use {', '.join(sorted(known))}"
             log.warning("no task uses the queue %r; %s", name, hint)
 

@@ -120,7 +120,7 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "encoding",
             Severity.WARNING,
             f"The encoding of the database is {server['encoding']}",
-            "Jobs with characters that it lacks can't be enqueued.",
+            "Characters that it lacks can't be stored in metadata, tags, progress or errors.",
             "Use a database with the encoding UTF8.",
             "createdb --encoding=UTF8 --template=template0 NAME",
         )

@@ -68,6 +68,15 @@ async def exit_in_a_task(job):
         raise SystemExit(2)
     print("begun", os.getpid())  # without a flush
     await asyncio.gather(leave())
+
+@client.task(dict, kind="stubborn")
+async def ignore_cancellation(job):
+    say("begun")
+    while True:
+        try:
+            await until("never")
+        except asyncio.CancelledError:
+            pass
 """
 FAST = {"AWA_HEARTBEAT_INTERVAL_S": "0.2", "AWA_RUNTIME_STALE_S": "1"}
 
@@ -255,6 +264,23 @@ def test_exit_in_a_task_of_a_handler_fails_only_its_attempt(
     program.process.terminate()
     program.end(failures=True)
     assert rows("SELECT state, errors -> 0 ->> 'kind' FROM awa.jobs") == [("failed", "SystemExit")]
+
+
+def test_handler_that_ignores_its_cancellation_does_not_keep_the_process_alive(
+    awa: Awa, work: Callable[..., Program]
+) -> None:
+    awa("enqueue", "--kind", "stubborn")
+    program = work(AWA_SHUTDOWN_TIMEOUT_S="0.1")
+    reported(program, "begun")
+    program.process.terminate()
+    assert program.end().out.endswith("Stopped and requeued 1 unfinished job.\n")
+
+
+def test_module_that_exits_on_import_is_an_error(start: Start, tmp_path: Path) -> None:
+    (tmp_path / "script.py").write_text("raise SystemExit")
+    ran = start("worker", "run", "script:client").end()
+    assert ran.code == 1
+    assert "sys.exit" in ran.err
 
 
 BLOCKING = """

@@ -49,7 +49,8 @@ def test_task_rejects_other_values_before_it_decorates_a_handler() -> None:
 
 
 @pytest.mark.parametrize(
-    ("queue", "named"), [("emial", "'email'"), ("unrelated", "email"), ("email", None)]
+    ("queue", "named"),
+    [("emial", "'email'"), ("unrelated", "email"), ("email,sms", "repeat"), ("email", None)],
 )
 async def test_queue_that_no_task_uses_is_logged_with_the_nearest_name(
     client: awa.AsyncClient, caplog: pytest.LogCaptureFixture, queue: str, named: str | None
@@ -71,3 +72,10 @@ async def test_any_queue_may_be_used_by_a_task_without_one(
 
     await client.start(["email"], roles=["worker"])
     assert [r for r in caplog.records if r.name == "awa.node"] == []
+
+
+async def test_worker_without_tasks_logs_a_warning(
+    client: awa.AsyncClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    await client.start(["default"], roles=["worker"])
+    assert [r.levelname for r in caplog.records if r.name == "awa.node"] == ["WARNING"]

@@ -1,7 +1,8 @@
 """A job with values that Python can't represent fails alone, and stays visible."""
 
 import os
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Any
 
 import httpx
@@ -99,20 +100,42 @@ def test_commands_show_unreadable_jobs(
             assert str(id_) in ran.out
 
 
-async def test_text_that_is_not_utf8_fails_alone(server_url: str) -> None:
-    """In a database with the encoding SQL_ASCII, any program can store any bytes."""
-    name = f"awa_test_{os.getpid()}_bytes"
+@asynccontextmanager
+async def database_in(server_url: str, encoding: str) -> AsyncIterator[tuple[str, awa.AsyncClient]]:
+    """Yield the URL and the client of a migrated database with this encoding."""
+    name = f"awa_test_{os.getpid()}_encoded"
     url = make_conninfo(server_url, dbname=name)
     with psycopg.connect(server_url, autocommit=True) as admin:
-        admin.execute(f"CREATE DATABASE {name} TEMPLATE template0 LOCALE 'C' ENCODING SQL_ASCII")
+        admin.execute(f"CREATE DATABASE {name} TEMPLATE template0 LOCALE 'C' ENCODING {encoding}")
         try:
             async with awa.AsyncClient(url) as client:
                 await client.migrate(storage=STORAGE)
-                async with await AsyncConnection.connect(url, autocommit=True) as conn:
-                    await conn.execute("SET client_encoding = LATIN1")
-                    ids = [await enqueue(conn, doc, "{}") for doc in ("{}", '{"a": "é"}', "{}")]
-                    ids.append(await enqueue(conn, "{}", '{"a": "é"}'))
-                states = await states_after_work(client, ids)
-                assert states == ["completed", "failed", "completed", "failed"]
+                yield url, client
         finally:
             admin.execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+async def test_text_that_is_not_utf8_fails_alone(server_url: str) -> None:
+    """In a database with the encoding SQL_ASCII, any program can store any bytes."""
+    async with database_in(server_url, "SQL_ASCII") as (url, client):
+        async with await AsyncConnection.connect(url, autocommit=True) as conn:
+            await conn.execute("SET client_encoding = LATIN1")
+            ids = [await enqueue(conn, doc, "{}") for doc in ("{}", '{"a": "é"}', "{}")]
+            ids.append(await enqueue(conn, "{}", '{"a": "é"}'))
+        states = await states_after_work(client, ids)
+        assert states == ["completed", "failed", "completed", "failed"]
+
+
+async def test_error_is_escaped_if_the_database_lacks_one_of_its_characters(
+    server_url: str,
+) -> None:
+    async with database_in(server_url, "LATIN1") as (_, client):
+
+        @client.task(max_attempts=1)
+        async def pay() -> None:
+            raise ValueError("5 € are missing")
+
+        job = await pay.enqueue()
+        await client.start(["default"], roles=["worker"])
+        (error,) = (await client.wait_job(job)).errors
+        assert (error["kind"], error["error"]) == ("ValueError", r"5 \u20ac are missing")

@@ -71,6 +71,13 @@ def _import(name: str) -> Any:
         raise _broken(name, error) from error
     except Exception as error:
         raise _broken(name, error) from error
+    except SystemExit as error:
+        if error.code:
+            raise
+        raise ImportFailed(
+            f"importing {name} ended the program, because it called sys.exit()",
+            hint='move that code below if __name__ == "__main__":',
+        ) from error
 
 
 def _broken(name: str, error: Exception) -> AwaError:

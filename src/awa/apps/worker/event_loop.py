@@ -16,6 +16,10 @@ from awa.core.job import CURRENT_JOB
 T = TypeVar("T")
 
 AWAITED_CALLS_MAX: Final = 100
+LAST_TASKS_S: Final = 1.0
+
+# Tasks that are left when the process ends. Freeing one would resume its handler.
+_abandoned: Final[set[asyncio.Task[Any]]] = set()
 
 
 def run_worker_loop(main: Coroutine[Any, Any, T]) -> T:
@@ -24,15 +28,32 @@ def run_worker_loop(main: Coroutine[Any, Any, T]) -> T:
     asyncio ends the event loop if any task raises SystemExit or KeyboardInterrupt. This function
     resumes it, so that the exception reaches only the handler that awaits the task.
     """
-    with asyncio.Runner() as runner:
-        loop = runner.get_loop()
-        task = loop.create_task(_with_executor(main))
-        while True:
-            try:
-                return loop.run_until_complete(task)
-            except (SystemExit, KeyboardInterrupt):
-                if task.done():
-                    return task.result()
+    runner = asyncio.Runner()
+    loop = runner.get_loop()
+    try:
+        return _finish(loop.create_task(_with_executor(main)))
+    finally:
+        # Closing would wait forever for a handler that ignores its cancellation.
+        _abandoned.update(_finish(loop.create_task(_cancel_other_tasks())))
+        if not _abandoned:
+            runner.close()
+
+
+def _finish(task: asyncio.Task[T]) -> T:
+    while True:
+        try:
+            return task.get_loop().run_until_complete(task)
+        except (SystemExit, KeyboardInterrupt):
+            if task.done():
+                return task.result()
+
+
+async def _cancel_other_tasks() -> set[asyncio.Task[Any]]:
+    """Cancel all other tasks, and return those that don't end in time."""
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    return (await asyncio.wait(others, timeout=LAST_TASKS_S))[1] if others else set()
 
 
 async def _with_executor(main: Coroutine[Any, Any, T]) -> T:

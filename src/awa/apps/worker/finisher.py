@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from itertools import accumulate, groupby, islice
 from operator import attrgetter
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
@@ -218,8 +218,13 @@ class Finisher:
             await self._send(endings[middle:])
             return
         attempt, ending = endings[0].attempt, endings[0].ending
-        log.error("the result of job %d could not be stored: %s", attempt.row.job_id, problem)
         error = ending.error
+        if error is not None and (escaped := _as_ascii(error)) != error:
+            # The encoding of the database may lack a character of the message.
+            await self._send([_Ended(attempt, ending._replace(error=escaped), endings[0].busy_s)])
+            return
+        message = "job %d reported a result, progress or metadata that could not be stored: %s"
+        log.error(message, attempt.row.job_id, problem)
         if attempt.followers is not None or attempt.if_failed is not None:
             ending, error = _without_followers(attempt, ending, problem), None
         elif ending.value is not None and attempt.changes is None:
@@ -252,6 +257,13 @@ def _failures(
         state = states.get(seq, expected)
         if state in {"retryable", "failed"}:
             yield Failure(attempt, ending, state)
+
+
+def _as_ascii(error: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: value.encode("ascii", "backslashreplace").decode() if type(value) is str else value
+        for name, value in error.items()
+    }
 
 
 def _without_followers(attempt: Attempt, ending: AttemptResult, problem: AwaError) -> AttemptResult:
