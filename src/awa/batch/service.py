@@ -15,7 +15,8 @@ from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
 from awa.batch.fleet.previews import _packed, tokens_in
-from awa.batch.fleet.totals import total
+from awa.batch.fleet.submissions import refuse_stopped
+from awa.batch.fleet.totals import jobs_left, total
 from awa.batch.plan import Count, Plan, PlanSubject
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -122,8 +123,10 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     missing = {name: databases[name] for name in operation["missing"]}
     if not missing:
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
+    refuse_stopped(operation)
     if operation["undo_of"] is not None:
-        return await fleet.preview_undo(missing, operation["undo_of"], **limits)
+        seen = await fleet.preview_undo(missing, operation["undo_of"], **limits)
+        return with_limit(seen, jobs_left(operation))
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
@@ -132,7 +135,16 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     )
     for part in (seen, *seen["databases"].values()):
         part["filter"] = operation["filter"]
-    return seen
+    return with_limit(seen, jobs_left(operation))
+
+
+def with_limit(seen: Row, max_jobs: int | None) -> Row:
+    """Return a preview with a warning if `max_jobs` keeps some of its jobs from changing."""
+    if max_jobs is None or max_jobs >= seen["total_matched"]:
+        return seen
+    allowed = f"only {max_jobs:,}" if max_jobs > 0 else "none"
+    warning = f"The operation's limit allows {allowed} of these jobs to change."
+    return seen | {"warnings": [warning, *seen["warnings"]]}
 
 
 async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Row:

@@ -12,11 +12,11 @@ from rich.text import Text
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import Databases, gather
-from awa.core.fleet.nodes import node_number
+from awa.core.fleet.nodes import identity
 from awa.core.settings import Settings
 from awa.monitoring import diagnosis, installation
 from awa.monitoring.findings import Finding, Severity, by_severity, report
-from awa.monitoring.fleet import node_findings
+from awa.monitoring.fleet import citus_findings, node_findings
 from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
@@ -71,8 +71,11 @@ async def _examine_fleet(databases: Databases) -> _Findings:
         installed += [one.of(name) for one in of_installation]
         running += [one.of(name) for one in of_system]
     reachable = {name: databases[name] for name in found.results}
-    nodes = await gather(reachable, lambda _, conn: node_number(conn))
-    return installed + node_findings(nodes.results), running
+    nodes = await gather(reachable, lambda _, conn: identity(conn))
+    installed += node_findings(nodes.results, databases)
+    if not found.errors:
+        installed += await citus_findings(databases)
+    return installed, running
 
 
 async def _examine_one(session: Session[ClientBase]) -> _Findings:

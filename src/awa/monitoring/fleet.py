@@ -1,11 +1,12 @@
 """The overview and the metrics of a fleet, combined from those of its databases."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import Databases, gather
-from awa.core.fleet.nodes import node_number, problems
+from awa.core.fleet.nodes import identity, problems
+from awa.core.fleet.placement import citus_nodes_outside
 from awa.core.formatting import STATES, known_sum, total
 from awa.core.metrics import Family, Gauge, capturing
 from awa.monitoring import service
@@ -20,7 +21,7 @@ async def read_overview(name: str | None, conn: Connection, *, stale_after_s: fl
     """Return the overview of one database. `name` is its name in a fleet."""
     seen = await service.overview(conn, stale_after_s=stale_after_s)
     if name is not None:
-        seen["node"] = await node_number(conn)
+        seen |= await identity(conn)
         seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]
     return seen
 
@@ -29,7 +30,7 @@ def overview(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> di
     """Return the totals and the diagnosis of a fleet, from the overviews of its databases."""
     parts = list(databases.values())
     findings = [_unreachable(name, why) for name, why in unreachable.items()]
-    findings += node_findings({name: one["node"] for name, one in databases.items()})
+    findings += node_findings(databases, {*databases, *unreachable})
     findings += [found for one in parts for found in one["diagnosis"]["findings"]]
     return {
         "totals": {str(state): total(one["totals"][state] for one in parts) for state in STATES},
@@ -44,10 +45,26 @@ def overview(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> di
     }
 
 
-def node_findings(nodes: Mapping[str, int | None]) -> list[Finding]:
-    """Return the problems that keep job ids from being unique across the fleet."""
-    title = "Job ids are not unique across the fleet"
-    return [Finding("fleet_nodes", Severity.PROBLEM, title, text) for text in problems(nodes)]
+def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[Finding]:
+    """Return the problems that give jobs the wrong database, or ids that aren't unique."""
+    title = "The list of databases doesn't match the fleet"
+    texts = problems(identities, names)
+    return [Finding("fleet_nodes", Severity.PROBLEM, title, text) for text in texts]
+
+
+async def citus_findings(databases: Databases) -> list[Finding]:
+    """Return a finding for each Citus node that holds shards but isn't in the fleet."""
+    return [
+        Finding(
+            "citus_node_missing",
+            Severity.PROBLEM,
+            f"The Citus node {address} isn't in the fleet",
+            "It holds shards. Jobs for their keys can't be committed together with their rows.",
+            "Add it to the fleet's databases, and run:",
+            "awa migrate",
+        )
+        for address in await citus_nodes_outside(databases)
+    ]
 
 
 def _unreachable(name: str, why: str) -> Finding:

@@ -77,7 +77,7 @@ SELECT DISTINCT ON (r.queue) r.queue, r.id, r.kind, h.key,
 -- A role can do without browser sessions and the names of a fleet, and a viewer without sequences.
 SELECT current_user AS role, p.purpose, ARRAY(
            SELECT DISTINCT split_part(r.name, '(', 1) FROM awa.rights_of(p.purpose) r
-            WHERE r.name <> 'awa.http_sessions' AND r.name !~ 'fleet_names' AND NOT CASE r.kind
+            WHERE r.name <> 'awa.http_sessions' AND r.name !~ 'fleet_name' AND NOT CASE r.kind
                   WHEN 'TABLE' THEN has_table_privilege(r.name, r.privilege)
                   WHEN 'FUNCTION' THEN has_function_privilege(r.name, r.privilege)
                   ELSE p.purpose = 'viewer' OR has_sequence_privilege(r.name, r.privilege) END

@@ -15,6 +15,25 @@ import awa
 from tests.conftest import _database, _url_of
 
 PATIENT = awa.Settings(fleet_timeout_s=60)
+# The catalog of Citus, with one shard for each table.
+CITUS = """
+    SET allow_system_table_mods = on;
+    CREATE TABLE orders (); CREATE SCHEMA acme; CREATE TABLE acme.orders ();
+    CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT {} AS groupid;
+    CREATE TABLE pg_catalog.pg_dist_schema (schemaid, colocationid)
+        AS VALUES ('acme'::regnamespace::oid, 2);
+    CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid, partmethod, colocationid)
+        AS VALUES ('orders'::regclass, 'h', 1), ('acme.orders', 'n', 2);
+    CREATE TABLE pg_catalog.pg_dist_placement (shardid, groupid) AS VALUES (1, 2), (2, 1);
+    CREATE TABLE pg_catalog.pg_dist_shard (shardid, logicalrelid)
+        AS VALUES (1, 'orders'::regclass), (2, 'acme.orders');
+    CREATE TABLE pg_catalog.pg_dist_node (groupid, nodename, nodeport, noderole)
+        AS VALUES (1, 'node1', 5432, 'primary'), (2, 'node2', 5432, 'primary');
+    CREATE SEQUENCE lookups;
+    CREATE FUNCTION pg_catalog.get_shard_id_for_distribution_column(regclass, text) RETURNS bigint
+        RETURN (SELECT colocationid + 0 * nextval('lookups') FROM pg_dist_partition
+                 WHERE logicalrelid = $1)
+"""
 
 
 @dataclass

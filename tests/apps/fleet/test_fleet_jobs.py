@@ -14,24 +14,9 @@ from awa.core.fleet import gather
 from awa.core.fleet.config import configured_databases
 from awa.core.fleet.placement import rendezvous
 from awa.testing import use_database
-from tests.apps.fleet.conftest import PATIENT, Line, Mail, fill, sql, until
+from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, fill, sql, until
 
 EU, US = "postgresql://a:1,b:2/eu?sslmode=require", "postgresql://ada:hunter2@b/us"
-# The catalog of Citus, with one shard for each table.
-CITUS = """
-    SET allow_system_table_mods = on;
-    CREATE TABLE orders (); CREATE SCHEMA acme; CREATE TABLE acme.orders ();
-    CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT {} AS groupid;
-    CREATE TABLE pg_catalog.pg_dist_schema (schemaid, colocationid)
-        AS VALUES ('acme'::regnamespace::oid, 2);
-    CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid, partmethod, colocationid)
-        AS VALUES ('orders'::regclass, 'h', 1), ('acme.orders', 'n', 2);
-    CREATE TABLE pg_catalog.pg_dist_placement (shardid, groupid) AS VALUES (1, 2), (2, 1);
-    CREATE SEQUENCE lookups;
-    CREATE FUNCTION pg_catalog.get_shard_id_for_distribution_column(regclass, text) RETURNS bigint
-        RETURN (SELECT colocationid + 0 * nextval('lookups') FROM pg_dist_partition
-                 WHERE logicalrelid = $1)
-"""
 
 
 @pytest.mark.parametrize(

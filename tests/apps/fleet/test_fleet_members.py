@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 import awa
 from awa.apps.fleet import members
 from awa.core.fleet.placement import rendezvous
-from tests.apps.fleet.conftest import PATIENT, Line, Mail, sql, until
+from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, sql, until
 from tests.fixtures.commands import Awa
 
 
@@ -32,10 +33,55 @@ async def test_number_of_a_removed_database_is_not_reused(
         assert (await later.insert(Mail(), database="ap")).id >> 48 == 2
 
 
-async def test_migration_refuses_swapped_urls(fleet: awa.Fleet, urls: dict[str, str]) -> None:
-    async with awa.Fleet({"eu": urls["us"], "us": urls["eu"]}, settings=PATIENT) as swapped:
-        with pytest.raises(awa.Conflict, match="joined the fleet as us"):
-            await swapped.migrate()
+async def test_swapped_urls_are_refused_and_reported(
+    fleet: awa.Fleet, urls: dict[str, str], bare: Awa, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    wrong = {"eu": urls["us"], "us": urls["eu"]}
+    async with awa.Fleet(wrong, settings=PATIENT) as swapped:
+        calls: list[Callable[[], Awaitable[Any]]] = [
+            swapped.migrate,
+            lambda: swapped.insert(Mail(), database="eu"),
+            lambda: swapped.insert_many([Mail()], key=1),
+            lambda: swapped.transaction(key=1).__aenter__(),
+        ]
+        for call in calls:
+            with pytest.raises(awa.Conflict, match="joined the fleet as"):
+                await call()
+        assert "joined the fleet as eu" in (await swapped.health_check())["problems"][-1]
+    assert not await fleet.list_jobs()
+    monkeypatch.setenv("AWA_DATABASES", json.dumps(wrong))
+    for command in ("doctor", "status"):
+        assert "fleet_nodes" in (await asyncio.to_thread(bare, "--json", command)).out
+
+
+async def test_jobs_are_placed_with_a_schema_that_does_not_know_its_name(fleet: awa.Fleet) -> None:
+    await sql(fleet["eu"], "DROP FUNCTION awa.fleet_name")
+    assert (await fleet.insert(Mail(), database="eu")).state == "available"
+
+
+async def test_doctor_names_a_citus_node_that_is_not_in_the_fleet(
+    fleet: awa.Fleet, urls: dict[str, str], bare: Awa, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def missing(*names: str) -> list[str]:
+        monkeypatch.setenv("AWA_DATABASES", json.dumps({name: urls[name] for name in names}))
+        findings = (await asyncio.to_thread(bare, "--json", "doctor")).document["findings"]
+        return [one["title"] for one in findings if one["code"] == "citus_node_missing"]
+
+    for group, member in enumerate(fleet.databases.values(), 1):
+        await sql(member, CITUS.format(group))
+    assert await missing("eu", "us") == []
+    (title,) = await missing("eu")
+    assert "node2:5432" in title
+
+
+async def test_citus_table_must_be_distributed_by_a_column(
+    fleet: awa.Fleet, urls: dict[str, str]
+) -> None:
+    for group, member in enumerate(fleet.databases.values(), 1):
+        await sql(member, CITUS.format(group))
+    async with awa.Fleet(urls, citus_table="acme.orders", settings=PATIENT) as wrong:
+        with pytest.raises(awa.ValidationError, match="distributed by a column"):
+            await wrong.database_for(1)
 
 
 async def test_result_of_another_job_with_the_same_id_is_not_returned(fleet: awa.Fleet) -> None:

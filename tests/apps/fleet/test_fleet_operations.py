@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 import awa
+from awa.batch import service
 from awa.batch.fleet import submissions
 from tests.apps.fleet.conftest import Line, fill
 
@@ -99,6 +100,8 @@ async def test_plan_leaves_out_a_database_that_was_not_previewed(
         state = (await stop(operation["id"]))["state"]
         with pytest.raises(awa.Conflict, match=state):
             await fleet.submit_missing_parts(operation["id"])
+        with pytest.raises(awa.Conflict, match=state):
+            await service.preview_missing(fleet._connections, operation["id"])
 
 
 async def test_repeated_request_completes_an_interrupted_submission(
@@ -138,6 +141,9 @@ async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
     await fleet.wait_batch_operation(late["id"])
     line.repair()
     await fleet["us"].start()
+    assert (
+        "only 4 " in (await service.preview_missing(fleet._connections, late["id"]))["warnings"][0]
+    )
     assert await changed(await fleet.submit_missing_parts(late["id"])) == {"eu": 10, "us": 4}
     assert await changed(await fleet.set_priority(3, MAIL, max_jobs=8)) == {"eu": 2, "us": 6}
     assert await changed(await fleet.set_priority(4, MAIL, max_jobs=1)) == {"us": 1}

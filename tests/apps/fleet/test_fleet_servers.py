@@ -15,6 +15,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 import awa
+from awa.core.fleet.placement import citus_nodes_outside
 from awa.embedded.binaries import PostgresBinaries, binaries_in
 from awa.embedded.postgres import Server
 from awa.embedded.temporary import memory_base, temporary_server
@@ -144,6 +145,7 @@ async def test_every_job_is_accounted_for_while_citus_moves_a_tenant() -> None:
             await sql(member, "CREATE EXTENSION citus")
             host = conninfo_to_dict(servers[name].url())["host"]
             await sql(member, f"ALTER SYSTEM SET citus.local_hostname = '{host}'")
+            await sql(member, "ALTER SYSTEM SET citus.use_citus_managed_tables = on")
             await sql(member, "SELECT pg_reload_conf()")
         for statement in (
             f"SELECT citus_set_coordinator_host({at['a']})",
@@ -160,6 +162,8 @@ async def test_every_job_is_accounted_for_while_citus_moves_a_tenant() -> None:
         assert at[await fleet.database_for("acme")] == of_schema
         with pytest.raises(awa.ValidationError, match="integer"):
             await fleet.database_for("unknown")
+        assert await citus_nodes_outside(fleet._connections) == []
+        assert len(await citus_nodes_outside({"a": fleet._connections["a"]})) == 2
         source = await fleet.database_for(0)
         target = "b" if source == "c" else "c"
         move = f"""SELECT citus_move_shard_placement(

@@ -150,11 +150,13 @@ async def test_migration_ignores_the_limits_of_the_role(
         assert await cursor.fetchone() == ("0",) * len(limits)
 
 
+@pytest.mark.parametrize(
+    "setting", ["citus.enable_ddl_propagation", "citus.use_citus_managed_tables"]
+)
 async def test_citus_does_not_repeat_a_migration_on_its_other_nodes(
-    empty_database_url: str, monkeypatch: pytest.MonkeyPatch
+    empty_database_url: str, monkeypatch: pytest.MonkeyPatch, setting: str
 ) -> None:
     """Other servers accept the setting, too, so this test shows its value there."""
-    setting = "citus.enable_ddl_propagation"
     released = catalog.migrations
     new = ("9000_new", f"CREATE TABLE awa.seen AS SELECT current_setting('{setting}') AS value")
     monkeypatch.setattr(catalog, "migrations", lambda storage=LANES: (*released(storage), new))

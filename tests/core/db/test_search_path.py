@@ -93,7 +93,7 @@ def test_only_functions_for_producers_run_as_the_owner_and_need_a_grant(rows: Ro
     found = rows(
         f"SELECT proname, has_function_privilege('public', oid, 'EXECUTE') {ROUTINES} AND prosecdef"
     )
-    names = ("enqueue", "enqueue_alike", "enqueue_many", "fleet_names")
+    names = ("enqueue", "enqueue_alike", "enqueue_many", "fleet_name", "fleet_names")
     assert sorted(found) == [(name, False) for name in names]
 
 

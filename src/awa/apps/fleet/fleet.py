@@ -68,7 +68,7 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
             f"{name}: {problem.removeprefix(f'database {name}: ')}"
             for name, seen in each.items()
             for problem in seen["problems"]
-        ] + nodes.problems({name: seen["node"] for name, seen in each.items() if "node" in seen})
+        ] + nodes.problems({name: seen for name, seen in each.items() if "node" in seen}, each)
         pending = values(each.values(), "pending_migrations")
         return {
             "healthy": not problems,
@@ -102,5 +102,5 @@ async def _health(member: AsyncClient) -> dict[str, Any]:
     seen = await member.health_check()
     if seen.get("pending_migrations") == []:
         async with member.connection() as conn:
-            seen["node"] = await nodes.node_number(conn)
+            seen |= await nodes.identity(conn)
     return seen

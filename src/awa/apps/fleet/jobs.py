@@ -123,7 +123,7 @@ class FleetJobs(FleetBase):
                 yield transaction
             return
         place = await self._place(key)
-        async with self.databases[place.database].transaction() as transaction:
+        async with (await self._confirmed(place.database)).transaction() as transaction:
             yield transaction
             if not await self._placement.holds(transaction.connection, key, place):
                 raise _moved(key)
@@ -170,6 +170,10 @@ class FleetJobs(FleetBase):
         return {}
 
     @cached_property
+    def _confirmed_names(self) -> set[str]:
+        return set()
+
+    @cached_property
     def _avoided_until_s(self) -> dict[str, float]:
         return dict.fromkeys(self.databases, 0.0)
 
@@ -195,10 +199,21 @@ class FleetJobs(FleetBase):
         if database is not None:
             if key is not None:
                 raise invalid_field("database", "can't be combined with key")
-            return self[database]
+            return await self._confirmed(database)
         if key is not None:
-            return self.databases[(await self._place(key)).database]
+            return await self._confirmed((await self._place(key)).database)
         return next(iter(self.databases.values())) if len(self.databases) == 1 else None
+
+    async def _confirmed(self, name: str) -> AsyncClient:
+        """Return the client of a database. The first call checks that its URL isn't another's."""
+        member = self[name]
+        if name not in self._confirmed_names and len(self.databases) > 1:
+            async with member.connection() as conn:
+                joined_as = await nodes.own_name(conn)
+            if (error := nodes.swapped(name, joined_as, self.databases)) is not None:
+                raise error
+            self._confirmed_names.add(name)
+        return member
 
     async def _anywhere(
         self, options: Iterable[str], insert: Callable[[AsyncClient], Awaitable[A]]

@@ -65,7 +65,9 @@ def undo(
         preview = bound(session, service.preview_undo, operation_id)
         if not only_preview:
             submit = bound(session, service.undo, operation_id, **options)
-            await confirm_and_submit(session, preview, submit, plan=plan, yes=yes, follow=follow)
+            await confirm_and_submit(
+                session, preview, submit, plan=plan, yes=yes, follow=follow, max_jobs=max_jobs
+            )
         elif session.out.as_json:
             session.out.json(await preview())
         else:

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from awa.batch import service, wording
 from awa.batch.client import BatchMethods
-from awa.batch.fleet.totals import as_known
+from awa.batch.fleet.totals import as_known, stopped
 from awa.batch.kinds.base import UNDO, number_of_jobs
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -119,7 +119,8 @@ def _known_state(row: Mapping[str, Any]) -> str:
     known = as_known(dict(row))
     if "unknown" in known:
         return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
-    return f"{row['state']} (partly)" if row.get("missing") else str(row["state"])
+    missing = ", ".join(row.get("missing", ()))
+    return f"{row['state']} (without {missing})" if missing else str(row["state"])
 
 
 def operation_page(
@@ -168,6 +169,8 @@ def missing_lines(row: Mapping[str, Any]) -> list[Text]:
     """Return the lines that explain how to submit missing parts."""
     if not row.get("missing"):
         return []
+    if stopped(dict(row)) in ("cancelled", "undone"):
+        return [Text(f"Not submitted to {', '.join(row['missing'])}, so nothing changed there.")]
     return [
         Text(f"Not submitted to {', '.join(row['missing'])}. To submit the rest:", "yellow"),
         Text(f"awa batch-ops submit-missing {row['id']}"),

@@ -149,7 +149,14 @@ def submit(
         preview = bound(session, service.preview, *arguments)
         submit = bound(session, service.submit, *arguments, allow_all=all_, **options)
         await confirm_and_submit(
-            session, preview, submit, plan=plan, yes=yes, follow=follow, planned=planned
+            session,
+            preview,
+            submit,
+            plan=plan,
+            yes=yes,
+            follow=follow,
+            planned=planned,
+            max_jobs=max_jobs,
         )
 
     run(context, work, BatchMethods, Scope.TOGETHER)
@@ -175,6 +182,7 @@ async def confirm_and_submit(
     yes: bool,
     follow: bool,
     planned: Count | None = None,
+    max_jobs: int | None = None,
 ) -> None:
     """Show the preview, ask for confirmation, and submit with its plan token. With `follow`, show
     the progress until the operation ends.
@@ -183,10 +191,10 @@ async def confirm_and_submit(
     session.if_interrupted = "Interrupted. Nothing was submitted."
     if yes:
         if not out.as_json:
-            out.show(preview_page(await preview()))
+            out.show(preview_page(service.with_limit(await preview(), max_jobs)))
         row = await submit(plan_token=plan)
     else:
-        token = _confirm(out, await preview(), planned)
+        token = _confirm(out, await preview(), planned, max_jobs)
         try:
             row = await submit(plan_token=plan or token)
         except PlanDrifted as refused:
@@ -194,11 +202,8 @@ async def confirm_and_submit(
             if not 0 < drift.now.changing < drift.planned.changing:
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
-            row = await submit(
-                plan_token=_confirm(
-                    out, await preview(), None if session.databases else drift.planned
-                )
-            )
+            planned = None if session.databases else drift.planned
+            row = await submit(plan_token=_confirm(out, await preview(), planned, max_jobs))
     submitted = f"Submitted as {row['id']}."
     if follow:
         out.say(submitted)
@@ -208,13 +213,17 @@ async def confirm_and_submit(
         for line in missing_lines(row):
             out.show(line)
     for name in row.get("missing", ()):
-        session.errors.setdefault(name, AwaError("its part wasn't submitted"))
+        why = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
+        session.errors.setdefault(name, AwaError(f"its part wasn't submitted{why}"))
 
 
-def _confirm(out: Output, seen: dict[str, Any], planned: Count | None) -> str | None:
+def _confirm(
+    out: Output, seen: dict[str, Any], planned: Count | None, max_jobs: int | None
+) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token."""
-    out.show(preview_page(seen))
+    out.show(preview_page(service.with_limit(seen, max_jobs)))
     jobs = seen["total_matched"] - seen["noop"]
+    jobs = min(jobs, max_jobs or jobs)
     result = wording.result(seen["op_kind"], seen["spec"])
     question = (planned and offer_rest(planned, jobs)) or "Submit"
     confirm(out, f"{number_of_jobs(jobs)} will be {result}. {question}?")

@@ -22,6 +22,7 @@ from awa.batch.fleet.previews import (
     undoable,
     with_parts,
 )
+from awa.batch.fleet.totals import jobs_left, stopped
 from awa.batch.operation import SubmitOptions
 from awa.batch.preview import PREVIEW_MAX_MS
 from awa.batch.submit import Submission, existing, submission_of
@@ -99,12 +100,7 @@ async def submit_missing(
     operation = await get(databases, operation_id)
     if not operation["missing"]:
         return operation
-    if (why := _stopped(operation)) is not None:
-        raise Conflict(
-            f"operation {operation['id']} was {why}, so its missing parts can't be submitted",
-            hint="resume it first" if why == "paused" else "submit a new operation",
-            details={"state": operation["state"]},
-        )
+    refuse_stopped(operation)
     # `get` may have masked values of the filter.
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
@@ -127,13 +123,14 @@ def _new_id(options: SubmitOptions) -> UUID:
     return uuid4() if key is None else uuid5(_KEY_NAMESPACE, check_idempotency_key(key))
 
 
-def _stopped(operation: Row) -> str | None:
-    states = {part["state"] for part in operation["databases"].values()}
-    if operation["undos"]:
-        return "undone"
-    if states & {"cancelling", "cancelled"}:
-        return "cancelled"
-    return "paused" if "paused" in states else None
+def refuse_stopped(operation: Row) -> None:
+    """Raise Conflict if the missing parts of an operation can't be submitted."""
+    if (why := stopped(operation)) is not None:
+        raise Conflict(
+            f"operation {operation['id']} was {why}, so its missing parts can't be submitted",
+            hint="resume it first" if why == "paused" else "submit a new operation",
+            details={"state": operation["state"]},
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +159,7 @@ class _Request:
         checked = undoable(await self.check(targets, options.get("plan_token"))).check()
         if any(one.exists for one in checked.results.values()):
             operation = await get(self.databases, self.id)
-            is_done = _stopped(operation) or not operation["missing"]
+            is_done = stopped(operation) or not operation["missing"]
             return operation if is_done else await self.complete(operation, checked)
         ready = {name: one.jobs for name, one in checked.results.items() if one.is_planned}
         if not ready:
@@ -189,15 +186,12 @@ class _Request:
                 raise error
         ready = {n: c.jobs for n, c in checked.results.items() if c.is_planned and n in missing}
         unknown = operation["unreachable"].keys() - operation["missing"]
-        left = operation["max_jobs"]
-        if left is not None:
-            if unknown:
-                raise Conflict(
-                    f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
-                    hint="try again when all databases with a part are reachable",
-                )
-            for part in operation["databases"].values():
-                left -= part["total_matched" if part["finalized_at"] else "max_jobs"] or 0
+        left = jobs_left(operation)
+        if left is not None and unknown:
+            raise Conflict(
+                f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
+                hint="try again when all databases with a part are reachable",
+            )
         shares, left_out = _shares(left, ready), sorted(missing - ready.keys())
         note = {
             "databases": [*operation["databases"], *unknown, *shares, *left_out],

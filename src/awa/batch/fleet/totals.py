@@ -62,6 +62,24 @@ def as_known(operation: Row) -> Row:
     return operation | {"state": state, "unknown": unknown}
 
 
+def stopped(operation: Row) -> str | None:
+    """Return "undone", "cancelled" or "paused" if that applies to a part of an operation."""
+    states = {part["state"] for part in operation["databases"].values()}
+    if operation["undos"]:
+        return "undone"
+    if states & {"cancelling", "cancelled"}:
+        return "cancelled"
+    return "paused" if "paused" in states else None
+
+
+def jobs_left(operation: Row) -> int | None:
+    """Return how much of `max_jobs` the reachable parts have left, or None without a limit."""
+    limit: int | None = operation["max_jobs"]
+    parts = operation["databases"].values()
+    used = sum(part["total_matched" if part["finalized_at"] else "max_jobs"] or 0 for part in parts)
+    return None if limit is None else limit - int(used)
+
+
 def _in_all(notes: list[Row], column: str) -> set[str]:
     """Return the names that all notes list. The lists only shrink, and a note may be outdated."""
     return set.intersection(*(set(note[column]) for note in notes)) if notes else set()

@@ -13,6 +13,7 @@ from typing import Any, Final
 from weakref import WeakValueDictionary, ref
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import silence
@@ -68,9 +69,15 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
         try:
             await self._silence.run(super()._connect, self._pool)
         except (AwaError, psycopg.Error) as problem:
-            silence.log.warning(
-                "a statement has no response yet, and checking on it failed: %s", translate(problem)
-            )
+            message = "a statement sent to %s has no response yet, and checking on it failed: %s"
+            silence.log.warning(message, self._address(), translate(problem))
+
+    def _address(self) -> str:
+        """Return the host and the port, which tell the databases of a fleet apart."""
+        given = conninfo_to_dict(str(self.conninfo))
+        return (
+            ":".join(str(given[part]) for part in ("host", "port") if part in given) or "the server"
+        )
 
 
 async def _keep_checking(weak: ref[OwnPool]) -> None:

@@ -150,8 +150,9 @@ SET LOCAL default_table_access_method = heap;
 -- Views, defaults and standard function bodies must bind to built-in functions and operators only.
 SET LOCAL search_path = pg_catalog, pg_temp;
 -- Citus would repeat each statement on its other nodes. Each node has a schema of its own instead.
--- Servers without Citus ignore the setting.
+-- Servers without Citus ignore these settings.
 SET LOCAL citus.enable_ddl_propagation = off;
+SET LOCAL citus.use_citus_managed_tables = off;
 SELECT set_config(s.name, '0', true) FROM pg_settings s WHERE s.name = 'transaction_timeout';
 -- The lock comes first, because even CREATE SCHEMA IF NOT EXISTS can fail in two transactions at
 -- once.

@@ -161,12 +161,18 @@ def started(runtime_id: UUID, roles: Iterable[str], queues: Collection[str]) -> 
             _ended.begin(queue, outcome)
     _rescued.begin("runtime")
     named = ", ".join(queues) or "none"
-    log.info("runtime %s started: roles %s, queues %s", runtime_id, ", ".join(roles), named)
+    message = "%sruntime %s started: roles %s, queues %s"
+    log.info(message, _database(), runtime_id, ", ".join(roles), named)
 
 
 def stopped(runtime_id: UUID, returned: int) -> None:
     """A runtime shut down and handed back `returned` attempts."""
     log.info("runtime %s stopped, %d unfinished attempts returned", runtime_id, returned)
+
+
+def _database() -> str:
+    """Return the name of the fleet's database that this task serves, as the prefix of a message."""
+    return MEMBER_OUTAGE.get(_outage).prefix
 
 
 def beat(result: str) -> None:
@@ -177,8 +183,9 @@ def beat(result: str) -> None:
 def declared_dead(old: UUID, new: UUID, dropped: int) -> None:
     """This runtime was declared dead. It drops its attempts and continues under a new id."""
     log.warning(
-        "runtime %s was declared dead because it sent no heartbeats; %d attempts dropped, "
+        "%sruntime %s was declared dead because it sent no heartbeats; %d attempts dropped, "
         "continuing as %s",
+        _database(),
         old,
         dropped,
         new,

@@ -26,7 +26,7 @@ class Outage:
     """The current outage as this process sees it. Event loops in several threads may use it."""
 
     def __init__(self, name: str | None = None) -> None:
-        self._prefix = "" if name is None else f"{name}: "
+        self.prefix = "" if name is None else f"{name}: "
         self._lock = Lock()
         self._since_s = self._failed_s = -math.inf
         self._next_line_s = -math.inf
@@ -43,13 +43,13 @@ class Outage:
                 return
             self._next_line_s = now_s + REMIND_S
             is_first, self._is_logged = not self._is_logged, True
-        reason = reason.removeprefix(f"database {self._prefix}") if self._prefix else reason
+        reason = reason.removeprefix(f"database {self.prefix}") if self.prefix else reason
         if is_first:
-            log.warning("%sdatabase calls fail and are retried: %s", self._prefix, reason)
+            log.warning("%sdatabase calls fail and are retried: %s", self.prefix, reason)
         else:
             log.warning(
                 "%sdatabase calls have failed for %s: %s",
-                self._prefix,
+                self.prefix,
                 format_span(now_s - self._since_s),
                 reason,
             )
@@ -66,7 +66,7 @@ class Outage:
             self._next_line_s = now_s + SETTLE_S
         log.warning(
             "%sthe database responds again after %s",
-            self._prefix,
+            self.prefix,
             format_span(now_s - self._since_s),
         )
 

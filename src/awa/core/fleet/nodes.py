@@ -1,19 +1,21 @@
 """Node numbers, which make job ids unique across a fleet (docs/adr/0046-fleet.md)."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Any, Final
 
 from awa.core.db import migrate, run
 from awa.core.db.catalog import Storage
-from awa.core.db.run import Connection
+from awa.core.db.errors import sqlstate
+from awa.core.db.run import Connection, Row
 from awa.core.engine.change import check_job_id, get_job
-from awa.core.errors import AwaError, Conflict, NotFound
+from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated
 from awa.core.fleet.config import FLEET_MAX_DATABASES
 from awa.core.fleet.gather import Databases, gather, named_errors, responsive
 from awa.core.job import Job
 
 NODE_SHIFT_BITS: Final = 48
 FIRST_FLEET_ID: Final = 1 << 47
+INSUFFICIENT_PRIVILEGE: Final = "42501"
 
 Numbers = Mapping[str, int | None]
 
@@ -27,6 +29,23 @@ async def node_number(conn: Connection) -> int | None:
     """Return the node number of a database, or None if it hasn't joined a fleet."""
     number: int | None = await run.value(conn, "awa.node_number")
     return number
+
+
+async def own_name(conn: Connection) -> str | None:
+    """Return the name under which a database has joined its fleet, or None if that is unknown."""
+    try:
+        name: str | None = await run.value(conn, "awa.fleet_name")
+    except AwaError as error:
+        # Producers also work with the previous schema, and with rights that were granted by hand.
+        if isinstance(error, SchemaNotMigrated) or sqlstate(error) == INSUFFICIENT_PRIVILEGE:
+            return None
+        raise
+    return name
+
+
+async def identity(conn: Connection) -> Row:
+    """Return the `node` number of a database, and the name that it has `joined_as`."""
+    return {"node": await node_number(conn), "joined_as": await own_name(conn)}
 
 
 async def members(conn: Connection) -> dict[int, str]:
@@ -83,17 +102,24 @@ async def _join(databases: Databases, numbers: dict[str, int | None]) -> None:
         raise error
     present = {node: name for name, node in numbers.items() if node is not None}
     for node, name in present.items():
-        if (before := recorded[name].get(node, name)) != name and before in databases:
-            raise Conflict(
-                f"the database {name} joined the fleet as {before}",
-                hint="check whether the URLs are swapped; if they are right, run there: "
-                "DELETE FROM awa.fleet_members",
-            )
+        if (error := swapped(name, recorded[name].get(node), databases)) is not None:
+            raise error
     used |= present
     rows = {"nodes": list(used), "names": list(used.values())}
     outdated = {name: borrow for name, borrow in databases.items() if recorded[name] != used}
     stored = await gather(outdated, lambda _, conn: run.count(conn, "fleet/record_members", rows))
     stored.check_all()
+
+
+def swapped(name: str, joined_as: str | None, names: Container[str]) -> Conflict | None:
+    """Return the error for a database that has joined under the name of another one, or None."""
+    if joined_as is None or joined_as == name or joined_as not in names:
+        return None
+    return Conflict(
+        f"the database {name} joined the fleet as {joined_as}",
+        hint="check whether the URLs are swapped; if they are right, run there: "
+        "DELETE FROM awa.fleet_members",
+    )
 
 
 def duplicate(numbers: Numbers) -> Conflict | None:
@@ -111,16 +137,18 @@ def duplicate(numbers: Numbers) -> Conflict | None:
     return None
 
 
-def problems(numbers: Numbers) -> list[str]:
-    """Describe why job ids may not be unique across these databases."""
+def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
+    """Describe why jobs may get the wrong database or id. `names` are those of the whole fleet."""
+    numbers = {name: one["node"] for name, one in identities.items()}
     found = [
         f"The database {name} hasn't joined the fleet, so its job ids aren't unique. "
         "Run: awa migrate"
         for name, number in numbers.items()
         if number is None and len(numbers) > 1
     ]
-    text = str(duplicate(numbers) or "")
-    return [*found, f"{text[0].upper()}{text[1:]}."] if text else found
+    errors = [swapped(name, one["joined_as"], names) for name, one in identities.items()]
+    texts = map(str, filter(None, [error] if (error := duplicate(numbers)) else errors))
+    return [*found, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
 
 async def locate(databases: Databases, job: Job[Any] | int) -> str:

@@ -52,6 +52,27 @@ def rendezvous(names: Iterable[str], key: str) -> str:
     return max(names, key=lambda name: blake2b(b"%b\0%b" % (name.encode(), text)).digest())
 
 
+async def citus_group(conn: Connection) -> int | None:
+    """Return the number under which Citus knows this node, or None without Citus."""
+    has_citus = await run.value(conn, "fleet/has_citus")
+    group: int | None = await run.value(conn, "fleet/citus_group") if has_citus else None
+    return group
+
+
+async def citus_nodes_outside(databases: Databases) -> list[str]:
+    """Return the addresses of the Citus nodes that hold shards but aren't among the databases.
+
+    The list is empty if a database doesn't respond, because it may be any of them.
+    """
+    groups = await gather(databases, lambda _, conn: citus_group(conn))
+    nodes = {name: databases[name] for name, group in groups.results.items() if group is not None}
+    if groups.errors or not nodes:
+        return []
+    found = await gather(nodes, lambda _, conn: run.rows(conn, "fleet/citus_nodes"))
+    rows = [row for own in found.results.values() for row in own]
+    return sorted({row["address"] for row in rows if row["groupid"] not in groups.results.values()})
+
+
 class Placement:
     """The cached places of keys. `rule` is the user's function from a key to a name."""
 
@@ -137,9 +158,8 @@ class Placement:
             Gathered({}, errors).check_all()
 
     async def _read_group(self, name: str, conn: Connection) -> None:
-        has_citus = await run.value(conn, "fleet/has_citus")
-        self._groups[name] = await run.value(conn, "fleet/citus_group") if has_citus else None
-        if has_citus:  # keys may have been hashed before this response
+        self._groups[name] = await citus_group(conn)
+        if self._groups[name] is not None:  # keys may have been hashed before this response
             self._places = OrderedDict(p for p in self._places.items() if p[1].shard is not None)
 
     async def _ask_citus(self, key: str) -> Place | None:
@@ -149,14 +169,18 @@ class Placement:
         if len(shards) > 1:
             tables = ", ".join(shard["name"] for shard in shards[:5])
             raise invalid_field("key", f"the tables {tables} aren't co-located", hint=_NAME_TABLE)
+        if self._table is not None and not shards[0]["by_column"]:
+            message = f"the table {self._table} isn't distributed by a column"
+            raise invalid_field("citus_table", message, hint=_NAME_TABLE)
         group = shards[0]["node"]
         await self._probe(until=lambda: group in self._groups.values())
         for name, own in self._groups.items():
             if own == group:
                 return Place(name, shards[0]["shard"])
         raise Conflict(
-            f"the rows of key {key!r} are on a Citus node that isn't in the fleet",
-            hint=f"add the node with groupid {group} in pg_dist_node, and run: awa migrate",
+            f"the rows of key {key!r} are on a Citus node that isn't in the fleet "
+            f"(groupid {group})",
+            hint="add it to the fleet's databases; to see its address, run: awa doctor",
         )
 
     async def _shards(self, key: str) -> list[Row]:

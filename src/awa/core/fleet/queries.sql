@@ -52,8 +52,23 @@ WITH of_schema AS (
                AND NOT EXISTS (SELECT FROM of_schema)
              GROUP BY colocationid) t(id)
 )
-SELECT s.id::text AS name, s.shard, min(p.groupid) AS node
-  FROM shards s JOIN pg_catalog.pg_dist_placement p ON p.shardid = s.shard GROUP BY 1, 2 ORDER BY 1
+SELECT s.id::text AS name, s.shard, min(p.groupid) AS node,
+       EXISTS (SELECT FROM pg_catalog.pg_dist_partition t
+                WHERE t.logicalrelid = s.id AND t.partmethod = 'h') AS by_column
+  FROM shards s JOIN pg_catalog.pg_dist_placement p ON p.shardid = s.shard
+ GROUP BY s.id, s.shard ORDER BY 1
+
+
+-- name: citus_nodes
+-- Returns the nodes that hold shards of tenants. Reference tables and local ones don't count.
+SELECT n.groupid, n.nodename || ':' || n.nodeport AS address
+  FROM pg_catalog.pg_dist_node n
+ WHERE n.noderole = 'primary' AND n.groupid IN (
+           SELECT p.groupid FROM pg_catalog.pg_dist_placement p
+             JOIN pg_catalog.pg_dist_shard s ON s.shardid = p.shardid
+             JOIN pg_catalog.pg_dist_partition t ON t.logicalrelid = s.logicalrelid
+            WHERE t.partmethod = 'h'
+               OR t.colocationid IN (SELECT colocationid FROM pg_catalog.pg_dist_schema))
 
 
 -- name: citus_is_local

@@ -42,7 +42,7 @@ RETURNS TABLE (privilege text, kind text, name text)
 LANGUAGE sql VOLATILE AS $$
     SELECT 'EXECUTE', 'FUNCTION', p.oid::regprocedure::text FROM pg_proc p
      WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef
-       AND (p_purpose <> 'viewer' OR p.proname = 'fleet_names')
+       AND (p_purpose <> 'viewer' OR p.proname IN ('fleet_name', 'fleet_names'))
     UNION ALL
     SELECT unnest(CASE
                WHEN c.relname = 'plan_secret' AND p_purpose = 'viewer' THEN '{}'
