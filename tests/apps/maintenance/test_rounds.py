@@ -16,6 +16,7 @@ from awa.apps.maintenance.leader import Term
 from awa.apps.maintenance.rounds import Rounds, leader_sleeper, run_bounded
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
+from awa.core.engine.idle import Sleeper
 from awa.core.engine.leases import STATEMENT_MAX_MS, Duty, RunOnce
 from awa.core.settings import Settings
 
@@ -67,9 +68,11 @@ async def fail(conn: Connection, now: datetime | None) -> int:
 
 
 @asynccontextmanager
-async def kept(term: Term, pool: Pool, *duties: Duty) -> AsyncIterator[None]:
+async def kept(
+    term: Term, pool: Pool, *duties: Duty, sleeper: Sleeper | None = None
+) -> AsyncIterator[None]:
     term.valid_until_s = time.monotonic() + 3_600
-    kept = Rounds(duties, term, pool, Settings(), leader_sleeper())
+    kept = Rounds(duties, term, pool, Settings(), sleeper or leader_sleeper())
     task = asyncio.create_task(kept.run())
     try:
         yield
@@ -165,3 +168,21 @@ async def test_duties_end_with_the_term_of_the_leader(term: Term, pool: Pool) ->
     async with kept(term, pool, probe.duty("idle", nothing), probe.duty("busy", work)):
         await probe.until("idle", 1)
         await probe.until("busy", 2)
+
+
+@pytest.mark.parametrize("shared_max_s", [0.0, 60.0], ids=["slow", "quick"])
+async def test_duty_that_found_nothing_runs_again_when_a_job_is_due(
+    term: Term,
+    pool: Pool,
+    conn: AsyncConnection[Any],
+    monkeypatch: pytest.MonkeyPatch,
+    shared_max_s: float,
+) -> None:
+    monkeypatch.setattr(rounds, "SHARED_MAX_S", shared_max_s)
+    monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 3_600.0)
+    never_polls = Sleeper("", 3_600.0, 3_600.0, rounds.RHYTHM)
+    await conn.execute("SELECT awa.enqueue('later', run_at => now() + interval '1 hour')")
+    await conn.execute("UPDATE awa.deferred_jobs SET run_at = now()")
+    probe = Probe()
+    async with kept(term, pool, probe.duty("promotion", nothing), sleeper=never_polls):
+        await probe.until("promotion", 4)

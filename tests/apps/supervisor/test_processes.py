@@ -69,6 +69,11 @@ async def exit_in_a_task(job):
     print("begun", os.getpid())  # without a flush
     await asyncio.gather(leave())
 
+@client.task(dict, kind="shutdown")
+async def shut_down(job):
+    await client.shutdown()
+    say("done")
+
 @client.task(dict, kind="stubborn")
 async def ignore_cancellation(job):
     say("begun")
@@ -173,7 +178,7 @@ def test_process_that_was_told_to_stop_is_replaced_without_an_error(
     reported(program, "broken")
     program.process.terminate()
     log = program.end().err.splitlines()
-    (ended,) = [line for line in log if f"pid {first}) received a signal to stop" in line]
+    (ended,) = [line for line in log if f"pid {first}) has ended after a signal" in line]
     (failed,) = [line for line in log if f"pid {second}) failed" in line]
     assert " INFO " in ended
     assert "KeyError: 'STRIPE_KEY' (shop.py:7 in <module>). Restarting" in failed
@@ -274,6 +279,16 @@ def test_handler_that_ignores_its_cancellation_does_not_keep_the_process_alive(
     reported(program, "begun")
     program.process.terminate()
     assert program.end().out.endswith("Stopped and requeued 1 unfinished job.\n")
+
+
+def test_process_is_replaced_if_a_handler_shuts_down_its_client(
+    awa: Awa, work: Callable[..., Program]
+) -> None:
+    awa("enqueue", "--kind", "shutdown")
+    program = work()
+    first = reported(program, "done")
+    awa("enqueue", "--kind", "wait")
+    assert reported(program, "begun") != first
 
 
 def test_module_that_exits_on_import_is_an_error(start: Start, tmp_path: Path) -> None:

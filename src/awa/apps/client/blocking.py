@@ -7,17 +7,29 @@ awa.apps.client.generate` to update it after changing the signature of a public 
 
 from __future__ import annotations
 
+import atexit
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
 from types import TracebackType
 from typing import Any, Self
+from weakref import WeakSet
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.portal import Portal
 from awa.batch.shorthands import Shorthands
 from awa.jobs.client import Transaction as AsyncTransaction
+
+_clients: WeakSet[Client] = WeakSet()
+
+
+@atexit.register
+def _close_idle_clients() -> None:
+    """Close the pools that a program has left open. Otherwise asyncio reports their tasks."""
+    for client in list(_clients):
+        if client.aio._opened and client.aio._node is None and client._portal.can_block():
+            client.close()
 
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]:
@@ -75,6 +87,7 @@ class Client:
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self.aio = AsyncClient(*args, **kwargs)
         self._portal = self.aio._portal = Portal()
+        _clients.add(self)
 
     @property
     def bulk(self) -> Shorthands[dict[str, Any]]:
@@ -91,6 +104,8 @@ class Client:
 
     def close(self) -> None:
         """Stop the worker if it runs, then close the pool and the thread."""
+        if self.aio._must_stay_open():
+            return
         try:
             self._portal.run(self.aio.close())
         finally:

@@ -12,6 +12,7 @@ from awa.apps.client.tasks import TaskMethods
 from awa.batch.client import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core.errors import Conflict, invalid_field
+from awa.core.job import CURRENT_JOB
 from awa.core.task import Event, H, check_event
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
@@ -40,6 +41,8 @@ class RunMethods(CronMethods):
     ] = None
     _node: Node | None = None
     _stopping_node: Node | None = None
+    # Set by `awa worker run`, which then ends the worker itself.
+    _request_stop: Callable[[], None] | None = None
 
     def on(self, event: Event | str) -> Callable[[H], H]:
         """Register a hook for an event: `@client.on("failed")`.
@@ -95,6 +98,9 @@ class RunMethods(CronMethods):
         Unfinished jobs are handed back, which doesn't count as an attempt. Returns how many. During
         a shutdown, a second call with `timeout=0` ends the wait for handlers.
         """
+        if self._request_stop is not None:
+            self._request_stop()
+            return 0
         node, self._node = self._node, None
         if node is None:
             if timeout == 0 and self._stopping_node is not None:
@@ -108,9 +114,16 @@ class RunMethods(CronMethods):
             self._stopping_node = None
 
     async def close(self) -> None:
-        """Shut down the worker, then close the pool."""
-        await self.shutdown()
-        await super().close()
+        """Shut down the worker, then close the pool. Does nothing in a handler of that worker."""
+        if not self._must_stay_open():
+            await self.shutdown()
+            await super().close()
+
+    def _must_stay_open(self) -> bool:
+        """Return whether the caller is code that the worker runs, such as `async with client:`."""
+        if self._node is None and self._stopping_node is None:
+            return False
+        return self._request_stop is not None or CURRENT_JOB.get(None) is not None
 
     def _make_node(
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None

@@ -238,17 +238,21 @@ async def work(
     async def start() -> None:
         await wait_for_schema(client)
         await client.start(queues, max_workers=max_workers, roles=roles)
+        client._request_stop = stop.requested.set
         if link is not None and any(limits):  # the queues claim after the next await
             limit_lifetime(client, limits, link)
 
     with nullcontext(stop_on_sigterm(out)) if link else until_stopped(out, STOPPING) as stop:
-        if await stop.begun(start()):
-            if link is None or link.place.announce:
-                place = None if link is None else link.place
-                _announce(session, queues, roles, max_workers, place)
-            if link is not None:
-                link.started(client.settings.shutdown_timeout_s, replies(client))
-            await stop.wait()
+        try:
+            if await stop.begun(start()):
+                if link is None or link.place.announce:
+                    place = None if link is None else link.place
+                    _announce(session, queues, roles, max_workers, place)
+                if link is not None:
+                    link.started(client.settings.shutdown_timeout_s, replies(client))
+                await stop.wait()
+        finally:
+            client._request_stop = None
     handed_back = await client.shutdown()
     if link is not None:
         link.send("metrics", read_metrics())

@@ -191,7 +191,7 @@ class FleetBase(AsyncClient):
     async def close(self) -> None:
         """Shut down the worker, then close the pools."""
         await super().close()
-        if "databases" in vars(self):
+        if self._closed and "databases" in vars(self):
             await self._placement.close()
             await asyncio.gather(*(member.close() for member in self.databases.values()))
 

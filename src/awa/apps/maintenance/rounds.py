@@ -59,6 +59,7 @@ class Plan:
     next_s: float = 0.0
     earliest_s: float = 0.0
     early_s: float = 1.0  # periodic duties may run a little early, together with others
+    timed: bool = False  # the agenda knows when it has work
     failures: int = 0
     task: asyncio.Task[None] | None = None
 
@@ -72,7 +73,8 @@ class Plan:
             or self.duty.statement_max_ms != STATEMENT_MAX_MS
         )
         self.earliest_s = began_s + (0.0 if count >= self.duty.bound else interval_s)
-        self.next_s = self.earliest_s if count else began_s + max(interval_s, QUIET_INTERVAL_S)
+        quiet_s = began_s + max(interval_s, QUIET_INTERVAL_S)
+        self.next_s = self.earliest_s if count or self.timed else quiet_s
 
     def failed(self, problem: Exception) -> None:
         """Plan the next run after an error. The duty waits longer each time."""
@@ -170,6 +172,7 @@ class Rounds:
             if (next_s := at_s.get(plan.duty.name)) is not None:
                 plan.next_s = max(plan.earliest_s, next_s)
                 plan.early_s = 0.0
+                plan.timed = agenda[plan.duty.name] != 0  # 0 only means that it may have work
         if at_s[BATCH_OPERATIONS] > now_s:
             return at_s[BATCH_OPERATIONS]
         self.operations_due.set()
@@ -184,7 +187,10 @@ class Rounds:
         while plan.alone and not self._term.is_over:
             began_s = time.monotonic()
             try:
-                plan.ended(began_s, await run_bounded(plan.duty, self._term, self._pool))
+                count = await run_bounded(plan.duty, self._term, self._pool)
+                plan.ended(began_s, count)
+                if plan.timed and not count:
+                    break  # even if it was slow, because only a round reads the agenda
             except LeaseLost:
                 break
             except Exception as problem:

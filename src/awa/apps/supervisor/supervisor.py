@@ -135,7 +135,8 @@ class Supervisor:
                 continue
             if "stopped" in process.received:
                 log.info(
-                    "%s received a signal to stop and has ended. Starting another one.", process
+                    "%s has ended after a signal or a call of shutdown(). Starting another one.",
+                    process,
                 )
                 metrics.replaced("stopped")
                 crashes = 0

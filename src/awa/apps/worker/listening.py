@@ -57,6 +57,7 @@ class Listening:
         """Listen until cancelled."""
         retry = Retry("listening")
         silent = Backoff(SILENT_PAUSE_S, SILENT_PAUSE_MAX_S, 4)
+        has_warned = False
         try:
             while True:
                 try:
@@ -72,12 +73,14 @@ class Listening:
                 self._set_listener(None)
                 await self._listener.close()
                 if not works:
-                    log.warning(
-                        "LISTEN receives no notifications, possibly because of a connection "
-                        "pooler; polling instead. Set the client's listen_url to bypass the "
-                        "pooler, or listen=False"
-                    )
+                    if not has_warned:
+                        log.warning(
+                            "LISTEN receives no notifications, possibly because of a connection "
+                            "pooler; polling instead. Set the client's listen_url to bypass the "
+                            "pooler, or listen=False"
+                        )
                     await asyncio.sleep(silent.advance())
+                has_warned = not works
         finally:
             await self._listener.close()
 

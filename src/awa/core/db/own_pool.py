@@ -44,6 +44,13 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
             self._checking.cancel()
         await super().close(timeout)
 
+    async def reconnect_failed(self) -> None:
+        """Start again while callers wait. Otherwise they wouldn't notice the server's return."""
+        async with self._lock:
+            # A caller that has given up stays in the queue, with an error.
+            if not self.closed and any(caller.error is None for caller in self._waiting):
+                self._maybe_grow_pool()
+
     async def _connect(
         self,
         timeout: float | None = None,  # noqa: ASYNC109 (of the overridden method)

@@ -29,7 +29,7 @@ CONNECT_TIMEOUT_S = 10.0
 POOL_TIMEOUT_S = 30.0
 # The pool doubles its wait after each failed attempt. Starting again keeps it short after an
 # outage.
-RECONNECT_TIMEOUT_S = 10.0
+RECONNECT_TIMEOUT_S = 3.0
 
 # Detects a network that drops packets after about half a minute, instead of two hours.
 SILENT_NETWORK = {
@@ -220,11 +220,7 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
 
 # A worker has a small pool of its own, because handlers may use all connections of the client's
 # pool while heartbeats and results must be sent in time.
-
-# The pool doubles its wait between attempts until it gives up, and starts again on the next
-# request. Both limits keep the first connection after an outage quick.
 TIMEOUT_S: Final = 5.0
-BESIDE_RECONNECT_TIMEOUT_S: Final = 5.0
 
 
 def pool_like(pool: Pool, max_size: int) -> Pool:
@@ -236,7 +232,7 @@ def pool_like(pool: Pool, max_size: int) -> Pool:
         min_size=1,
         max_size=max_size,
         timeout=TIMEOUT_S,
-        reconnect_timeout=BESIDE_RECONNECT_TIMEOUT_S,
+        reconnect_timeout=RECONNECT_TIMEOUT_S,
         open=False,
         configure=partial(_configure, private=True),
     )

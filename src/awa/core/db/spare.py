@@ -44,8 +44,9 @@ class SpareConnections:
     def close(self) -> None:
         """Close the idle connections now, and the others when they are returned."""
         self._keeper.cancel()
-        while self._idle:
-            self._idle.pop().pgconn.finish()
+        for conn in self._idle:
+            conn.pgconn.finish()
+        self._idle.clear()
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[Connection]:
