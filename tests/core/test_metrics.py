@@ -52,6 +52,20 @@ async def test_worker_metrics_are_counted(client: awa.AsyncClient) -> None:
     assert registry.get_sample_value("awa_jobs_running", {"queue": queue}) == 0
 
 
+async def test_last_attempt_that_passes_its_deadline_is_counted_as_failed(
+    client: awa.AsyncClient,
+) -> None:
+    @client.task(queue="overdue", max_attempts=1)
+    async def hang() -> None:
+        await asyncio.Event().wait()
+
+    async with client:
+        await client.start([{"queue": "overdue", "deadline_seconds": 0.05}], roles=["worker"])
+        await client.wait_job(await hang.enqueue())
+    assert value("awa_jobs_ended_total", queue="overdue", outcome="failed") == 1
+    assert value("awa_jobs_ended_total", queue="overdue", outcome="retried") == 0
+
+
 def test_batch_operations_are_counted_by_reason() -> None:
     metrics.rows("set_priority", "skipped", 7, "claimed")
     metrics.rows("set_priority", "skipped", 0, "claimed")

@@ -208,3 +208,25 @@ async def test_events_above_the_limit_are_dropped_and_counted(
 def _event() -> awa.JobEvent:
     job: Any = type("Job", (), {"id": 1})()
     return awa.JobEvent(Event.STARTED, job, "running", None, 0.0, uuid4())
+
+
+async def test_hook_that_hangs_is_logged(
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(worker, "SLOW_HOOK_S", 0.0)
+    monkeypatch.setattr("awa.apps.worker.runtime.UNWIND_S", 0.1)
+    monkeypatch.setattr("awa.apps.worker.runtime.FINAL_REPORT_S", 1.0)
+    client.task(Work)(lambda _: None)
+    called = asyncio.Event()
+
+    @client.on("completed")
+    async def hang(_: awa.JobEvent) -> None:
+        called.set()
+        await asyncio.Event().wait()
+
+    await client.insert(Work())
+    await client.start(["default"], roles=["worker"])
+    await called.wait()
+    await client.shutdown(timeout=0)
+    levels = [record.levelname for record in caplog.records if ".hang" in record.getMessage()]
+    assert levels == ["WARNING", "ERROR"]

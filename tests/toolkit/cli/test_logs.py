@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from awa.core.logs import enable_loggers
-from awa.toolkit.cli.logs import LogFormat, configure_logging
+from awa.toolkit.cli.logs import JsonFormatter, LogFormat, configure_logging
 
 log = logging.getLogger("shop.mail")
 worker_log = logging.getLogger("awa.worker")
@@ -160,3 +160,12 @@ def test_json_lines_contain_the_exception_whatever_its_text(
     (line,) = documents(capsys)
     assert line["error"] == error
     assert "WithoutText" in line["traceback"] or "ValueError" in line["traceback"]
+
+
+def test_odd_values_and_wrong_arguments_still_give_valid_json() -> None:
+    record = logging.LogRecord("shop", logging.INFO, "", 0, "%s %s", (1,), None)
+    vars(record).update(ratio=float("nan"), big=10**30, level=3)
+    line = json.loads(JsonFormatter().format(record), parse_constant=pytest.fail)
+    assert (line["ratio"], line["big"]) == (None, 10**30)
+    assert (line["level"], line["extra_level"]) == ("INFO", 3)
+    assert line["message"].startswith("%s %s")

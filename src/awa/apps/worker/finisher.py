@@ -196,7 +196,8 @@ class Finisher:
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
-        for (queue, outcome), group in groupby(endings, _QUEUE_AND_OUTCOME):
+        key = _QUEUE_AND_OUTCOME if _is_plain(endings[0]) else _queue_and_final_outcome
+        for (queue, outcome), group in groupby(endings, key):
             alike = list(group)
             busy_s[queue] += sum([ended.busy_s for ended in alike])
             gone = 0
@@ -240,6 +241,11 @@ class Finisher:
             sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
             ending = ending._replace(error={"error": sentence, "kind": _UNSTORABLE})
         await self._send([_Ended(attempt, ending, endings[0].busy_s)])
+
+
+def _queue_and_final_outcome(ended: _Ended) -> tuple[str, str]:
+    is_failed = is_final(ended.attempt, ended.ending)
+    return ended.attempt.row.queue, "failed" if is_failed else ended.ending.outcome
 
 
 def _failures(

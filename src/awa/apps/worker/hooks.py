@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 
 WAITING_MAX_EVENTS: Final = 10_000
+SLOW_HOOK_S: Final = 10.0
 _EVENTS: Final = {
     "completed": Event.COMPLETED,
     "retryable": Event.RETRIED,
@@ -71,9 +72,18 @@ class Hooks:
 
     async def run(self) -> None:
         """Call hooks until `close` was called and all events are processed."""
+        loop = asyncio.get_running_loop()
         while (event := await self._next()) is not None:
             for hook in tuple(self._hooks.get(event.event, ())):
-                await _call(hook, event)
+                warning = loop.call_later(SLOW_HOOK_S, _warn_about_slow, hook, event)
+                try:
+                    await _call(hook, event)
+                except asyncio.CancelledError:
+                    message = "the worker stopped during the hook %s; later events dropped: %d"
+                    log.error(message, _name_of(hook), self._waiting.qsize())
+                    raise
+                finally:
+                    warning.cancel()
 
     def close(self) -> None:
         """Accept no more events."""
@@ -91,6 +101,20 @@ class Hooks:
             self._waiting.put_nowait(event)
         except asyncio.QueueFull:
             metrics.dropped(event.event)
+
+
+def _name_of(hook: Hook) -> str:
+    return getattr(hook, "__qualname__", type(hook).__name__)
+
+
+def _warn_about_slow(hook: Hook, event: JobEvent) -> None:
+    log.warning(
+        "the hook %s has been running for %g s on job %d, and all other hooks wait for it; give "
+        "its calls a timeout",
+        _name_of(hook),
+        SLOW_HOOK_S,
+        event.job.id,
+    )
 
 
 def _args_of(attempt: Attempt) -> Any:

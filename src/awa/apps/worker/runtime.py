@@ -197,7 +197,8 @@ class Worker:
         await end_tasks(self._finishing, self.end_s - monotonic())
         if self.hooks is not None:
             self.hooks.close()
-            await end_tasks(self._calling_hooks, self.end_s - monotonic())
+            # Leave time to unregister.
+            await end_tasks(self._calling_hooks, self.end_s - FINAL_REPORT_S / 2 - monotonic())
         self.watchdog.stop()
         await self._unregister(self.runtime_id, self.end_s - monotonic())
         await end_tasks(self._services, 0.0)

@@ -68,6 +68,11 @@ def is_lost_connection(error: BaseException) -> bool:
     )
 
 
+def is_read_only(error: BaseException) -> bool:
+    """Return whether the session can't write, such as one on a server that has become a standby."""
+    return sqlstate(error) == pg.ReadOnlySqlTransaction.sqlstate
+
+
 def is_unstorable(error: AwaError) -> bool:
     """Return whether the data is invalid (SQLSTATE class 22 or 23), so that repeating the call is
     useless.

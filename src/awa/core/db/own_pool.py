@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from functools import cached_property
+from time import monotonic
 from typing import Any, Final
 from weakref import WeakValueDictionary, ref
 
@@ -22,6 +24,7 @@ from awa.core.errors import AwaError
 
 # The first argument of these messages is the pool's name or the connection.
 _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding closed connection")
+RENEW_INTERVAL_S: Final = 1.0
 
 _log = logging.getLogger("psycopg.pool")
 _own: Final[WeakValueDictionary[str, OwnPool]] = WeakValueDictionary()
@@ -33,6 +36,7 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
     problem: Exception | None = None
     """Why the latest attempt to connect failed or hasn't ended yet. None after a success."""
     _checking: asyncio.Task[None] | None = None
+    _renewed_s = -math.inf
 
     async def close(self, timeout: float = 5.0) -> None:  # noqa: ASYNC109
         """Stop checking the connections, and close them."""
@@ -43,6 +47,13 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
         elif self._checking is not None:
             self._checking.cancel()
         await super().close(timeout)
+
+    def renew(self, borrowed: psycopg.AsyncConnection[Any]) -> None:
+        """Replace this connection and the idle ones, unless that has just been done."""
+        if monotonic() >= self._renewed_s + RENEW_INTERVAL_S:
+            self._renewed_s = monotonic()
+            for conn in (borrowed, *self._pool):
+                conn.pgconn.finish()
 
     async def reconnect_failed(self) -> None:
         """Start again while callers wait. Otherwise they wouldn't notice the server's return."""

@@ -19,7 +19,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import run
-from awa.core.db.errors import mapped_errors, translate
+from awa.core.db.errors import is_read_only, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import FailFastPool, OwnPool
 from awa.core.db.silence import backend_start_s, has_input, response_limit
@@ -188,9 +188,18 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
                 if run.in_transaction(self._conn):
                     await self._conn.__aexit__(kind, error, trace)
             finally:
+                if error is not None and is_read_only(error):
+                    self._reconnect()
                 await self._pool.putconn(self._conn)
         if isinstance(error, psycopg.Error):
             raise translate(error) from error
+
+    def _reconnect(self) -> None:
+        """After a switchover, only a new connection reaches the server that accepts writes."""
+        if isinstance(self._pool, OwnPool):
+            self._pool.renew(self._conn)
+        else:
+            self._conn.pgconn.finish()
 
 
 async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnection[Any]:

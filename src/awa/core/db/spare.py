@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from typing import TypeVar
 
 from awa.core.db import run
-from awa.core.db.errors import mapped_errors
+from awa.core.db.errors import is_read_only, mapped_errors
 from awa.core.db.pool import Pool, connect_like
 from awa.core.db.run import Connection
 from awa.core.db.silence import has_input
@@ -66,11 +66,15 @@ class SpareConnections:
                     await self._idle.pop().close()
                 conn = self._idle.pop() if self._idle else await self._connect()
                 yield conn
+        except DatabaseError as error:
+            if conn is not None and is_read_only(error):  # the server may have become a standby
+                await conn.close()
+            raise
         finally:
             self._room.release()
             if conn is not None and (self._keeper.done() or run.in_transaction(conn)):
                 await conn.close()
-            elif conn is not None:
+            elif conn is not None and not conn.closed:
                 self._idle.append(conn)
 
     async def _connect(self) -> Connection:

@@ -8,7 +8,7 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID
 
-from awa.core.db.errors import is_lost_connection
+from awa.core.db.errors import is_lost_connection, is_read_only
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.formatting import quantity
 from awa.core.metrics import Counter, Duration, Gauge
@@ -143,7 +143,8 @@ def _level_of(problem: BaseException) -> int:
     The log names an outage of the database once, not for each call. If the event loop was blocked,
     time limits say nothing about the database, and the block itself has been logged.
     """
-    if not isinstance(problem, TimeoutError) and not is_lost_connection(problem):
+    is_outage = is_lost_connection(problem) or is_read_only(problem)
+    if not is_outage and not isinstance(problem, TimeoutError):
         return logging.WARNING
     if monotonic() >= _Late.until_s:
         MEMBER_OUTAGE.get(_outage).failed(_reason(problem))

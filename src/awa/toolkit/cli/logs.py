@@ -118,11 +118,13 @@ class JsonFormatter(logging.Formatter):
             "time": at.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
             "level": record.levelname,
             "logger": record.name,
-            "message": record.getMessage(),
+            "message": _message(record),
         }
         if record.processName != SINGLE_PROCESS:
             line["process"] = record.processName
-        line |= {name: value for name, value in vars(record).items() if name not in _STANDARD}
+        for name, value in vars(record).items():
+            if name not in _STANDARD:
+                line[f"extra_{name}" if name in _OWN else name] = value
         if record.exc_info and record.exc_info[1] is not None:
             problem = record.exc_info[1]
             line.setdefault("error", f"{type(problem).__name__}: {text_of(problem)}")
@@ -132,9 +134,20 @@ class JsonFormatter(logging.Formatter):
         try:
             return orjson.dumps(line, default=text_of, option=orjson.OPT_NON_STR_KEYS).decode()
         except orjson.JSONEncodeError:  # lone surrogates, huge integers, or tuples as keys
-            return json.dumps(line, default=text_of, skipkeys=True)
+            # The standard library writes NaN and Infinity, which aren't JSON.
+            text = json.dumps(line, default=text_of, skipkeys=True)
+            return json.dumps(json.loads(text, parse_constant=lambda _: None))
 
 
+def _message(record: logging.LogRecord) -> str:
+    """Return the message, even if its arguments don't fit. Python would report that as text."""
+    try:
+        return record.getMessage()
+    except (TypeError, ValueError, KeyError) as problem:
+        return f"{record.msg} (can't be formatted: {problem})"
+
+
+_OWN: Final = {"time", "level", "logger"}
 _STANDARD: Final = {
     *vars(logging.LogRecord("", 0, "", 0, "", (), None)),
     "asctime",
