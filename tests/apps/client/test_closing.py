@@ -27,8 +27,8 @@ async def test_handlers_do_not_close_the_client_of_their_worker(
             return asyncio.run(helper())
 
         await client.start(["default"])
-        for number, task in enumerate((helper, in_a_thread, helper), 1):
-            assert await client.result(await task.enqueue(), timeout=20) == number
+        for number, enqueue in enumerate((helper.enqueue, in_a_thread.enqueue, helper.enqueue), 1):
+            assert await client.result(await enqueue(), timeout=20) == number
 
 
 def test_handlers_do_not_close_the_blocking_client_of_their_worker(database_url: str) -> None:

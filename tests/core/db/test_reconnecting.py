@@ -1,16 +1,17 @@
 """Calls that wait for a connection during an outage, and connections that can no longer write."""
 
 import asyncio
+from contextlib import AsyncExitStack
 from typing import Any
 
 import pytest
 from psycopg import AsyncConnection
 
 import awa
+from awa.apps.node import Node
 from awa.core.db.own_pool import OwnPool
-from awa.core.engine import metrics, outage
+from awa.core.db.pool import connection
 from awa.embedded.postgres import Server
-from tests.fixtures.site import eventually
 
 
 async def test_waiting_call_continues_after_the_pool_has_given_up_once(
@@ -27,7 +28,7 @@ async def test_waiting_call_continues_after_the_pool_has_given_up_once(
     async with awa.AsyncClient(own_server.url(), pool_max_size=1) as client:
         await client.migrate()
         await asyncio.to_thread(own_server.halt, "fast")
-        inserting = asyncio.create_task(client.insert({}, kind="mail"))
+        inserting = asyncio.create_task(client.insert({"n": 1}, kind="mail"))
         await gave_up.wait()
         await asyncio.to_thread(own_server.restart)
         assert (await inserting).state == "available"
@@ -49,31 +50,15 @@ async def test_read_only_connections_are_replaced(
             await client.insert({}, kind="mail")
 
 
-async def test_worker_continues_when_the_database_accepts_writes_again(
-    database_url: str,
-    conn: AsyncConnection[Any],
-    caplog: pytest.LogCaptureFixture,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(metrics, "_outage", outage.Outage())
-    monkeypatch.setattr(outage, "REMIND_S", 0.0)
-    monkeypatch.setattr(outage, "SETTLE_S", 0.0)
-
-    async def is_logged() -> bool:
-        return "read-only" in caplog.text
-
-    setting = f"ALTER DATABASE {conn.info.dbname} SET default_transaction_read_only = "
-    async with awa.AsyncClient(
-        database_url, settings=awa.Settings(heartbeat_interval_s=0.1)
-    ) as client:
+async def test_worker_replaces_its_read_only_connections(database_url: str) -> None:
+    settings = awa.Settings(heartbeat_interval_s=0.1)
+    async with awa.AsyncClient(database_url, settings=settings) as client:
         client.task(dict, kind="mail")(lambda _: "sent")
-        await client.start(["default"])
-        await conn.execute(f"{setting} on".encode())
-        await conn.execute(
-            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
-            "WHERE datname = current_database() AND pid <> pg_backend_pid()"
-        )
-        await eventually(is_logged)
-        await conn.execute(f"{setting} off".encode())
-        ((job_id,),) = await (await conn.execute("SELECT awa.enqueue('mail')")).fetchall()
-        assert await client.result(job_id, timeout=60) == "sent"
+        await client.start(["default"], roles=["worker"])
+        assert isinstance(client._node, Node)
+        pool = client._node.worker.pool
+        async with AsyncExitStack() as stack:
+            for _ in range(pool.max_size):
+                conn = await stack.enter_async_context(connection(pool))
+                await conn.execute("SET default_transaction_read_only = on")
+        assert await client.result(await client.insert({}, kind="mail"), timeout=30) == "sent"
