@@ -60,7 +60,9 @@ async def test_operation_is_held_until_the_replica_has_caught_up(
     assert await checked(conn, guard) == held
     assert not await runner.step()
     await conn.execute("UPDATE pg_stat_replication SET replay_lsn = sent_lsn")
-    assert await checked(conn, guard) == held | {"action": "slowed"}
+    slowed = await checked(conn, guard)
+    assert slowed == held | {"action": "slowed", "since": slowed["since"]}
+    assert slowed["since"] != held["since"]
     assert await runner.step()
     assert [await checked(conn, guard) and guard.rest for _ in range(3)] == [0.5, 0.25, None]
     assert [record.levelname for record in caplog.records] == ["WARNING", "WARNING", "INFO"]

@@ -326,3 +326,18 @@ def test_worker_runs_a_blocking_client_that_its_handlers_use(
     reported(program, "done")
     program.process.terminate()
     assert program.end().code == 0
+
+
+def test_closed_terminal_shuts_down_gracefully(
+    awa: Awa, work: Callable[..., Program], rows: Rows
+) -> None:
+    awa("enqueue", "--kind", "wait")
+    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    try:
+        program = work(AWA_SHUTDOWN_TIMEOUT_S="0.1")
+    finally:
+        signal.signal(signal.SIGHUP, before)
+    reported(program, "begun")
+    program.signal_all(signal.SIGHUP)
+    assert program.end().code == 0
+    assert rows("SELECT state, attempt FROM awa.jobs") == [("available", 0)]

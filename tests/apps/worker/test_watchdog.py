@@ -110,3 +110,30 @@ async def test_blocked_event_loop_is_logged_with_job_and_line(
     assert f"job {jobs[0].id} of kind work " in first.getMessage()
     assert f"{Path(__file__).name}:{line} in handle" in first.getMessage()
     assert blocked_s() > counted_s
+
+
+def test_worker_stays_alive_while_its_log_is_blocked(
+    database_url: str, clients: list[awa.Client]
+) -> None:
+    is_read = threading.Event()
+
+    class Unread(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            if threading.current_thread().name == "awa-watchdog":
+                is_read.wait(WAIT_S)
+
+    leader, worker, _ = clients
+
+    @worker.task(Work)
+    async def handle(job: awa.Job[Work]) -> str:
+        return block_until_overdue(database_url, job.runtime_id)
+
+    unread = Unread(logging.WARNING)
+    logging.getLogger("awa.worker").addHandler(unread)
+    try:
+        leader.start(roles=["maintenance"])
+        worker.start(["default"], roles=["worker"])
+        assert leader.result(leader.insert(Work(), max_attempts=1), timeout=WAIT_S) == "alive"
+    finally:
+        is_read.set()
+        logging.getLogger("awa.worker").removeHandler(unread)

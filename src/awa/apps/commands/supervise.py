@@ -22,7 +22,7 @@ from awa.core.formatting import describe_exit, quantity
 from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe
 from awa.toolkit.cli.options import Options
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.signals import until_stopped
+from awa.toolkit.cli.signals import stop_on_hangup, until_stopped
 from awa.toolkit.sockets import address_of
 
 STOPPING: Final = "Stopping. Waiting for running jobs to finish."
@@ -85,6 +85,7 @@ async def _supervise(
 ) -> Stopped:
     """Run until a signal, and return how the processes ended."""
     with until_stopped(out, STOPPING, end_now=supervisor.kill) as stop:
+        stop_on_hangup(stop)
         async with serve_health(supervisor, listener):
             try:
                 if await stop.begun(supervisor.start()):

@@ -260,7 +260,7 @@ def _kill(process: WorkerProcess, why: str, running: int | None) -> None:
     process.kill()
     jobs = "running jobs" if running is None else quantity(running, "running job")
     what = f"This counts as a failed attempt of its {jobs}."
-    log.error("%s %s. %s", process, why, "No job lost an attempt." if running == 0 else what)
+    log.error("%s %s. %s", process, why, "No job was still running." if running == 0 else what)
 
 
 def _reason(process: WorkerProcess) -> str:

@@ -43,6 +43,7 @@ WAITING_MAX_ENDINGS: Final = 10_000
 # Limits on the total size of the results.
 BATCH_MAX_BYTES: Final = 16 * 1024 * 1024
 WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
+LOGGED_MAX_IDS: Final = 20
 _QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
 _UNSTORABLE: Final = "Unstorable"
 
@@ -116,10 +117,13 @@ class Finisher:
     def _log_unrecorded(self, endings: list[_Ended], reason: str) -> None:
         """Log results that will never be stored, including the errors of handlers."""
         if endings:
+            self.returned -= sum(one.ending is RETURNED for one in endings)
+            ids = ", ".join(str(one.attempt.row.job_id) for one in endings[:LOGGED_MAX_IDS])
             log.error(
-                "the results of %s weren't stored, because %s; these attempts count as failed",
+                "the results of %s weren't stored, because %s; these attempts count as failed: %s",
                 quantity(len(endings), "job"),
                 reason,
+                f"{ids} and more" if len(endings) > LOGGED_MAX_IDS else ids,
             )
             self._failures.add_unrecorded(_failures(endings, (), {}))
 

@@ -192,9 +192,9 @@ class Worker:
             loop.runners.close()
         await self._join(until_s - monotonic())
         await self._take_from_handlers()
-        returned = self.finisher.returned - before
         self.finisher.stop()
         await end_tasks(self._finishing, self.end_s - monotonic())
+        returned = max(self.finisher.returned - before, 0)
         if self.hooks is not None:
             self.hooks.close()
             # Leave time to unregister.

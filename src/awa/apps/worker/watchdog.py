@@ -1,10 +1,12 @@
-"""Watch the event loop from a thread.
+"""Watch the event loop from threads.
 
 A handler that blocks the event loop, for example with `time.sleep`, also blocks the heartbeats. The
 database would declare the worker dead and run its jobs elsewhere, although they are still running
-here. So while heartbeats are late, this thread reports that the process is alive. It doesn't know
+here. So while heartbeats are late, a thread reports that the process is alive. It doesn't know
 which attempts have ended, so it changes nothing else. If the whole process is suspended, the thread
 is as well, and the worker is declared dead.
+
+Another thread finds and logs the cause. Writing to the log can block too, if nobody reads it.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ log = logging.getLogger("awa.worker")
 
 
 class Watchdog:
-    """The thread that watches the event loop of a worker."""
+    """The threads that watch the event loop of a worker."""
 
     def __init__(self, worker: WorkerContext) -> None:
         self._worker = worker
@@ -54,6 +56,8 @@ class Watchdog:
         self._pause_s = min(PAUSE_S, self._late_s / 2)
         self._blocked_after_s = min(BLOCKED_AFTER_S, self._late_s)
         self._sign_sent_s = 0.0
+        self._sign_wanted = threading.Event()
+        self._sign_problem: Exception | None = None
         self._handlers_run = threading.Event()
         self._stopping = threading.Event()
         self._blocked_since_s: float | None = None
@@ -71,12 +75,14 @@ class Watchdog:
         return 0.0 if since_s is None else monotonic() - since_s
 
     def start(self) -> None:
-        """Start the thread. It ends after `stop`, or when the event loop is closed."""
+        """Start the threads. They end after `stop`, or when the event loop is closed."""
         threading.Thread(target=self._watch, name="awa-watchdog", daemon=True).start()
+        threading.Thread(target=self._keep_alive, name="awa-signs-of-life", daemon=True).start()
 
     def stop(self) -> None:
-        """End the thread soon."""
+        """End the threads soon."""
         self._stopping.set()
+        self._sign_wanted.set()
         self._handlers_run.set()
 
     def wake(self) -> None:
@@ -107,9 +113,18 @@ class Watchdog:
             self._stopping.wait(self._pause_s)
             self._check()
             self._update_trouble()
-            self._send_sign_of_life()
             self._reports.summarize(SUMMARY_S)
+            problem, self._sign_problem = self._sign_problem, None
+            if problem is not None:
+                log.debug("reporting that the worker is alive failed: %s", problem)
         self._reports.summarize(0.0)
+
+    def _keep_alive(self) -> None:
+        while not self._stopping.is_set() and not self._loop.is_closed():
+            self._send_sign_of_life()
+            latest_s = max(self._worker.ledger.confirmed_s, self._sign_sent_s)
+            if self._sign_wanted.wait(max(self._pause_s, latest_s + self._late_s - monotonic())):
+                self._sign_wanted.clear()
 
     def _check(self) -> None:
         """Wait until the event loop responds. If that takes long, report what blocks it."""
@@ -128,7 +143,7 @@ class Watchdog:
         while not responded.wait(self._pause_s) and self._loop.is_running():
             counted_s = self._count(running, counted_s)
             self._update_trouble()
-            self._send_sign_of_life()
+            self._sign_wanted.set()
             running = self._what_runs()
         self._count(running, counted_s)
         self._blocked_since_s = None
@@ -175,7 +190,7 @@ class Watchdog:
         try:
             asyncio.run(self._report_alive(ledger.runtime_id))
         except (AwaError, OSError) as problem:  # the next check tries again
-            log.debug("reporting that the worker is alive failed: %s", problem)
+            self._sign_problem = problem
         else:
             self._sign_sent_s = now_s
 

@@ -47,7 +47,8 @@ WITH wanted AS (
     UPDATE awa.batch_operations o
        SET throttle = CASE WHEN w.action IS NOT NULL THEN jsonb_build_object(
                'action', w.action, 'signal', %(signal)s::text, 'reason', %(reason)s::text,
-               'since', coalesce(o.throttle -> 'since', to_jsonb(now()))) END,
+               'since', CASE WHEN w.action = w.before THEN o.throttle -> 'since'
+                             ELSE to_jsonb(now()) END) END,
            wait_until = CASE WHEN w.action = 'held' THEN now() + make_interval(secs => %(hold_s)s)
                              WHEN w.before IS DISTINCT FROM 'held' THEN o.wait_until END
       FROM wanted w

@@ -268,14 +268,14 @@ def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
     _dead.add(runtimes)
     _rescued.add(attempts, "runtime")
     _rescued.add(deadlines, "deadline")
-    if runtimes or attempts or deadlines:
+    if runtimes or attempts:
         log.warning(
-            "%s without heartbeats declared dead; ended %s of dead runtimes and %d past their "
-            "deadline",
+            "%s without heartbeats declared dead; ended %s of dead runtimes",
             quantity(runtimes, "runtime"),
             quantity(attempts, "attempt"),
-            deadlines,
         )
+    if deadlines:
+        log.warning("ended %s past the deadline", quantity(deadlines, "attempt"))
 
 
 def rescued_jobs(jobs: Iterable[Mapping[str, Any]]) -> None:

@@ -118,8 +118,15 @@ def until_stopped(out: Output, words: str, *, end_now: EndNow | None = None) -> 
             loop.remove_signal_handler(number)
 
 
+def stop_on_hangup(stop: Stop) -> None:
+    """Stop gracefully when the terminal is closed, unless the program was started with nohup."""
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, stop.requested.set)
+
+
 def stop_on_sigterm(out: Output) -> Stop:
     """Stop at SIGTERM, however often it is sent. A supervisor decides when to end at once."""
     stop = Stop(out, "")
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.requested.set)
+    stop_on_hangup(stop)
     return stop

@@ -68,7 +68,7 @@ BEGIN
                                           'error', 'the attempt ran past its deadline')
                   ELSE jsonb_build_object('kind', 'RuntimeLost',
                                           'error', 'the worker process that had claimed this job '
-                                          'is gone; the handler may not have started') END;
+                                          'is gone; it is unknown how far the handler got') END;
     SELECT array_agg(k.lane_id) AS lanes, array_agg(k.claim_no) AS nos,
            array_agg(k.lane_seq) AS seqs,
            array_agg(error || jsonb_build_object('runtime_id', k.id)) AS errors,
