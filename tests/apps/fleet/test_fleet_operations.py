@@ -7,7 +7,8 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.fleet import submissions
+from awa.batch.fleet import previews, submissions
+from awa.core.fleet.gather import Databases
 from tests.apps.fleet.conftest import Line, fill
 
 MAIL = {"queue": "mail"}
@@ -65,14 +66,21 @@ async def test_refusal_of_one_database_submits_nothing(fleet: awa.Fleet) -> None
 
 
 async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
-    fleet: awa.Fleet, line: Line
+    fleet: awa.Fleet, line: Line, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    async def cut_after_reading(*args: Any) -> Databases:
+        found = await previews.to_undo(*args)
+        line.cut()
+        return found
+
     async def complete_later(operation: dict[str, Any]) -> None:
         assert operation["missing"] == list(operation["unreachable"]) == ["us"]
         assert (await fleet.wait_batch_operation(operation["id"]))["processed"] == 2
         with pytest.raises(awa.DatabaseError, match="database us"):
             await fleet.submit_missing_parts(operation["id"])
         line.repair()
+        seen = await service.preview_missing(fleet._connections, operation["id"])
+        assert seen["total_matched"] == 3
         assert (await fleet.submit_missing_parts(operation["id"]))["missing"] == []
         await fleet["us"].start()
         assert (await fleet.wait_batch_operation(operation["id"]))["processed"] == 5
@@ -84,7 +92,44 @@ async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
     await fleet["eu"].start()
     line.cut()
     await complete_later(moved := await fleet.move_queue("slow", filter=MAIL))
+    line.repair()
+    monkeypatch.setattr(submissions, "to_undo", cut_after_reading)
     await complete_later(await fleet.undo_batch_operation(moved["id"]))
+
+
+async def test_undo_is_refused_while_an_unreachable_part_may_be_running(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    await fill(fleet, eu=2, us=3)
+    moved = (await fleet.move_queue("slow", filter=MAIL))["id"]
+    await fleet["eu"].start()
+    await fleet["eu"].wait_batch_operation(moved)
+    line.cut()
+    for refused in (fleet.undo_batch_operation, fleet.preview_undo_batch_operation):
+        with pytest.raises(awa.Conflict, match="may still be running in us"):
+            await refused(moved)
+    await fleet["eu"].wait_batch_operation((await fleet["eu"].undo_batch_operation(moved))["id"])
+    assert (await fleet.get_batch_operation(moved))["undos"][0]["without"] == ["us"]
+
+    line.repair()
+    await fleet["us"].start()
+    assert (await fleet.wait_batch_operation(moved))["undos"][0]["without"] == ["us"]
+    rest = (await fleet.undo_batch_operation(moved, idempotency_key="k"))["id"]
+    assert by_database(await fleet.wait_batch_operation(rest), "processed") == {"us": 3}
+    assert [one["without"] for one in (await fleet.get_batch_operation(moved))["undos"]] == [[], []]
+
+
+async def test_repeated_undo_returns_the_first_one_during_an_outage(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    await fill(fleet, eu=1, us=1)
+    await fleet.start()
+    moved = (await fleet.move_queue("slow", filter=MAIL))["id"]
+    await fleet.wait_batch_operation(moved)
+    await fleet.shutdown()
+    first = await fleet.undo_batch_operation(moved, idempotency_key="k")
+    line.cut()
+    assert (await fleet.undo_batch_operation(moved, idempotency_key="k"))["id"] == first["id"]
 
 
 async def test_plan_leaves_out_a_database_that_was_not_previewed(

@@ -213,6 +213,7 @@ def _paused(row: Mapping[str, Any]) -> str | None:
 def _undos(row: Mapping[str, Any]) -> str | None:
     lines = [
         f"{undo['id']} ({undo['state']}, {quantity(undo['processed'], 'job')} restored)"
+        + (f" without {', '.join(undo['without'])}" if undo.get("without") else "")
         for undo in row.get("undos") or ()
     ]
     return "\n".join(lines) or None

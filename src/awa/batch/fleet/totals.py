@@ -32,7 +32,10 @@ def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names
         whole[column] = max(values(rows, column), default=None) if ended else None
     if "undos" in whole:
         undos = [undo for row in rows for undo in row["undos"]]
-        whole["undos"] = [_combined(same) for same in grouped(undos, "id")]
+        whole["undos"] = [
+            _combined(same) | {"without": sorted(unknown | _not_undone(parts, same[0]["id"]))}
+            for same in grouped(undos, "id")
+        ]
         points = [point for row in rows for point in row["chunk_times"]]
         whole["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
     errors = [f"{name}: {row['last_error']}" for name, row in parts.items() if row["last_error"]]
@@ -78,6 +81,16 @@ def jobs_left(operation: Row) -> int | None:
     parts = operation["databases"].values()
     used = sum(part["total_matched" if part["finalized_at"] else "max_jobs"] or 0 for part in parts)
     return None if limit is None else limit - int(used)
+
+
+def _not_undone(parts: Mapping[str, Row], undo_id: object) -> set[str]:
+    """Return the databases that have no part of an undo, although they have changes left."""
+    return {
+        name
+        for name, part in parts.items()
+        if undo_id not in values(part["undos"], "id")
+        and part["processed"] > sum(values(part["undos"], "processed"))
+    }
 
 
 def _in_all(notes: list[Row], column: str) -> set[str]:
