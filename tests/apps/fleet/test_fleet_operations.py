@@ -204,3 +204,19 @@ async def test_id_from_before_the_fleet_needs_its_database(fleet: awa.Fleet) -> 
             await call("slow", filter={"ids": [job.id, 1]})
         assert refused.value.fields[0].field == "ids"
     assert (await fleet.preview_move_queue("slow", filter={"ids": [job.id]}))["total_matched"] == 1
+
+
+async def test_repeated_request_does_not_use_max_jobs_again_in_other_databases(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    async def submit() -> dict[str, Any]:
+        return await fleet.set_priority(1, MAIL, max_jobs=4, idempotency_key="k")
+
+    await fill(fleet, us=5)
+    assert by_database(await submit(), "max_jobs") == {"us": 4}
+    await fill(fleet, eu=5)
+    line.cut()
+    with pytest.raises(awa.DatabaseError, match="may have used max_jobs"):
+        await submit()
+    line.repair()
+    assert by_database(await submit(), "max_jobs") == {"us": 4}

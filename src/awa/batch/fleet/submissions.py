@@ -161,6 +161,11 @@ class _Request:
             operation = await get(self.databases, self.id)
             is_done = stopped(operation) or not operation["missing"]
             return operation if is_done else await self.complete(operation, checked)
+        if options.get("idempotency_key") is not None and options.get("max_jobs") is not None:
+            checked.check_all(
+                "an earlier request with this idempotency key may have used max_jobs there, so "
+                "nothing was submitted; try again later, or submit it without a key"
+            )
         ready = {name: one.jobs for name, one in checked.results.items() if one.is_planned}
         if not ready:
             checked.check_all()
