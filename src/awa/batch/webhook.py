@@ -72,7 +72,16 @@ def _notice(row: Row) -> bytes:
         f"{row['errored']:,} with errors)"
     )
     operation = {name: row[name] for name in FIELDS}
-    return to_json({"event": "batch_operation.ended", "text": text, "operation": operation})
+    notice: Row = {"event": "batch_operation.ended", "text": text, "operation": operation}
+    if row["database"] or row["databases"]:
+        # No database knows the totals of a fleet, so each reports its own part.
+        name, names = row["database"], sorted(row["databases"] or [row["database"]])
+        notice |= {"database": name, "databases": names, "missing": row["left_out"] or []}
+        if name:
+            notice["text"] = f"{name}: {text}"
+        if len(names) > 1:
+            notice["text"] += f". This is one part of an operation in {', '.join(names)}."
+    return to_json(notice)
 
 
 class _NoRedirects(HTTPRedirectHandler):

@@ -1,5 +1,6 @@
 -- name: begin_notice
--- Records an attempt to send the oldest notice that is due, and returns its operation.
+-- Records an attempt to send the oldest notice that is due, and returns its operation. In a fleet,
+-- it also returns the name of this database and those of the other parts.
 -- index: batch_operations (finalized_at), operation_notices primary key
 -- params: age_max_s, retry_s (the wait after the first attempt; it doubles each time)
 WITH begun AS (
@@ -15,7 +16,9 @@ WITH begun AS (
      WHERE n.retry_at <= now()
     RETURNING n.operation_id
 )
-SELECT o.* FROM begun b JOIN awa.batch_operations o ON o.id = b.operation_id
+SELECT o.*, awa.fleet_name() AS database, f.databases, f.left_out
+  FROM begun b JOIN awa.batch_operations o ON o.id = b.operation_id
+  LEFT JOIN awa.fleet_operations f ON f.operation_id = o.id
 
 
 -- name: end_notice

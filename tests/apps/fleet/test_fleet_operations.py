@@ -1,12 +1,13 @@
 """Batch operations that span databases."""
 
 import asyncio
+import json
 from typing import Any
 
 import pytest
 
 import awa
-from awa.batch import service
+from awa.batch import service, webhook
 from awa.batch.fleet import previews, submissions
 from awa.core.fleet.gather import Databases
 from tests.apps.fleet.conftest import Line, fill
@@ -220,3 +221,24 @@ async def test_repeated_request_does_not_use_max_jobs_again_in_other_databases(
         await submit()
     line.repair()
     assert by_database(await submit(), "max_jobs") == {"us": 4}
+
+
+async def test_webhook_notices_name_their_part_of_the_operation(
+    fleet: awa.Fleet, line: Line, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def notice(name: str) -> tuple[str, list[str], list[str]]:
+        assert await webhook.send_next(fleet[name].pool, fleet.settings)
+        return sent[-1]["database"], sent[-1]["databases"], sent[-1]["missing"]
+
+    sent: list[dict[str, Any]] = []
+    monkeypatch.setattr(webhook, "_post", lambda _, body: sent.append(json.loads(body)))
+    await fleet.cancel_batch_operation((await fleet.set_priority(1, MAIL))["id"])
+    for name in ("eu", "us"):
+        assert await notice(name) == (name, ["eu", "us"], [])
+    assert sent[-1]["text"].startswith("us: ")
+    assert sent[-1]["text"].endswith("one part of an operation in eu, us.")
+    await fleet.cancel_batch_operation((await fleet["us"].set_priority(1, MAIL))["id"])
+    assert await notice("us") == ("us", ["us"], [])
+    line.cut()
+    await fleet.cancel_batch_operation((await fleet.set_priority(1, MAIL))["id"])
+    assert await notice("eu") == ("eu", ["eu", "us"], ["us"])
