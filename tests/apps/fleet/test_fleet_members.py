@@ -161,3 +161,17 @@ async def test_pending_migrations_include_a_missing_node_number(
     assert "node number" in (await asyncio.to_thread(bare, "migrate", "--pending")).out
     await asyncio.to_thread(bare, "migrate")
     assert "node number" not in (await asyncio.to_thread(bare, "migrate", "--pending")).out
+
+
+async def test_flags_are_unknown_if_they_depend_on_an_unreachable_database(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    line.cut()
+    assert (await fleet.pause_queue("mail"))["paused"] is None
+    assert (await fleet.queue_stats())[0]["paused"] is None
+    assert (await fleet.set_dlq("mail", True))["enabled"] is None
+    assert (await fleet.hold_batch_operations())["held"] is None
+    assert (await fleet.batch_operations_held())["held"] is None
+    line.repair()
+    assert (await fleet.batch_operations_held())["held"] is False
+    assert (await fleet.pause_queue("mail"))["paused"] is True

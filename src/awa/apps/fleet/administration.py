@@ -18,12 +18,13 @@ from awa.core.states import JobState
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+_FLAGS: Final = ("paused", "held", "enabled")
 # How a column is combined. Other columns have the value of the first database.
 _COMBINED: Final[Mapping[str, Callable[..., Any]]] = {
     **dict.fromkeys([*(state.value for state in JobState), "depth"], sum),
     **dict.fromkeys(["oldest_available_at", "oldest_at"], min),
     **dict.fromkeys(["oldest_available_age_s", "newest_at"], max),
-    **dict.fromkeys(["paused", "held", "enabled"], all),
+    **dict.fromkeys(_FLAGS, all),
 }
 
 
@@ -42,6 +43,8 @@ def _everywhere(method: F, combine: Callable[[Gathered[Any]], Any]) -> F:
 def _row(found: Gathered[Row]) -> Row:
     rows = list(found.check().results.values())
     totals = {name: how(given) for name, how in _COMBINED.items() if (given := values(rows, name))}
+    if found.unreachable:  # the flag may be false there
+        totals |= {name: None for name in _FLAGS if totals.get(name)}
     return rows[0] | totals | {"databases": found.results, "unreachable": found.unreachable}
 
 
