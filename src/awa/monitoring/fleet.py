@@ -6,7 +6,7 @@ from typing import Any
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import Databases, gather
 from awa.core.fleet.nodes import identity, problems
-from awa.core.fleet.placement import citus_nodes_outside
+from awa.core.fleet.placement import citus_node, citus_nodes_outside, in_different_clusters
 from awa.core.formatting import STATES, known_sum, total
 from awa.core.metrics import Family, Gauge, capturing
 from awa.monitoring import service
@@ -53,7 +53,18 @@ def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[
 
 
 async def citus_findings(databases: Databases) -> list[Finding]:
-    """Return a finding for each Citus node that holds shards but isn't in the fleet."""
+    """Report several Citus clusters, or each node that holds shards but isn't in the fleet."""
+    found = await gather(databases, lambda _, conn: citus_node(conn))
+    if names := in_different_clusters(found.results):
+        return [
+            Finding(
+                "citus_clusters",
+                Severity.WARNING,
+                f"The databases {' and '.join(names)} belong to different Citus clusters",
+                "Citus can't tell which cluster a key belongs to, so jobs with a key are refused.",
+                "Use a fleet for each cluster, unless your programs pass placement to awa.Fleet.",
+            )
+        ]
     return [
         Finding(
             "citus_node_missing",

@@ -264,7 +264,11 @@ async def test_database_outside_the_citus_cluster_does_not_decide(
     placing = asyncio.create_task(fleet.database_for(key))
     await until(lambda: fleet._placement._groups)
     line.repair()
-    assert await placing == "us"
+    if was_a_node:
+        assert await placing == "us"
+    else:
+        with pytest.raises(awa.Conflict, match="combines Citus"):
+            await placing
 
 
 async def test_key_is_not_placed_while_only_a_removed_citus_node_responds(

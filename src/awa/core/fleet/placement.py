@@ -2,9 +2,11 @@
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from hashlib import blake2b
+from itertools import combinations
+from time import monotonic
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 from uuid import UUID
 
@@ -19,8 +21,10 @@ from awa.core.fleet.gather import Databases, Gathered, gather
 Key: TypeAlias = str | int | UUID
 
 CACHE_MAX_KEYS: Final = 100_000
-# After a database without Citus has responded, the others have this long to report Citus.
+# After the first database has responded, the others have this long to report Citus.
 DETECT_WAIT_S: Final = 1.0
+# Those that haven't responded are asked again at this interval, while keys are placed.
+DETECT_AGAIN_S: Final = 1.0
 _NAME_TABLE: Final = 'name the table that is distributed by the key: Fleet(…, citus_table="orders")'
 
 
@@ -35,6 +39,13 @@ class Place(NamedTuple):
 
     database: str
     shard: int | None = None
+
+
+class CitusNode(NamedTuple):
+    """The number under which Citus knows a node, and the numbers of all nodes in its cluster."""
+
+    group: int
+    cluster: frozenset[int]
 
 
 def check_key(key: object) -> str:
@@ -57,6 +68,23 @@ async def citus_group(conn: Connection) -> int | None:
     has_citus = await run.value(conn, "fleet/has_citus")
     group: int | None = await run.value(conn, "fleet/citus_group") if has_citus else None
     return group
+
+
+async def citus_node(conn: Connection) -> CitusNode | None:
+    """Return what Citus knows about this node, or None without Citus."""
+    if (group := await citus_group(conn)) is None:
+        return None
+    rows = await run.rows(conn, "fleet/citus_cluster")
+    return CitusNode(group, frozenset(row["groupid"] for row in rows))
+
+
+def in_different_clusters(nodes: Mapping[str, CitusNode | None]) -> tuple[str, str] | None:
+    """Return two databases that have the same number in Citus, or don't know each other."""
+    active = sorted((name, node) for name, node in nodes.items() if node and node.cluster)
+    for (first, a), (second, b) in combinations(active, 2):
+        if a.group == b.group or (a.group not in b.cluster and b.group not in a.cluster):
+            return first, second
+    return None
 
 
 async def citus_nodes_outside(databases: Databases) -> list[str]:
@@ -85,7 +113,9 @@ class Placement:
         self._places: OrderedDict[str, Place] = OrderedDict()
         self._groups: dict[str, int | None] = {}  # None without Citus
         self._probes: dict[asyncio.AbstractEventLoop, dict[str, asyncio.Task[Gathered[None]]]] = {}
+        self._nodes: dict[str, CitusNode] = {}
         self._has_waited = False
+        self._ask_again_s: float | None = None  # set while a database hasn't responded
 
     async def of(self, key: Key) -> Place:
         """Return the last known place of a key."""
@@ -94,6 +124,8 @@ class Placement:
             name = self._rule(key)
             choose(self._databases, name)
             return Place(name)
+        if self._ask_again_s is not None and monotonic() >= self._ask_again_s:
+            self._ask_again_s = monotonic() + DETECT_AGAIN_S if self._start_probes() else None
         place = self._places.get(text)
         if place is None:
             if not await self._uses_citus():
@@ -127,28 +159,30 @@ class Placement:
     async def _uses_citus(self) -> bool:
         if len(self._databases) == 1 and self._table is None:
             return False
-        await self._probe(until=lambda: bool(self._groups))
-        if not self._has_waited and set(self._groups.values()) == {None}:
-            probes = for_this_loop(self._probes, dict).values()
-            if probes:
+        await self._probe(until=lambda: bool(self._groups if self._table is None else self._nodes))
+        if not self._has_waited:
+            if probes := for_this_loop(self._probes, dict).values():
                 await asyncio.wait(probes, timeout=DETECT_WAIT_S)
-            self._has_waited = True
-        found = any(group is not None for group in self._groups.values())
-        if self._table is not None and not found:
+            self._has_waited, self._ask_again_s = True, monotonic() + DETECT_AGAIN_S
+        if self._table is not None and not self._nodes:
             raise invalid_field("citus_table", "the databases don't have the extension citus")
-        return found
+        return bool(self._nodes)
 
-    async def _probe(self, until: Callable[[], bool]) -> None:
-        """Read the Citus groups of the databases, but wait only for those that are needed."""
-        if until():
-            return
+    def _start_probes(self) -> set[asyncio.Task[Gathered[None]]]:
+        """Ask the databases that haven't responded yet for their Citus groups."""
         unknown = [name for name in self._databases if name not in self._groups]
         probes = for_this_loop(self._probes, dict)
         for name in unknown:
             if name not in probes or probes[name].done():
                 asking = gather({name: self._databases[name]}, self._read_group)
                 probes[name] = asyncio.create_task(asking)
-        running = {probes[name] for name in unknown}
+        return {probes[name] for name in unknown}
+
+    async def _probe(self, until: Callable[[], bool]) -> None:
+        """Read the Citus groups of the databases, but wait only for those that are needed."""
+        if until():
+            return
+        running = self._start_probes()
         errors: dict[str, AwaError] = {}
         while running and not until():
             done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
@@ -158,9 +192,27 @@ class Placement:
             Gathered({}, errors).check_all()
 
     async def _read_group(self, name: str, conn: Connection) -> None:
-        self._groups[name] = await citus_group(conn)
-        if self._groups[name] is not None:  # keys may have been hashed before this response
-            self._places = OrderedDict(p for p in self._places.items() if p[1].shard is not None)
+        node = await citus_node(conn)
+        self._groups[name] = None if node is None else node.group
+        if node is not None:
+            self._nodes[name] = node
+            self._places.clear()  # they were chosen without knowing this node
+
+    def _refuse_ambiguous(self) -> None:
+        """Raise an error if the place of a key depends on which databases respond first."""
+        if names := in_different_clusters(self._nodes):
+            raise Conflict(
+                f"the databases {' and '.join(names)} belong to different Citus clusters",
+                hint="use a fleet for each cluster, or place the keys yourself: "
+                "Fleet(…, placement=…)",
+            )
+        plain = sorted(name for name, group in self._groups.items() if group is None)
+        if plain and self._table is None:
+            raise Conflict(
+                f"the fleet combines Citus with other databases ({', '.join(plain)}), so a program "
+                "that starts while Citus is down would place keys there",
+                hint=f"{_NAME_TABLE}, or pass placement",
+            )
 
     async def _ask_citus(self, key: str) -> Place | None:
         shards = await self._shards(key)
@@ -174,6 +226,7 @@ class Placement:
             raise invalid_field("citus_table", message, hint=_NAME_TABLE)
         group = shards[0]["node"]
         await self._probe(until=lambda: group in self._groups.values())
+        self._refuse_ambiguous()
         for name, own in self._groups.items():
             if own == group:
                 return Place(name, shards[0]["shard"])

@@ -27,6 +27,11 @@ SELECT to_regclass('pg_catalog.pg_dist_local_group') IS NOT NULL AS found
 SELECT groupid FROM pg_catalog.pg_dist_local_group
 
 
+-- name: citus_cluster
+-- Returns the numbers of all nodes in this node's cluster. A removed node knows none.
+SELECT DISTINCT groupid FROM pg_catalog.pg_dist_node
+
+
 -- name: citus_has_tables
 -- Returns whether this node knows any distributed table. A removed node knows none.
 SELECT EXISTS (SELECT FROM pg_catalog.pg_dist_partition) AS found
