@@ -169,7 +169,7 @@ async def test_flags_are_unknown_if_they_depend_on_an_unreachable_database(
     line.cut()
     assert (await fleet.pause_queue("mail"))["paused"] is None
     assert (await fleet.queue_stats())[0]["paused"] is None
-    assert (await fleet.set_dlq("mail", True))["enabled"] is None
+    assert (await fleet.set_dlq("mail", True))["dlq_enabled"] is None
     assert (await fleet.hold_batch_operations())["held"] is None
     assert (await fleet.batch_operations_held())["held"] is None
     line.repair()

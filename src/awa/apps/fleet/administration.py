@@ -18,7 +18,7 @@ from awa.core.states import JobState
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_FLAGS: Final = ("paused", "held", "enabled")
+_FLAGS: Final = ("paused", "held", "enabled", "dlq_enabled")
 # How a column is combined. Other columns have the value of the first database.
 _COMBINED: Final[Mapping[str, Callable[..., Any]]] = {
     **dict.fromkeys([*(state.value for state in JobState), "depth"], sum),
