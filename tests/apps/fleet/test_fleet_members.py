@@ -175,3 +175,15 @@ async def test_flags_are_unknown_if_they_depend_on_an_unreachable_database(
     line.repair()
     assert (await fleet.batch_operations_held())["held"] is False
     assert (await fleet.pause_queue("mail"))["paused"] is True
+
+
+async def test_new_name_is_refused_until_it_is_confirmed(
+    fleet: awa.Fleet, urls: dict[str, str]
+) -> None:
+    async with awa.Fleet({"eu": urls["eu"], "usa": urls["us"]}, settings=PATIENT) as renamed:
+        with pytest.raises(awa.Conflict, match="usa joined the fleet as us") as refused:
+            await renamed.migrate()
+        assert "joined the fleet as us" in (await renamed.health_check())["problems"][-1]
+        await sql(fleet["us"], str(refused.value.hint).partition("run there: ")[2])
+        await renamed.migrate()
+    assert await sql(fleet["eu"], "SELECT name FROM awa.fleet_members WHERE node = 1") == "usa"

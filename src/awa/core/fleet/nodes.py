@@ -102,7 +102,7 @@ async def _join(databases: Databases, numbers: dict[str, int | None]) -> None:
         raise error
     present = {node: name for name, node in numbers.items() if node is not None}
     for node, name in present.items():
-        if (error := swapped(name, recorded[name].get(node), databases)) is not None:
+        if (error := misnamed(name, recorded[name].get(node), databases)) is not None:
             raise error
     used |= present
     rows = {"nodes": list(used), "names": list(used.values())}
@@ -119,6 +119,17 @@ def swapped(name: str, joined_as: str | None, names: Container[str]) -> Conflict
         f"the database {name} joined the fleet as {joined_as}",
         hint="check whether the URLs are swapped; if they are right, run there: "
         "DELETE FROM awa.fleet_members",
+    )
+
+
+def misnamed(name: str, joined_as: str | None, names: Container[str]) -> Conflict | None:
+    """Return the error for a database that has joined under any other name, or None."""
+    if joined_as is None or joined_as == name:
+        return None
+    return swapped(name, joined_as, names) or Conflict(
+        f"the database {name} joined the fleet as {joined_as}, and another name moves keys",
+        hint=f"call it {joined_as}; to rename it anyway, run there: "
+        "DELETE FROM awa.fleet_members WHERE node = awa.node_number()",
     )
 
 
@@ -146,7 +157,7 @@ def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
         for name, number in numbers.items()
         if number is None and len(numbers) > 1
     ]
-    errors = [swapped(name, one["joined_as"], names) for name, one in identities.items()]
+    errors = [misnamed(name, one["joined_as"], names) for name, one in identities.items()]
     texts = map(str, filter(None, [error] if (error := duplicate(numbers)) else errors))
     return [*found, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
