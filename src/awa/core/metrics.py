@@ -6,7 +6,7 @@ add it to its own with `prometheus_client.REGISTRY.register(awa.metrics_registry
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
@@ -92,6 +92,11 @@ def capturing(families: dict[str, Family], database: str) -> Iterator[None]:
         _captured.reset(token)
 
 
+# Set in the tasks that serve one database of a fleet: its name, and the values that all databases
+# have set, by gauge and database.
+MEMBER_GAUGES: ContextVar[tuple[str, dict[str, dict[str, float]]]] = ContextVar("member_gauges")
+
+
 class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
@@ -143,6 +148,15 @@ class Gauge:
             return
         (self._prometheus.labels(*values) if values else self._prometheus).set(value)
         self._otel.set(value, dict(zip(self._labels, values, strict=True)))
+
+    def set_combined(self, value: float, combine: Callable[[Iterable[float]], float]) -> None:
+        """Set the value. In a fleet, combine it with those of the other databases."""
+        if member := MEMBER_GAUGES.get(None):
+            database, gauges = member
+            values = gauges.setdefault(self.name, {})
+            values[database] = value
+            value = combine(values.values())
+        self.set(value)
 
     def replace(self, values: Mapping[tuple[str, ...], float]) -> None:
         """Set the values by labels, and remove all others."""

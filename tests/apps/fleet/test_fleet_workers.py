@@ -1,6 +1,7 @@
 """One process that runs the jobs of several databases."""
 
 import asyncio
+from contextvars import Context, copy_context
 from typing import Any
 
 import pytest
@@ -8,6 +9,8 @@ import pytest
 import awa
 from awa.apps.fleet import members, sharing
 from awa.apps.fleet.node import FleetNode
+from awa.core.engine import metrics
+from awa.core.engine.outage import MEMBER_OUTAGE
 from tests.apps.fleet.conftest import Line, Mail, fill, until
 from tests.conftest import Connect
 
@@ -135,3 +138,20 @@ async def test_queue_of_a_task_with_one_attempt_never_claims_in_advance(fleet: a
     node: Any = fleet._node
     loops = node.workers["eu"].queues.values()
     assert [loop.slots.goes_ahead for loop in loops] == [False, True]
+
+
+async def test_gauge_of_one_database_is_not_overwritten_by_another(
+    fleet: awa.Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def pruned_in(name: str, *, pinned: bool) -> float | None:
+        contexts[name].run(metrics.pruned, "young", pinned=pinned)
+        return awa.metrics_registry.get_sample_value("awa_ring_pinned")
+
+    def remember(*_: object) -> None:
+        contexts[MEMBER_OUTAGE.get().prefix.removesuffix(": ")] = copy_context()
+
+    contexts: dict[str, Context] = {}
+    monkeypatch.setattr(metrics, "started", remember)
+    await fleet.start(["mail"], roles=["worker"])
+    assert pruned_in("eu", pinned=True) == pruned_in("us", pinned=False) == 1
+    assert pruned_in("eu", pinned=False) == 0

@@ -19,6 +19,7 @@ from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.errors import AwaError
 from awa.core.fleet import nodes
 from awa.core.fleet.gather import responsive
+from awa.core.metrics import MEMBER_GAUGES
 from awa.core.waiting import Backoff
 
 RETRY_FIRST_S: Final = 0.2
@@ -48,6 +49,7 @@ class FleetNode:
         self._nodes = {name: self._new_node(member) for name, member in fleet._served.items()}
         self._numbers: dict[str, int | None] = {}
         self._outages = {name: Outage(name) for name in fleet.databases}
+        self._gauges: dict[str, dict[str, float]] = {}
         self._joining: list[asyncio.Task[None]] = []
         self.processes = self._shared.processes
         self.workers: dict[str, Worker] = {}
@@ -112,7 +114,8 @@ class FleetNode:
         )
 
     async def _start(self, name: str) -> None:
-        MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit it
+        MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit both
+        MEMBER_GAUGES.set((name, self._gauges))
         async with responsive(self._fleet._connections[name]) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)

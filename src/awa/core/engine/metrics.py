@@ -207,15 +207,15 @@ def recovered() -> None:
 
 def listening(connected: bool) -> None:
     """The connection for notifications is open or closed."""
-    _listening.set(1 if connected else 0)
+    _listening.set_combined(int(connected), min)
 
 
 def leading(leader: bool) -> None:
     """This process became or ceased to be the maintenance leader."""
-    _leading.set(1 if leader else 0)
+    _leading.set_combined(int(leader), max)
     if not leader:  # the next leader reports them
-        _blocked.set(0)
-        _pinned.set(0)
+        _blocked.set_combined(0, max)
+        _pinned.set_combined(0, max)
 
 
 def duty_took(duty: str, seconds: float) -> None:
@@ -294,14 +294,14 @@ def rescued_jobs(jobs: Iterable[Mapping[str, Any]]) -> None:
 def ring(result: str) -> None:
     """The ring was checked: rotated, young, empty or blocked."""
     _ring.add(1, result)
-    _blocked.set(1 if result == "blocked" else 0)
+    _blocked.set_combined(int(result == "blocked"), max)
     if result == "rotated":
         log.info("the ring rotated to its next slot")
 
 
 def pruned(result: str, *, pinned: bool) -> None:
     """Old slots were checked. `pinned` means that one waits for a session with an old snapshot."""
-    _pinned.set(int(pinned))
+    _pinned.set_combined(int(pinned), max)
     if result == "pruned":
         _pruned.add(1)
 
