@@ -3,6 +3,7 @@
 The command line turns `code` into an exit code, the HTTP API into a status.
 """
 
+import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -144,6 +145,11 @@ class TooSlow(AwaError):
 
 def no_database() -> NoDatabase:
     """Return the error that lists the ways to give a database URL."""
+    if os.environ.get("AWA_DATABASES"):
+        return NoDatabase(
+            "AWA_DATABASES lists a fleet, but this client needs a single database",
+            hint="use awa.Fleet() instead of AsyncClient(), or set AWA_DATABASE_URL",
+        )
     return NoDatabase(
         "no database is configured",
         hint='set AWA_DATABASE_URL, or pass a URL: AsyncClient("postgresql://…") or '

@@ -34,7 +34,7 @@ _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 def status(context: typer.Context) -> None:
     """Show the jobs, workers and health of each database, and the totals of a fleet."""
     options = options_of(context)
-    if not (urls := whole_fleet(options)):
+    if not (urls := whole_fleet(options, quiet=True)):
         run(context, _show_one, ClientBase, must_fit=False)
         return
     found = asyncio.run(gather(connections(urls), _read))

@@ -143,4 +143,5 @@ def test_command_notes_that_a_url_overrides_the_fleet(
     monkeypatch.setenv("AWA_CONTEXT", str(tmp_path / "context"))
     assert bare("queue", "list").err == ""
     monkeypatch.setenv("DATABASE_URL", database_url)
-    assert "--database all" in bare("queue", "list").err
+    for command in (["queue", "list"], ["status"]):
+        assert bare(*command).err.count("--database all") == 1

@@ -187,3 +187,11 @@ async def test_new_name_is_refused_until_it_is_confirmed(
         await sql(fleet["us"], str(refused.value.hint).partition("run there: ")[2])
         await renamed.migrate()
     assert await sql(fleet["eu"], "SELECT name FROM awa.fleet_members WHERE node = 1") == "usa"
+
+
+async def test_client_without_a_url_suggests_the_configured_fleet(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("AWA_DATABASES", "eu=postgresql://db-eu/app")
+    with pytest.raises(awa.NoDatabase, match=r"awa\.Fleet"):
+        await awa.AsyncClient(settings=PATIENT).insert(Mail())

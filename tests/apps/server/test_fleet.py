@@ -87,6 +87,7 @@ async def test_each_tab_acts_on_its_own_database(
     assert two.counts("jobs WHERE state = 'cancelled'") == [1, 0]
     assert (await user.get(f"/db/eu{CHECK}")).says("awa --database eu batch-ops submit")
     assert not list((await user.get("/jobs")).all("input", name="id")), "id 1 is ambiguous"
+    assert (await user.get("/jobs")).says("switch to that database")
     assert "/ops/db/us/cron" in (await user.get("/cron")).links()
     await user.send(await user.get("/queues"), "/queue/pause")
     assert two.counts("queue_meta WHERE paused") == [1, 1]

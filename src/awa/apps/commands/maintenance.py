@@ -31,7 +31,7 @@ def run(context: typer.Context, *, log_format: LogFormatOption = None) -> None:
     options = options_of(context)
     configure_logging(log_format, debug=options.debug)
     maintain = partial(work, queues=(), roles=["maintenance"])
-    if urls := whole_fleet(options):
+    if urls := whole_fleet(options, quiet=True):
         run_client(Fleet(urls), options, maintain, must_fit=False)
     else:
         run_command(context, maintain, AsyncClient, must_fit=False)

@@ -47,7 +47,7 @@ def serve(
     configure_logging(log_format, debug=options_of(context).debug)
     warn_if_password_is_exposed(options_of(context))
     chosen = _Options(host, port, read_only, callbacks_only, root_path)
-    if urls := whole_fleet(options_of(context)):
+    if urls := whole_fleet(options_of(context), quiet=True):
         try:
             asyncio.run(_serve(Output(as_json=options_of(context).as_json), chosen, urls))
         except KeyboardInterrupt:

@@ -240,14 +240,17 @@ async def _check_schema(conn: Connection) -> None:
             raise
 
 
-def whole_fleet(options: Options) -> dict[str, str] | None:
-    """Return the URLs of the fleet by name, or None if the command is for one database."""
+def whole_fleet(options: Options, *, quiet: bool = False) -> dict[str, str] | None:
+    """Return the URLs of the fleet by name, or None if the command is for one database.
+
+    Commands that go on to call `run` pass `quiet`, so that a note isn't printed twice.
+    """
     if options.member is not None:
         return None
     urls = find_fleet(options)
     is_chosen = urls or options.database_url or options.embedded
     with suppress(ValidationError):  # a context file that isn't used may be invalid
-        if not is_chosen and not options.as_json and from_context_file():
+        if not is_chosen and not quiet and not options.as_json and from_context_file():
             typer.echo(
                 "Note: the database URL in the environment overrides the fleet of the context "
                 "file. To use the fleet, add --database all.",

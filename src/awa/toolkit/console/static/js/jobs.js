@@ -38,7 +38,8 @@ if (form) {
   const show = () => {
     const chosen = boxes.filter((box) => box.checked).length;
     words.textContent = sentence(chosen);
-    page.checked = chosen === boxes.length;
+    page.checked = chosen > 0 && chosen === boxes.length;
+    page.disabled = !boxes.length;
     page.indeterminate = chosen > 0 && chosen < boxes.length;
     all.hidden = everything || isOnePage;
     all.textContent = `Select ${allWords}`;
