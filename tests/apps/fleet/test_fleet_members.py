@@ -193,5 +193,5 @@ async def test_client_without_a_url_suggests_the_configured_fleet(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("AWA_DATABASES", "eu=postgresql://db-eu/app")
-    with pytest.raises(awa.NoDatabase, match=r"awa\.Fleet"):
+    with pytest.raises(awa.DatabaseError, match=r"awa\.Fleet"):
         await awa.AsyncClient(settings=PATIENT).insert(Mail())

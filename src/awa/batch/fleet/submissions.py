@@ -18,8 +18,8 @@ from awa.batch.fleet.operations import get, read_part, whole
 from awa.batch.fleet.previews import (
     has_nothing_to_undo,
     refuse_old_ids,
-    tokens_in,
     to_undo,
+    tokens_in,
     undoable,
 )
 from awa.batch.fleet.totals import jobs_left, stopped
