@@ -2,6 +2,7 @@
 
 import asyncio
 from contextvars import Context, copy_context
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -155,3 +156,15 @@ async def test_gauge_of_one_database_is_not_overwritten_by_another(
     await fleet.start(["mail"], roles=["worker"])
     assert pruned_in("eu", pinned=True) == pruned_in("us", pinned=False) == 1
     assert pruned_in("eu", pinned=False) == 0
+
+
+async def test_shutdown_does_not_wait_for_a_silent_database_without_held_jobs(
+    fleet: awa.Fleet, line: Line, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("UNWIND_S", "FINAL_REPORT_S"):
+        monkeypatch.setattr(f"awa.apps.worker.runtime.{name}", 0.5)
+    await fleet.start(["mail"])
+    vars(fleet)["settings"] = replace(fleet.settings, fleet_timeout_s=1)
+    line.silence()
+    await asyncio.wait_for(fleet.shutdown(3600), 40)
+    assert "stopping without database us" in caplog.text

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from functools import partial
+from time import monotonic
 from typing import Any, Final
 
 from awa.apps.fleet.jobs import FleetJobs
@@ -15,10 +16,11 @@ from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.runtime import FINAL_REPORT_S, Worker, end_tasks
 from awa.apps.worker.status import WorkerStatus
 from awa.core.db.migrate import check_schema
+from awa.core.db.pool import connection
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.errors import AwaError
 from awa.core.fleet import nodes
-from awa.core.fleet.gather import responsive
+from awa.core.fleet.gather import TimedBorrow, responsive
 from awa.core.metrics import MEMBER_GAUGES
 from awa.core.waiting import Backoff
 
@@ -70,7 +72,7 @@ class FleetNode:
         """Stop in all databases at once, and return how many attempts were handed back."""
         self.stop_claiming()
         await end_tasks(self._joining, 0.0)
-        returned = await asyncio.gather(*(self._nodes[n].shutdown(timeout_s) for n in self.workers))
+        returned = await asyncio.gather(*(self._stop(name, timeout_s) for name in self.workers))
         self._shared.threads.stop()
         await self.processes.close(FINAL_REPORT_S)
         return sum(returned)
@@ -134,6 +136,19 @@ class FleetNode:
         self.workers = self.workers | {name: node.worker}  # other threads iterate over it
         if number is None and len(self._nodes) > 1:
             log.warning("database %s hasn't joined the fleet; run: awa migrate", name)
+
+    async def _stop(self, name: str, timeout_s: float) -> int:
+        """Stop in one database. Don't wait for it if it is down and none of its jobs are held."""
+        node, limit_s = self._nodes[name], self._fleet.settings.fleet_timeout_s
+        if len(self._nodes) > 1 and timeout_s > limit_s and not node.worker.ledger.open:
+            until_s = monotonic() + timeout_s
+            try:
+                async with responsive(TimedBorrow(partial(connection, node.worker.pool), limit_s)):
+                    timeout_s = max(until_s - monotonic(), 0.0)
+            except AwaError as error:
+                log.warning("stopping without database %s: %s", name, error.message)
+                timeout_s = 0.0
+        return await node.shutdown(timeout_s)
 
     async def _retry(self, name: str, first: asyncio.Task[None]) -> None:
         pause, attempt = Backoff(RETRY_FIRST_S, RETRY_LONGEST_S), [first]
