@@ -75,4 +75,23 @@ def test_removed_and_newly_added_nodes_are_not_another_cluster() -> None:
     assert in_different_clusters(nodes) is None
     del nodes["coordinator"]
     assert in_different_clusters(nodes | {"new": CitusNode(2, frozenset({1, 2}))}) is None
+    replaced = {"old": CitusNode(2, frozenset({1, 2})), "new": CitusNode(3, frozenset({1, 3}))}
+    assert in_different_clusters(replaced) is None
     assert in_different_clusters(nodes | {"new": CitusNode(2, frozenset({2}))}) == ("new", "old")
+
+
+@pytest.mark.parametrize("outdated_group", [2, 9])
+async def test_outdated_catalog_of_a_removed_node_does_not_block_a_key(
+    urls: dict[str, str], empty_database_url: str, outdated_group: int
+) -> None:
+    async with awa.Fleet(urls | {"removed": empty_database_url}, settings=PATIENT) as fleet:
+        for name, group in {"eu": 1, "us": 2, "removed": 3}.items():
+            await sql(fleet[name], CITUS.format(group))
+            holder = outdated_group if name == "removed" else 1
+            await sql(fleet[name], f"UPDATE pg_dist_placement SET groupid = {holder}")
+        assert await fleet._placement._uses_citus()
+        fleet._placement._groups = {"removed": 3, "us": 2, "eu": 1}  # it responded first
+        if outdated_group == 9:
+            with pytest.raises(awa.Conflict, match="groupid 9"):
+                await fleet.database_for(1)
+        assert await fleet.database_for(1) == "eu"

@@ -27,6 +27,8 @@ pytestmark = pytest.mark.slow
 
 TENANTS, BATCH, JOBS, MOVED = 30, 250, 30_000, 10_000
 ORDERS = "CREATE TABLE orders (tenant int, id int, job bigint, PRIMARY KEY (tenant, id))"
+MOVE = """SELECT citus_move_shard_placement(
+    get_shard_id_for_distribution_column('orders', 0), {}, {}, 'block_writes')"""
 SETTINGS = awa.Settings(fleet_timeout_s=60, heartbeat_interval_s=0.5, lease_ttl_s=3)
 
 
@@ -166,12 +168,22 @@ async def test_every_job_is_accounted_for_while_citus_moves_a_tenant() -> None:
         assert len(await citus_nodes_outside({"a": fleet._connections["a"]})) == 2
         source = await fleet.database_for(0)
         target = "b" if source == "c" else "c"
-        move = f"""SELECT citus_move_shard_placement(
-            get_shard_id_for_distribution_column('orders', 0), {at[source]}, {at[target]},
-            'block_writes')"""
+        move = MOVE.format(at[source], at[target])
         shop = Shop(fleet)
         await shop.run(servers["c"], lambda: sql(fleet["a"], move))
         assert (await fleet.database_for(0), shop.repeated) == (target, 1)
         assert sorted(await sql(fleet["a"], "SELECT array_agg(job) FROM orders")) == sorted(
             shop.orders
         )
+
+        # Sessions from before the crash have broken connections to that node.
+        async with awa.Fleet({n: s.url() for n, s in servers.items()}, settings=SETTINGS) as later:
+            for step in ("citus_drain_node({}, 'block_writes')", "citus_remove_node({})"):
+                await sql(later["a"], f"SELECT {step.format(at['b'])}")
+            before = await fleet.database_for(0)
+            after = "a" if before == "c" else "c"
+            await sql(later["a"], MOVE.format(at[before], at[after]))
+            assert await later._placement._uses_citus()
+            groups = later._placement._groups  # the removed node has responded first
+            later._placement._groups = {n: groups[n] for n in "bac" if n in groups}
+            assert await later.database_for(0) == after

@@ -79,10 +79,14 @@ async def citus_node(conn: Connection) -> CitusNode | None:
 
 
 def in_different_clusters(nodes: Mapping[str, CitusNode | None]) -> tuple[str, str] | None:
-    """Return two databases that have the same number in Citus, or don't know each other."""
+    """Return two databases that have the same number in Citus, or share no node.
+
+    A removed node keeps its old list of nodes, and the coordinator is 0 in every cluster.
+    """
     active = sorted((name, node) for name, node in nodes.items() if node and node.cluster)
     for (first, a), (second, b) in combinations(active, 2):
-        if a.group == b.group or (a.group not in b.cluster and b.group not in a.cluster):
+        is_related = a.group in b.cluster or b.group in a.cluster or (a.cluster & b.cluster) - {0}
+        if a.group == b.group or not is_related:
             return first, second
     return None
 
@@ -143,6 +147,8 @@ class Placement:
         if shard is None or await run.value(conn, "fleet/citus_is_local", {"shard": shard}):
             return True
         self.forget(key)
+        # The place may come from a removed node, whose catalog is outdated. Ask this one first.
+        self._groups = {place.database: self._groups[place.database]} | self._groups
         return False
 
     def forget(self, key: Key) -> None:
@@ -230,6 +236,8 @@ class Placement:
         for name, own in self._groups.items():
             if own == group:
                 return Place(name, shards[0]["shard"])
+        source = next(name for name, own in self._groups.items() if own is not None)
+        self._groups[source] = self._groups.pop(source)  # its catalog may be outdated
         raise Conflict(
             f"the rows of key {key!r} are on a Citus node that isn't in the fleet "
             f"(groupid {group})",
@@ -237,7 +245,7 @@ class Placement:
         )
 
     async def _shards(self, key: str) -> list[Row]:
-        """Ask one node after the other until one knows a shard. A removed node knows none."""
+        """Ask one node after the other until one knows a shard. A removed node may know none."""
         params = {"key": key, "table": self._table}
         errors: dict[str, AwaError] = {}
         known_first = dict.fromkeys([*self._groups, *self._databases])

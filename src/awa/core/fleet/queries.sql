@@ -28,7 +28,7 @@ SELECT groupid FROM pg_catalog.pg_dist_local_group
 
 
 -- name: citus_cluster
--- Returns the numbers of all nodes in this node's cluster. A removed node knows none.
+-- Returns the numbers of all nodes in this node's cluster.
 SELECT DISTINCT groupid FROM pg_catalog.pg_dist_node
 
 
