@@ -155,7 +155,7 @@ async def _waiting(request: Request, name: str) -> Count:
 
 def _back(request: Request, name: str, notice: str) -> Response:
     if served(request).members:
-        return go(request, "/queues", notice=notice)
+        return go(request, "/queues", notice=notice, search=request.query_params.get("search"))
     return go_to(request, queue_url(request, name), notice=notice)
 
 

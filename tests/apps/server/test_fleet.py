@@ -204,3 +204,15 @@ async def test_console_undoes_only_single_parts_while_a_database_is_down(
         await user.send(await user.get(f"/db/us{path}/undo"), "/undo")
     assert (await user.get(path)).says("This leaves out eu.")
     assert two.counts("batch_operations WHERE undo_of IS NOT NULL") == [0, 1]
+
+
+async def test_console_offers_each_job_with_an_ambiguous_id_and_keeps_a_search(
+    fleet_app: FastAPI, visit: Visit
+) -> None:
+    user = visit(app=fleet_app)
+    await user.log_in("operator")
+    page = await user.get("/jobs/1", 409)
+    assert page.says("/db/NAME")
+    assert {"/db/eu/jobs/1", "/db/us/jobs/1"} <= set(page.links())
+    paused = await user.send(await user.get("/queues?search=ol"), "/queue/pause")
+    assert paused.location == "/queues?search=ol"

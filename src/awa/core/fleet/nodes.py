@@ -162,7 +162,11 @@ def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
     return [*found, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
 
-async def locate(databases: Databases, job: Job[Any] | int) -> str:
+async def locate(
+    databases: Databases,
+    job: Job[Any] | int,
+    hint: str = "name the job's database with database= or --database",
+) -> str:
     """Search all databases for a job, and return the name of its own.
 
     Raises NotFound, Conflict if several have the id, and DatabaseError if an unreachable one may.
@@ -178,7 +182,6 @@ async def locate(databases: Databases, job: Job[Any] | int) -> str:
 
     found = (await gather(databases, has_it)).check()
     names = [name for name, has in found.results.items() if has]
-    hint = "name the job's database with database= or --database"
     if len(names) > 1:
         raise Conflict(
             f"the databases {', '.join(names)} each have a job {job_id}",

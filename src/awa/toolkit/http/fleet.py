@@ -73,7 +73,8 @@ async def select_database(request: Request, find: Locate) -> None:
 
 async def select_job(request: Request, job_id: int) -> None:
     """Continue a request to a fleet in the database of this job."""
-    await select_database(request, partial(locate, job=job_id))
+    hint = "name the job's database by starting the path with /db/NAME"
+    await select_database(request, partial(locate, job=job_id, hint=hint))
 
 
 def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -> Databases:
