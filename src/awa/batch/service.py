@@ -14,7 +14,7 @@ from awa.batch import control, fleet, plan, read
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
-from awa.batch.fleet.previews import _packed, preview_undo_in, tokens_in
+from awa.batch.fleet.previews import _packed, tokens_in
 from awa.batch.fleet.submissions import refuse_stopped
 from awa.batch.fleet.totals import jobs_left, total
 from awa.batch.plan import Count, Plan, PlanSubject
@@ -125,7 +125,7 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
     refuse_stopped(operation)
     if operation["undo_of"] is not None:
-        seen = await preview_undo_in(missing, operation["undo_of"], **limits)
+        seen = await fleet.preview_undo(missing, operation["undo_of"], **limits)
         return with_limit(seen, jobs_left(operation))
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     async with databases[next(iter(operation["databases"]))]() as conn:

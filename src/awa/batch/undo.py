@@ -36,16 +36,8 @@ from awa.core.settings import PlanLimits
 def check_undoable(operation: Mapping[str, Any], undos: Sequence[Mapping[str, Any]]) -> None:
     """Raise `Conflict` unless the operation has ended and has changes that can be undone.
 
-    `operation` is its row, `undos` are its earlier undos as returned by `batch/undos`. In a
-    fleet, its `unknown` lists the unreachable databases that have a part.
+    `operation` is its row, `undos` are its earlier undos as returned by `batch/undos`.
     """
-    if unknown := operation.get("unknown"):
-        raise _refused(
-            operation,
-            f"the operation can't be undone while it may still be running in {', '.join(unknown)}",
-            "try again when all databases with a part are reachable, or undo the part of one "
-            "with fleet[name], --database or /db/NAME",
-        )
     state = OperationState(operation["state"])
     if state in ACTIVE_OPERATION_STATES:
         raise _refused(

@@ -8,8 +8,7 @@ import pytest
 
 import awa
 from awa.batch import service, webhook
-from awa.batch.fleet import previews, submissions
-from awa.core.fleet.gather import Databases
+from awa.batch.fleet import submissions
 from tests.apps.fleet.conftest import Line, fill
 
 MAIL = {"queue": "mail"}
@@ -67,13 +66,8 @@ async def test_refusal_of_one_database_submits_nothing(fleet: awa.Fleet) -> None
 
 
 async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
-    fleet: awa.Fleet, line: Line, monkeypatch: pytest.MonkeyPatch
+    fleet: awa.Fleet, line: Line
 ) -> None:
-    async def cut_after_reading(*args: Any) -> Databases:
-        found = await previews.to_undo(*args)
-        line.cut()
-        return found
-
     async def complete_later(operation: dict[str, Any]) -> None:
         assert operation["missing"] == list(operation["unreachable"]) == ["us"]
         assert (await fleet.wait_batch_operation(operation["id"]))["processed"] == 2
@@ -93,12 +87,10 @@ async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
     await fleet["eu"].start()
     line.cut()
     await complete_later(moved := await fleet.move_queue("slow", filter=MAIL))
-    line.repair()
-    monkeypatch.setattr(submissions, "to_undo", cut_after_reading)
     await complete_later(await fleet.undo_batch_operation(moved["id"]))
 
 
-async def test_undo_is_refused_while_an_unreachable_part_may_be_running(
+async def test_operation_shows_that_its_undo_leaves_out_an_unreachable_part(
     fleet: awa.Fleet, line: Line
 ) -> None:
     await fill(fleet, eu=2, us=3)
@@ -106,18 +98,16 @@ async def test_undo_is_refused_while_an_unreachable_part_may_be_running(
     await fleet["eu"].start()
     await fleet["eu"].wait_batch_operation(moved)
     line.cut()
-    for refused in (fleet.undo_batch_operation, fleet.preview_undo_batch_operation):
-        with pytest.raises(awa.Conflict, match="may still be running in us"):
-            await refused(moved)
-    await fleet["eu"].wait_batch_operation((await fleet["eu"].undo_batch_operation(moved))["id"])
+    undo = (await fleet.undo_batch_operation(moved))["id"]
+    await fleet.wait_batch_operation(undo)
     assert (await fleet.get_batch_operation(moved))["undos"][0]["without"] == ["us"]
 
     line.repair()
     await fleet["us"].start()
     assert (await fleet.wait_batch_operation(moved))["undos"][0]["without"] == ["us"]
-    rest = (await fleet.undo_batch_operation(moved, idempotency_key="k"))["id"]
-    assert by_database(await fleet.wait_batch_operation(rest), "processed") == {"us": 3}
-    assert [one["without"] for one in (await fleet.get_batch_operation(moved))["undos"]] == [[], []]
+    await fleet.submit_missing_parts(undo)
+    assert by_database(await fleet.wait_batch_operation(undo), "processed") == {"eu": 2, "us": 3}
+    assert [one["without"] for one in (await fleet.get_batch_operation(moved))["undos"]] == [[]]
 
 
 async def test_repeated_undo_returns_the_first_one_during_an_outage(

@@ -183,7 +183,7 @@ async def test_api_submits_one_plan_and_streams_its_totals(
     assert ('"databases"' in whole.text, '"databases"' in part.text) == (True, False)
 
 
-async def test_console_undoes_only_single_parts_while_a_database_is_down(
+async def test_console_undoes_a_finished_operation_while_a_database_is_down(
     two: TwoDatabases, fleet_app: FastAPI, visit: Visit
 ) -> None:
     two.enqueue("eu", 3)
@@ -197,11 +197,9 @@ async def test_console_undoes_only_single_parts_while_a_database_is_down(
     with two.down("eu"):
         assert (await user.get("/operations")).says("unknown in eu")
         page = await user.get(path)
-        assert f"{path}/undo" not in page.links()
+        assert f"{path}/undo" in page.links()
         assert not page.says("Pause this operation")
-        for refused in (page, await user.get(f"{path}/undo")):
-            assert refused.says("may still be running in eu")
-        await user.send(await user.get(f"/db/us{path}/undo"), "/undo")
+        await user.send(await user.get(f"{path}/undo"), "/undo")
     assert (await user.get(path)).says("This leaves out eu.")
     assert two.counts("batch_operations WHERE undo_of IS NOT NULL") == [0, 1]
 

@@ -82,10 +82,7 @@ class FleetOperations(FleetBase):
         return await fleet.preview_undo(self._connections, operation_id, **self._limits)
 
     async def undo_batch_operation(self, operation_id: UUID | str, **options: Any) -> Row:
-        """Submit one undo to all databases in which the operation has changed jobs.
-
-        Raises Conflict while a part is active or unreachable.
-        """
+        """Submit one undo to all databases in which the operation has changed jobs."""
         return await fleet.undo(self._connections, operation_id, **options | self._limits)
 
     async def list_batch_operation_items(self, operation_id: UUID | str, **given: Any) -> list[Row]:

@@ -12,7 +12,7 @@ from uuid import UUID
 from awa.batch import preview as single
 from awa.batch import undo
 from awa.batch.fleet.operations import get
-from awa.batch.fleet.totals import as_known, total, values
+from awa.batch.fleet.totals import total, values
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
@@ -49,26 +49,16 @@ def refuse_old_ids(databases: Databases, filter: Any) -> None:
 
 async def preview_undo(databases: Databases, operation_id: UUID | str, **limits: Any) -> Row:
     """Count and sample the jobs that an undo would restore."""
-    return await preview_undo_in(await to_undo(databases, operation_id), operation_id, **limits)
-
-
-async def preview_undo_in(databases: Databases, operation_id: UUID | str, **limits: Any) -> Row:
-    """Preview an undo in some databases, regardless of the other parts of the operation."""
-    found = await gather(databases, lambda _, conn: undo.preview_undo(conn, operation_id, **limits))
+    found = await gather(
+        await with_parts(databases, operation_id),
+        lambda _, conn: undo.preview_undo(conn, operation_id, **limits),
+    )
     return _added_up(undoable(found))
 
 
-async def to_undo(
-    databases: Databases, operation_id: UUID | str, undo_id: UUID | None = None
-) -> Databases:
-    """Return the databases that have a part of an operation, or may have one.
-
-    Raises Conflict if a part may still be running, unless the undo `undo_id` exists already.
-    """
+async def with_parts(databases: Databases, operation_id: UUID | str) -> Databases:
+    """Return the databases that have a part of an operation, or may have one."""
     found = await get(databases, operation_id)
-    is_repeated = any(str(one["id"]) == str(undo_id) for one in found["undos"])
-    if found["state"] in ACTIVE_OPERATION_STATES and not is_repeated:
-        undo.check_undoable(as_known(found), found["undos"])
     names = {*found["databases"], *found["unreachable"]}.difference(found["missing"])
     return {name: borrow for name, borrow in databases.items() if name in names}
 

@@ -18,9 +18,9 @@ from awa.batch.fleet.operations import get, read_part, whole
 from awa.batch.fleet.previews import (
     has_nothing_to_undo,
     refuse_old_ids,
-    to_undo,
     tokens_in,
     undoable,
+    with_parts,
 )
 from awa.batch.fleet.totals import jobs_left, stopped
 from awa.batch.operation import SubmitOptions
@@ -80,7 +80,7 @@ async def undo(
     """Submit an undo to the databases in which the operation has changed jobs."""
     prepare = partial(undo_submission, operation_id=operation_id, actor=actor, options=options)
     request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
-    return await request.submit(await to_undo(databases, operation_id, request.id), options)
+    return await request.submit(await with_parts(databases, operation_id), options)
 
 
 async def submit_missing(
