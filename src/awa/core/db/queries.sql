@@ -272,6 +272,11 @@ SELECT set_config('awa.omit_large', %(factor)s::int::text, true),
        set_config('search_path', 'pg_catalog, pg_temp', true) AS pinned
 
 
+-- name: one_snapshot
+-- Makes all statements of this transaction see the same jobs. It must be the first statement.
+SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY
+
+
 -- name: unbound
 -- Restores the settings that `bounds` has changed.
 -- params: statement_timeout, work_mem, search_path

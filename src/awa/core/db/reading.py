@@ -62,16 +62,30 @@ PYTHON_FACTOR: Final = 64
 
 
 @asynccontextmanager
+async def snapshot(conn: Connection) -> AsyncIterator[None]:
+    """Begin a read-only transaction whose statements all see the same jobs.
+
+    Otherwise, a job that changes its state between two counts is counted twice, or not at all.
+    Inside another transaction, this is only a savepoint.
+    """
+    is_outermost = not run.in_transaction(conn)
+    async with conn.transaction():
+        if is_outermost:
+            await run.rows(conn, "db/one_snapshot")
+        yield
+
+
+@asynccontextmanager
 async def bounded(
     conn: Connection, what: str, hint: str, *, max_ms: int | None = None
 ) -> AsyncIterator[None]:
-    """Limit each statement of the block to `max_ms` (None: the default).
+    """Read from one snapshot, and limit each statement to `max_ms` (None: the default).
 
     Raises TooSlow with `hint`.
     """
     max_ms = QUERY_MAX_MS if max_ms is None else max_ms
     try:
-        async with conn.transaction():
+        async with snapshot(conn):
             before = await run.row(conn, "db/bounds", {"statement_ms": max_ms})
             yield
             await run.row(conn, "db/unbound", before)

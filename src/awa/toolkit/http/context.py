@@ -17,6 +17,7 @@ from starlette.requests import ClientDisconnect
 
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
+from awa.core.db.reading import snapshot
 from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.json import to_json
@@ -118,7 +119,7 @@ class ServerContext:
         async with (
             self.shares.taking(shares_for(use, actor, pool.max_size)),
             connection(pool, CONNECTION_WAIT_S) as conn,
-            conn.transaction(),
+            snapshot(conn) if read_only else conn.transaction(),
         ):
             await run.row(conn, "http/bound", bounds)
             with masking(Mask.of(self.settings.masked_keys), searchable=is_admin):
@@ -162,7 +163,7 @@ def with_actor(request: Request, reason: str | None) -> str:
 async def reading(
     request: Request, member: ServerContext | None = None, *, search: bool = False
 ) -> AsyncIterator[Connection]:
-    """Begin a transaction in which the database rejects all changes.
+    """Begin a transaction that reads one snapshot, and in which the database rejects all changes.
 
     A `search` evaluates the caller's filter, so fewer of them run at once. Queries of searches and
     of GET requests are cancelled if the client disconnects. Read the body first.
