@@ -101,8 +101,10 @@ async def test_selection_is_described_in_words(console: Visitor, world: World) -
 
 
 async def test_empty_page_of_an_unfinished_search_offers_to_continue(
-    console: Visitor, monkeypatch: pytest.MonkeyPatch
+    console: Visitor, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    await world.enqueue(kind="rare")
+
     async def out_of_time(*_: object, **__: object) -> jobs.Page:
         return jobs.Page([], "further")
 

@@ -79,7 +79,7 @@ class Count:
 
     def words(self) -> str:
         """Format the number: `1,234`, `at least 100,000`, `about 901,000`."""
-        return "about 0" if self == NONE_SAMPLED else f"{_WORDS[self.bound]}{self.rounded:,}"
+        return "few or no" if self == NONE_SAMPLED else f"{_WORDS[self.bound]}{self.rounded:,}"
 
     def json(self) -> dict[str, Any]:
         """Return the number as the API returns it."""

@@ -48,8 +48,11 @@ list_jobs: Final = either(read.list_jobs, _list_jobs)
 
 
 async def counts_by_state(
-    target: Target, given: JobFilter, *, waiting: int | None = None
+    target: Target, given: JobFilter, *, waiting: int | None = None, exact: bool = False
 ) -> dict[str, Count]:
-    """Count the matching jobs by state."""
-    found = await each(target, lambda conn: count.counts_by_state(conn, given, waiting=waiting))
+    """Count the matching jobs by state. With `exact`, only completed jobs are estimated."""
+    at_most = count.ALL_JOBS if exact else count.AT_MOST_JOBS
+    found = await each(
+        target, lambda conn: count.counts_by_state(conn, given, at_most=at_most, waiting=waiting)
+    )
     return totals_by_key(found.values())

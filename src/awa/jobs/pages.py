@@ -10,20 +10,21 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa import batch, callbacks
-from awa.core import formatting, json
+from awa.core import json
 from awa.core.checks import JOB_ID_MAX, PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.nodes import node_of
-from awa.core.formatting import STATES, Count, total
+from awa.core.formatting import Count, total
 from awa.core.masking import Mask
 from awa.core.query import search, search_text, search_words
+from awa.core.query.count import too_few_to_estimate
 from awa.jobs import change as jobs
-from awa.jobs import fleet, read, table, whereabouts
+from awa.jobs import fleet, headings, read, table, whereabouts
 from awa.jobs.suggest import similar_searches
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
-from awa.toolkit.console.context import job_url, jobs_url, new_operation_url
+from awa.toolkit.console.context import job_url, new_operation_url
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
@@ -63,8 +64,7 @@ def read_search(text: str) -> SearchInput:
 
 
 PAGE_ROWS: Final = 50
-# A time computed from an age has microseconds, which the description omits.
-_FRACTION: Final = re.compile(r"\.\d+ UTC")
+_JOB_ID: Final = re.compile(r"[0-9]{1,19}")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -92,12 +92,16 @@ class _Found:
 
 @router.get("/jobs")
 @needs(Right.READ)
-async def jobs_page(request: Request, q: str = "", cursor: str | None = None) -> Response:
-    """Show the list, or the errors of the search."""
+async def jobs_page(
+    request: Request, q: str = "", cursor: str | None = None, exact: str = ""
+) -> Response:
+    """Show the list, or the errors of the search. `exact` counts jobs instead of sampling them."""
     entered = read_search(q)
+    if _JOB_ID.fullmatch(entered.text):
+        return go_to(request, job_url(request, int(entered.text)))
     if entered.search is None:
         return _page(request, entered, _Found(), cursor, status=422)
-    found = await _find(request, entered.search, cursor)
+    found = await _find(request, entered.search, cursor, exact=bool(exact))
     return _page(request, entered, found, cursor, status=503 if found.rows is None else 200)
 
 
@@ -114,7 +118,9 @@ async def change(request: Request, q: str = "", scope: str = "", op_kind: str = 
     return go_to(request, new_operation_url(request, f"id:{','.join(ids)}", op_kind=op_kind))
 
 
-async def _find(request: Request, wanted: search.Search, cursor: str | None) -> _Found:
+async def _find(
+    request: Request, wanted: search.Search, cursor: str | None, *, exact: bool
+) -> _Found:
     page: read.Page | None = None
     by_state: dict[str, Count] | None = None
     slow, similar, sort = None, [], sort_of(request)
@@ -134,7 +140,9 @@ async def _find(request: Request, wanted: search.Search, cursor: str | None) -> 
             slow = refusal
         try:
             waiting = page.waiting if page else None
-            by_state = await fleet.counts_by_state(target, wanted.filter, waiting=waiting)
+            by_state = await fleet.counts_by_state(
+                target, wanted.filter, waiting=waiting, exact=exact
+            )
         except TooSlow as refusal:
             slow = slow or refusal
         if page is None:
@@ -156,67 +164,17 @@ def _page(
         found=found,
         cursor=cursor,
         matching=matching,
-        summary=_summary(wanted, matching, found.error) if wanted else "",
-        all_words=_all_words(matching),
-        tabs=_tabs(request, wanted, found.by_state) if wanted else (),
-        chips=_chips(request, wanted) if wanted else (),
+        too_few=wanted and too_few_to_estimate(found.by_state or {}, wanted.filter.state),
+        summary=headings.summary(wanted, matching, found.error) if wanted else "",
+        all_words=headings.all_words(matching),
+        tabs=headings.tabs(request, wanted, found.by_state) if wanted else (),
+        chips=headings.chips(request, wanted) if wanted else (),
         sentence=search_text.sentence(wanted.filter, found.error) if wanted else "",
         columns=table.columns(wanted.filter.state if wanted else None),
         node_of=node_of,
         why_not=batch.why_not,
         help_words=search_words.WORDS,
     )
-
-
-def _summary(wanted: search.Search, matching: Count | None, error: str | None) -> str:
-    """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
-    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(wanted.filter, error)))
-    many = formatting.counted(matching, "job") if matching else "jobs"
-    if matching and not matching.jobs:
-        many = "jobs" if matching.bound == "at_least" else "no jobs"
-    if many == "1 job":
-        phrases = phrases.replace("that are ", "that is ")
-    if not phrases:
-        many += " in total" if matching else ""
-    return console.sentence(f"{many} {phrases}".strip())
-
-
-def _all_words(matching: Count | None) -> str:
-    if matching is None:
-        return "all jobs that match"
-    if matching.exact:
-        return f"all {formatting.counted(matching, 'job')} that match"
-    return f"all jobs that match ({matching.words()})"
-
-
-def _tabs(
-    request: Request, wanted: search.Search, counts: dict[str, Count] | None
-) -> list[dict[str, Any]]:
-    every = {
-        "label": "All",
-        "href": jobs_url(request, wanted.having("state", None)),
-        "count": total(counts.values()) if counts is not None else None,
-        "current": wanted.filter.state is None,
-    }
-    return [every] + [
-        {
-            "label": state.value.replace("_", " ").capitalize(),
-            "href": jobs_url(
-                request, wanted.having("state", search_words.word("state", state.value))
-            ),
-            "count": counts.get(state.value) if counts is not None else None,
-            "current": wanted.filter.state is state,
-        }
-        for state in STATES
-    ]
-
-
-def _chips(request: Request, wanted: search.Search) -> list[tuple[search.Chip, str]]:
-    return [
-        (chip, jobs_url(request, wanted.without(index)))
-        for index, chip in enumerate(wanted.chips)
-        if chip.name != "state"
-    ]
 
 
 PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))

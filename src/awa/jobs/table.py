@@ -11,7 +11,6 @@ from awa.core.masking import Mask
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import Split, compile_filter
-from awa.core.query.walk import NARROW_HINT
 from awa.jobs.read import Page
 
 # The label of each column, and the SQL that sorts by it.
@@ -34,6 +33,7 @@ COLUMNS: Final = {
     "ended": ("Ended", "j.finalized_at"),
     "duration": ("Duration", "j.finalized_at - j.attempted_at"),
 }
+_IF_SLOW: Final = "choose a state, search for fewer jobs, or search again without sorting"
 _BACKLOG: Final = "awa.available_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint)"
 # For each state, the narrowest source of its jobs, and the columns after the first.
 _STATES: Final = {
@@ -67,7 +67,7 @@ async def sorted_page(
         source=sql.SQL(_STATES[given.state][0]), predicate=predicate.sql, order=sql.SQL(order)
     )
     params = {**Split.of(given).lanes, "skipped": skipped, "max_rows": limit + 1}
-    async with bounded(conn, "sorting these jobs", NARROW_HINT):
+    async with bounded(conn, "sorting these jobs", _IF_SLOW):
         found = await run.rows_of(conn, statement, {**predicate.params, **params})
     rows, following = BY_JOB.page(found, limit, lambda _: skipped + limit)
     return Page([mask.row(row)[0] for row in rows], following)

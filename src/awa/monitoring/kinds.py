@@ -1,6 +1,7 @@
 """The kinds of jobs: their numbers, failure rates and durations."""
 
 from collections import Counter, defaultdict
+from dataclasses import dataclass
 from typing import Any, Final
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
@@ -17,6 +18,15 @@ ELSEWHERE_LOOKED_MAX: Final = 50_000
 QUEUES_MAX: Final = 20
 
 
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """A page of kinds. If their jobs were `sampled`, a rare kind may be missing."""
+
+    rows: list[Row]
+    next_cursor: str | None
+    sampled: bool
+
+
 async def page(
     conn: Connection,
     *,
@@ -29,6 +39,14 @@ async def page(
 
     Includes kinds with a stored job, or with activity in the last hour.
     """
+    found = await listing(conn, limit=limit, cursor=cursor, search=search)
+    return found.rows, found.next_cursor
+
+
+async def listing(
+    conn: Connection, *, limit: int, cursor: str | None, search: str | None
+) -> Listing:
+    """As `page`, with whether kinds may be missing."""
     check_page(limit)
     after = BY_NAME.decode(cursor)
     wanted = (search or "").strip().lower()
@@ -48,7 +66,7 @@ async def page(
         shown, following = BY_NAME.page(names, limit, str)
         latency = await statistics.latencies(conn, "kind", shown) if shown else {}
     rows = [known.row(name) | _done(hour.get(name), latency.get(name)) for name in shown]
-    return rows, following
+    return Listing(rows, following, bool(known.sampled))
 
 
 async def detail(conn: Connection, kind: str) -> Row:
@@ -86,6 +104,8 @@ class _Known:
         self.counts: dict[str, dict[str, int]] = defaultdict(lambda: defaultdict(int))
         self.queues: dict[str, set[str]] = defaultdict(set)
         self.bounds: dict[str, Bound] = {str(state): "exact" for state in STATES}
+        # The groups of each kind, for the states whose jobs were sampled.
+        self.sampled: dict[str, dict[str, list[Row]]] = {}
         for row in waiting:
             self.queues[row["kind"]].add(row["queue"])
             self._add(row["kind"], "available", row, WAITING_LOOKED_MAX)
@@ -101,25 +121,36 @@ class _Known:
         states = [s for s, bound in self.bounds.items() if bound == "at_least" and s != "running"]
         groups = await sample.groups(conn, states, sample.in_queues(None)) if states else []
         self.bounds.update(dict.fromkeys(states, "exact"))
+        inexact = {row["state"] for row in groups if not row["exact"]}
+        self.sampled = {state: defaultdict(list) for state in inexact}
         estimated: Counter[tuple[str, str]] = Counter()
         for row in groups:
             kind, state = row["kind"], row["state"]
             estimated[kind, state] += row["jobs"]
-            self.counts[kind][state] = max(self.counts[kind][state], estimated[kind, state])
             self.queues[kind].add(row["queue"])
-            if not row["exact"]:
-                self.bounds[state] = "about"
+            counted = self.counts[kind][state]
+            if state in inexact:
+                self.sampled[state][kind].append(row)
+            else:
+                self.counts[kind][state] = max(counted, estimated[kind, state])
 
     def row(self, name: str) -> Row:
         """Return the counts of a kind."""
-        counts = self.counts.get(name, {})
         return {
             "kind": name,
-            "counts": {
-                str(state): Count(counts.get(state, 0), self.bounds[state]) for state in STATES
-            },
+            "counts": {str(state): self._count(name, state) for state in STATES},
             "queues": sorted(self.queues.get(name, set()))[:QUEUES_MAX],
         }
+
+    def _count(self, kind: str, state: str) -> Count:
+        counted = self.counts.get(kind, {}).get(state, 0)
+        if state not in self.sampled:
+            return Count(counted, self.bounds[state])
+        if not (groups := self.sampled[state][kind]):
+            return Count(counted, "at_least")
+        found = sample.estimate_of(groups, state, least=counted)
+        # The sample may have missed jobs of this kind in a long lane.
+        return Count(found.jobs, "about") if found.exact else found
 
     def _add(self, kind: str, state: str, row: Row, looked_max: int) -> None:
         self.counts[kind][state] += row["jobs"]

@@ -29,14 +29,15 @@ async def kinds_page(request: Request, search: str = "", cursor: str | None = No
     """Show the kinds. `search` is a part of the name."""
     search = search.strip()
     async with reading(request) as conn:
-        rows, next_cursor = await kinds.page(
+        found = await kinds.listing(
             conn, limit=page_rows(request), cursor=cursor, search=search or None
         )
     return render(
         request,
         "monitoring/kinds.html",
-        rows=rows,
-        next_cursor=next_cursor,
+        rows=found.rows,
+        next_cursor=found.next_cursor,
+        sampled=found.sampled,
         cursor=cursor,
         search_text=search,
         high_failure_share=diagnosis.FAILURE_SHARE,

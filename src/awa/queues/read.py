@@ -288,8 +288,8 @@ async def _by_state(
     groups = await sample.groups(conn, states, sample.in_queues(large)) if large else []
     for name in large:
         for state in states:
-            rows = (row for row in groups if row["queue"] == name and row["state"] == state)
-            found[name][state] = sample.count_of(rows, least=counted[name][state])
+            rows = [row for row in groups if row["queue"] == name and row["state"] == state]
+            found[name][state] = sample.estimate_of(rows, state, least=counted[name][state])
     return found
 
 

@@ -103,6 +103,8 @@ async def _page(
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
                 operation.problems |= _misfit(operation.spec, operation.filter, error)
+    if check is not None and which["which"] is not None:
+        which["which"] = replace(which["which"], eligible=Count(check.count.jobs))
     return render(
         request,
         "batch/new_operation.html",
@@ -161,11 +163,16 @@ def _third_step(
 class MatchCounts:
     """Counts of the matching jobs: those that can be changed, and the rest by state."""
 
-    matched: Count
     eligible: Count
+    ineligible: Count
     rest: Mapping[str, Count]
     states: frozenset[JobState]
     """The states in which some jobs match, or might match."""
+
+    @property
+    def matched(self) -> Count:
+        """The number of all matching jobs."""
+        return self.eligible + self.ineligible
 
     @property
     def alternatives(self) -> list[type[Kind]]:
@@ -241,7 +248,7 @@ async def _count(target: Target, given: JobFilter, eligible: frozenset[str]) -> 
     if _DEAD in eligible and _DEAD not in groups:
         eligible |= {JobState.FAILED}
     return MatchCounts(
-        matched=total(by_state.values()),
+        ineligible=total(count for state, count in groups.items() if state not in eligible),
         eligible=total(count for state, count in groups.items() if state in eligible),
         states=frozenset(state for state, count in by_state.items() if count != ZERO),
         rest={

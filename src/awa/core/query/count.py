@@ -10,7 +10,7 @@ from typing import Any, Final
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import NONE_SAMPLED, STATES, ZERO, Count, total
+from awa.core.formatting import STATES, ZERO, Count, total
 from awa.core.query import sample
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import Split, compile_filter
@@ -20,7 +20,10 @@ from awa.core.states import JobState
 AT_MOST_JOBS: Final = 120_000
 # Lower, because filters on arguments have to parse them.
 AT_MOST_PARSED_JOBS: Final = 20_000
-# A sample with fewer matches is unreliable. The jobs are then counted exactly, unless their number
+# For a user who has asked for exact numbers and is ready to wait.
+ALL_JOBS: Final = 2**62
+ALL_JOBS_MAX_MS: Final = 20_000
+# A sample with fewer matches is imprecise. The jobs are then counted exactly, unless their number
 # exceeds the limit by more than this factor.
 SAMPLE_HITS_MIN: Final = 400
 RECOUNT_FACTOR: Final = 4
@@ -37,7 +40,8 @@ async def counts_by_state(
     `waiting` is the known number of waiting jobs, if a page has just counted them.
     """
     anywhere = given.model_copy(update={"state": None})
-    async with bounded(conn, "this count", NARROW_HINT):
+    max_ms = ALL_JOBS_MAX_MS if at_most == ALL_JOBS else None
+    async with bounded(conn, "this count", NARROW_HINT, max_ms=max_ms):
         if anywhere.matches_nothing():
             return {str(state): ZERO for state in STATES}
         if anywhere.ids is not None:
@@ -49,7 +53,8 @@ async def counts_by_state(
         known = {} if waiting is None else {"available": Count(waiting)}
         counts = merged((known, *(await run_queries(conn, queries)).values()))
         counts = await counting.estimated(conn, counts)
-        if not counting.is_noted:
+        # The statistics can't show that there is exactly no completed job.
+        if not counting.is_noted or not counts["completed"].jobs:
             counts["completed"] = await sample.completed(conn, anywhere)
     return {str(state): counts[str(state)] for state in STATES}
 
@@ -84,7 +89,7 @@ class Counting:
 
     def __init__(self, given: JobFilter, at_most: int = AT_MOST_JOBS) -> None:
         self._given = given
-        is_expensive = given.reads_args
+        is_expensive = given.reads_args and at_most != ALL_JOBS
         self._at_most = min(at_most, AT_MOST_PARSED_JOBS) if is_expensive else at_most
         self._split = Split.of(given)
 
@@ -110,7 +115,7 @@ class Counting:
         better = dict(counts)
         for state in states:
             rows = [row for row in groups if row["state"] == state]
-            better[state] = sample.count_of(rows, least=counts[state].jobs)
+            better[state] = sample.estimate_of(rows, state, least=counts[state].jobs)
             hits = sum(row["hits"] for row in rows)
             if rows and not better[state].exact and hits < SAMPLE_HITS_MIN:
                 population = sum(row["population"] for row in rows)
@@ -125,7 +130,9 @@ class Counting:
             found = (await run_query(conn, thorough.of_state(state)))[state]
             if found.exact:
                 return found
-        return estimate if estimate.jobs else NONE_SAMPLED
+            if estimate.bound == "at_least":
+                return Count(max(estimate.jobs, found.jobs), "at_least")
+        return estimate
 
     def of_state(self, state: str) -> Query[Counts]:
         """Return the query that counts the jobs in a state."""
@@ -190,6 +197,15 @@ class Counting:
             return {state: capped_count(found[column], most) for state, column in columns.items()}
 
         return Query(statement, params, convert)
+
+
+def too_few_to_estimate(counts: Counts, state: str | None = None) -> bool:
+    """Return whether a count (of one state, or any) is a lower bound that `ALL_JOBS` resolves."""
+    return any(
+        found.bound == "at_least" and state in (None, name)
+        for name, found in counts.items()
+        if name not in ("running", "completed")
+    )
 
 
 def merged(parts: Iterable[Counts]) -> Counts:

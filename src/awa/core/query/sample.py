@@ -11,6 +11,10 @@ from awa.core.query.sql import Split
 
 SAMPLE_JOBS: Final = 30_000
 COMPLETED_SAMPLE_JOBS: Final = 5_000
+# Matches come in runs, so an estimate from fewer of them can be wrong by a large factor.
+ESTIMATE_MIN_HITS: Final = 200
+# A few jobs in other states are always read whole, so a sample without them shows there are none.
+_MISSABLE_STATES: Final = ("available", "scheduled", "cancelled")
 DEFERRED_STATES: Final = ("scheduled", "retryable", "waiting_external")
 FINISHED_STATES: Final = ("failed", "cancelled")
 
@@ -43,6 +47,19 @@ def in_queues(queues: Iterable[str] | None) -> JobFilter:
     """Return the filter for any number of existing queues (None: all)."""
     fields: dict[str, Any] = {} if queues is None else {"queues": list(queues)}
     return JobFilter.model_construct(**fields)
+
+
+def estimate_of(rows: Sequence[Row], state: str, *, least: int) -> Count:
+    """Return the sum of some groups, or the jobs that were seen if they are too few to estimate.
+
+    `least` jobs are known to exist.
+    """
+    found = count_of(rows, least=least)
+    hits = sum(row["hits"] for row in rows)
+    has_none = not rows and not least and state not in _MISSABLE_STATES
+    if found.exact or has_none or hits >= ESTIMATE_MIN_HITS:
+        return found
+    return Count(max(hits, least), "at_least")
 
 
 def count_of(rows: Iterable[Row], *, least: int = 0) -> Count:

@@ -206,7 +206,7 @@ RANGE_GROWTH_MAX: Final = 4.0
 NEWEST_FEW_ROWS: Final = 1_000
 # Lower, because filters on arguments have to parse them.
 FEW_PARSED_JOBS: Final = 20_000
-NARROW_HINT: Final = "narrow the filter: give a queue, a state, or an interval of created_at"
+NARROW_HINT: Final = "narrow the filter further, for example by queue, state or priority"
 
 
 class Walk:

@@ -1,0 +1,69 @@
+"""The parts above the console's list of jobs: the summary, the tabs and the conditions."""
+
+import re
+from typing import Any, Final
+
+from fastapi import Request
+
+from awa.core import formatting
+from awa.core.formatting import STATES, Count, total
+from awa.core.query import search, search_text, search_words
+from awa.toolkit.console import render as console
+from awa.toolkit.console.context import jobs_url
+
+# A time computed from an age has microseconds, which the description omits.
+_FRACTION: Final = re.compile(r"\.\d+ UTC")
+
+
+def summary(wanted: search.Search, matching: Count | None, error: str | None) -> str:
+    """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
+    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(wanted.filter, error)))
+    many = formatting.counted(matching, "job") if matching else "jobs"
+    if matching and not matching.jobs:
+        many = "jobs" if matching.bound == "at_least" else "no jobs"
+    if many == "1 job":
+        phrases = phrases.replace("that are ", "that is ")
+    if not phrases:
+        many += " in total" if matching else ""
+    return console.sentence(f"{many} {phrases}".strip())
+
+
+def all_words(matching: Count | None) -> str:
+    """Describe the selection of all matching jobs."""
+    if matching is None or matching == formatting.NONE_SAMPLED:
+        return "all jobs that match"
+    if matching.exact:
+        return f"all {formatting.counted(matching, 'job')} that match"
+    return f"all jobs that match ({matching.words()})"
+
+
+def tabs(
+    request: Request, wanted: search.Search, counts: dict[str, Count] | None
+) -> list[dict[str, Any]]:
+    """Return a tab for all jobs, and one for each state."""
+    every = {
+        "label": "All",
+        "href": jobs_url(request, wanted.having("state", None)),
+        "count": total(counts.values()) if counts is not None else None,
+        "current": wanted.filter.state is None,
+    }
+    return [every] + [
+        {
+            "label": state.value.replace("_", " ").capitalize(),
+            "href": jobs_url(
+                request, wanted.having("state", search_words.word("state", state.value))
+            ),
+            "count": counts.get(state.value) if counts is not None else None,
+            "current": wanted.filter.state is state,
+        }
+        for state in STATES
+    ]
+
+
+def chips(request: Request, wanted: search.Search) -> list[tuple[search.Chip, str]]:
+    """Return each condition with the link that removes it."""
+    return [
+        (chip, jobs_url(request, wanted.without(index)))
+        for index, chip in enumerate(wanted.chips)
+        if chip.name != "state"
+    ]
