@@ -152,3 +152,10 @@ def test_status_has_no_reason_if_the_operation_is_next() -> None:
     assert operation_status(past, now=NOON, led=True).held is None
     stopping = operation(state="cancelling", updated_at=NOON - timedelta(seconds=60))
     assert operation_status(stopping, now=NOON, led=True).held is None
+
+
+@pytest.mark.parametrize(("action", "has_rate"), [("slowed", True), ("held", False)])
+def test_operation_that_the_guard_holds_has_no_rate(action: str, has_rate: bool) -> None:
+    throttle = {"action": action, "reason": "a replica is behind", "since": NOON.isoformat()}
+    status = operation_status(operation(throttle=throttle), now=NOON, led=True)
+    assert (status.rate_per_s is not None, status.seconds_left is not None) == (has_rate, has_rate)

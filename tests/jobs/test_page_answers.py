@@ -261,3 +261,15 @@ async def test_estimates_respect_a_new_rate_limit(console: Visitor, world: World
     assert (await console.get(f"/jobs/{ids[18]}")).says("starts in about 3 min")
     assert (await console.get("/queues/default")).says("starts in about 5 min")
     assert (await console.get("/")).says("the jobs that are due now will have started")
+
+
+async def test_estimate_allows_for_aged_jobs_with_a_lower_priority(
+    console: Visitor, world: World
+) -> None:
+    await world.enqueue(20, priority=2)
+    *_, job_id = await world.enqueue(9, priority=1)
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 2}'""")
+    await record_minute(world, "default", started=12)
+    assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 40 s")
+    await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
+    assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 50 s")

@@ -3,6 +3,15 @@
 from awa.batch.control import update_gauges
 from awa.batch.direct import Bulk, Result
 from awa.batch.operation import throttle_in_words
-from awa.batch.wording import headline, result, why_not
+from awa.batch.wording import headline, reason_in_words, result, why_not
 
-__all__ = ["Bulk", "Result", "headline", "result", "throttle_in_words", "update_gauges", "why_not"]
+__all__ = [
+    "Bulk",
+    "Result",
+    "headline",
+    "reason_in_words",
+    "result",
+    "throttle_in_words",
+    "update_gauges",
+    "why_not",
+]

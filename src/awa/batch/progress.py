@@ -81,7 +81,9 @@ async def read_progress(
     now_s = time.monotonic() if now_s is None else now_s
     done = operation["processed"] + operation["skipped"] + operation["errored"]
     samples = with_sample(before.samples if before else (), (now_s, done), RATE_WINDOW_S)
-    rate = per_second(*samples) if operation["state"] == OperationState.RUNNING else None
+    is_held = operation["held"] or _is_held_by_guard(operation)
+    is_moving = operation["state"] == OperationState.RUNNING and not is_held
+    rate = per_second(*samples) if is_moving else None
     return Progress(operation, events, rate and round(rate, 1), samples)
 
 
@@ -125,7 +127,7 @@ def operation_status(
         return OperationStatus(False, _whole_rate(operation), None, None)
     rate = _present_rate(operation, now) if state is OperationState.RUNNING else None
     pending = operation.get("pending")
-    if hold is not None and hold["held"]:
+    if (hold is not None and hold["held"]) or _is_held_by_guard(operation):
         rate = None  # the past rate says nothing about the future
     left = pending / rate if rate and pending and state is OperationState.RUNNING else None
     held: str | None = None
@@ -161,6 +163,11 @@ def fleet_status(
     )
 
 
+def _is_held_by_guard(operation: Mapping[str, Any]) -> bool:
+    throttle = operation.get("throttle")
+    return throttle is not None and throttle["action"] == "held"
+
+
 def _by_whom(what: str, who: str, why: str | None) -> str:
     return f"{what} {who}: “{why}”" if why else f"{what} {who}."
 
@@ -184,7 +191,7 @@ def _waits_for_turn(ahead: int, side_by_side: int) -> str:
 
 def _held(operation: Mapping[str, Any], state: OperationState, now: datetime) -> str | None:
     if throttle := operation.get("throttle"):
-        return f"{throttle_in_words(throttle)} It returns to full speed by itself."
+        return f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
     wait_until = operation.get("wait_until")
     if wait_until is not None and wait_until > now:
         return _waits(operation)

@@ -19,6 +19,23 @@ from awa.core.states import JobState
 
 Row = Mapping[str, Any]
 
+_REASONS: Final = {
+    "claimed": "already running",
+    "finished": "already finished",
+    "cancelled": "already cancelled",
+    "not_found": "deleted",
+    "noop": "already had these values",
+    "filter_drift": "no longer matched the filter",
+    "unique_conflict": "unique key held by another job",
+    "was_running": "running when it was cancelled",
+    "failed": "failed to change",
+    "moved": "moved or reprioritised since",
+    "changed_since": "run or changed since",
+    "waiting_external": "waiting for a callback",
+    "forgotten": "previous values unknown",
+}
+_FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}
+
 
 def headline(row: Row) -> str:
     """Return "Moving 47,000 jobs to escalations", or "46,988 of 47,000 jobs moved to
@@ -60,7 +77,15 @@ def effects(spec: Kind, jobs: int) -> list[str]:
             "behind existing jobs of the same priority."
         )
     if priority is not None:
-        known.append("Workers run priority 1 first and priority 4 last.")
+        known.append(
+            "Workers run priority 1 first and priority 4 last. Jobs that priority ageing has "
+            "raised still get a fifth of the starts."
+        )
+    if spec.expects_conflicts:
+        known.append(
+            "A job whose unique key another job holds is not changed. The preview includes such "
+            "jobs in its count."
+        )
     if JobState.AVAILABLE in spec.states and JobState.RUNNING not in spec.states:
         known.append("Jobs that a worker claims first are skipped.")
     known.append("Jobs enqueued after the start of the operation are not changed.")
@@ -103,6 +128,22 @@ def selection(row: Row) -> str:
         return json_text(row["filter"])
 
 
+def reason_in_words(reason: str) -> str:
+    """Describe why a job was or wasn't changed."""
+    return _REASONS.get(reason, reason.replace("_", " "))
+
+
+def error_in_words(last_error: str) -> str:
+    """Return the last error of an operation, with words instead of the code of a job's reason."""
+    job, colon, reason = last_error.rpartition(": ")
+    return f"{job}{colon}{_REASONS.get(reason, reason)}"
+
+
+def field_in_words(name: str) -> str:
+    """Return the label of a job's column."""
+    return _FIELDS.get(name, name.replace("_", " ").strip())
+
+
 def old_value(name: str, value: Any) -> str:
     """Format a value that a job had before an operation changed it."""
     if isinstance(value, list):
@@ -127,6 +168,9 @@ TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {
     "selection": selection,
     "json_text": json_text,
     "old_value": old_value,
+    "reason_in_words": reason_in_words,
+    "error_in_words": error_in_words,
+    "field_in_words": field_in_words,
     "phase": phase,
     "pace_of": pace,
     "changes_in_words": changes_in_words,

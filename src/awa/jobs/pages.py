@@ -301,6 +301,7 @@ async def _job_page(
         stack=stack,
         marks=MARKS,
         operation_result=batch.result,
+        reason_in_words=batch.reason_in_words,
         priorities=PRIORITIES,
         last_error=_last_error(job),
         unknown_kind=_unknown_kind(job),

@@ -101,7 +101,8 @@ SELECT a.job_id
 
 -- name: ahead
 -- Returns the number of jobs that workers claim before one in a lane, and of those with its
--- priority. `aged` is true if ageing has raised its lane. No row if it doesn't wait in a lane.
+-- priority. `aged` is true if ageing has raised its lane, and `aged_behind` counts the jobs behind
+-- it in such lanes. No row if it doesn't wait in a lane.
 -- index: those of awa.lane_waiting and awa.job_sample
 -- bound: `sample` rows
 -- params: id, queue, sample
@@ -114,7 +115,11 @@ WITH own AS MATERIALIZED (
      WHERE j.priority <> (SELECT priority FROM own) OR j.lane_seq < (SELECT lane_seq FROM own)
      GROUP BY j.lane_id
 )
-SELECT o.effective_priority < o.priority AS aged, k.*
+SELECT o.effective_priority < o.priority AS aged, k.*,
+       (SELECT coalesce(sum(b.jobs), 0) FROM lanes b JOIN awa.lanes l ON l.lane_id = b.lane_id
+         WHERE l.effective_priority < l.priority
+           AND (l.effective_priority, l.priority) > (o.effective_priority, o.priority))
+           AS aged_behind
   FROM own o CROSS JOIN LATERAL (
        SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(bool_and(k.exact), true) AS exact,
               coalesce(sum(k.jobs) FILTER (WHERE l.priority = o.priority), 0) AS peers

@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
+from awa import batch
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
 from awa.core.formatting import with_login
@@ -37,10 +38,9 @@ _LEFT: Final[Mapping[str, tuple[str, str]]] = {
     "scheduled": ("rescheduled", "Scheduled for later"),
 }
 _ITEM_TEXTS: Final[Mapping[str, str]] = {
-    "processed": "Changed by an operation",
     "skipped": "Skipped by an operation",
-    "errored": "An operation could not change the job",
-    "pending": "Included in an operation that will change it",
+    "errored": "Not changed, because of an error, by an operation",
+    "pending": "Will be changed by an operation",
 }
 
 # The symbols of timeline entries.
@@ -172,8 +172,12 @@ def _old_errors(job: Row, errors: Mapping[Any, Any], seen: set[Any]) -> Iterator
 
 def _of_operations(operations: Sequence[Row]) -> Iterator[dict[str, Any]]:
     for operation in operations:
-        why = operation["error"] or operation["item_reason"]
-        text = f"{_ITEM_TEXTS[operation['outcome']]} ({operation['op_kind']})"
+        why = operation["error"] or batch.reason_in_words(operation["item_reason"] or "")
+        if operation["outcome"] == "processed":
+            result = batch.result(operation["op_kind"], operation["spec"])
+            text = f"{result[:1].upper()}{result[1:]} by an operation"
+        else:
+            text = _ITEM_TEXTS[operation["outcome"]]
         text += f" that {with_login(operation['submitted_by'], operation['login'])} submitted"
         yield _event(
             operation["processed_at"] or operation["submitted_at"],

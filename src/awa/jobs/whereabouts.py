@@ -23,7 +23,7 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
         return None
     ahead = starts_in_s = None
     holders: list[Row] = []
-    overtakes = False
+    overtakes = is_overtaken = False
     if job["state"] == "available":
         params = {"id": job["id"], "queue": job["queue"], "sample": sample.SAMPLE_JOBS}
         async with bounded(conn, "counting the jobs ahead", "try again in a moment"):
@@ -32,16 +32,27 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
                 params = {"id": job["id"], "limit": HOLDERS_MAX_JOBS}
                 holders = await run.rows(conn, "jobs/key_holders", params)
     if ahead and queue["expected_per_s"] and queue["workers"] and not queue["paused"]:
-        claims = min(ahead["jobs"], ahead["peers"] / AGED_SHARE) if ahead["aged"] else ahead["jobs"]
+        claims = _starts_before(ahead)
         starts_in_s = claims / queue["expected_per_s"]
-        overtakes = claims < ahead["jobs"]
+        overtakes, is_overtaken = claims < ahead["jobs"], claims > ahead["jobs"]
+        if overtakes:
+            ahead = {"jobs": round(claims), "exact": False}
     return {
         "queue": queue,
         "ahead": ahead and sample.count_of([ahead]),
         "starts_in_s": starts_in_s,
         "overtakes": overtakes,
+        "is_overtaken": is_overtaken,
         "holders": [row["job_id"] for row in holders],
     }
+
+
+def _starts_before(ahead: Row) -> float:
+    """Return how many jobs start first, given that aged lanes get a share of each claim."""
+    jobs = float(ahead["jobs"])
+    if ahead["aged"]:
+        return min(jobs, float(ahead["peers"]) / AGED_SHARE)
+    return min(jobs + float(ahead["aged_behind"]), jobs / (1 - AGED_SHARE))
 
 
 async def request_stack(conn: Connection, job_id: int) -> None:

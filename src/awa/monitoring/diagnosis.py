@@ -247,13 +247,15 @@ def _failures(recent: Mapping[str, Row]) -> Iterator[Finding]:
             shares[name] = f"{failed:,} of {ended:,} in {name} ({failed / ended:.0%})"
     if names := tuple(shares):
         where = f"queue {names[0]}" if len(names) == 1 else f"{len(names)} queues"
+        worst = recent[names[0]]
+        state = "retryable" if worst["retried"] > worst["failed"] else "failed"
         yield Finding(
             "many_failures",
             Severity.WARNING,
             f"Many attempts fail in {where}",
             f"Failed in the last {format_span(FAILURE_WINDOW_S)}: {some(list(shares.values()))}.",
             "Read the errors, and consider pausing the queue until their cause is fixed.",
-            "awa job list --state retryable",
+            f"awa job list --state {state}",
             page="queues",
             queues=names[:NAMES_MAX],
         )

@@ -126,7 +126,7 @@ SELECT a.pid, a.state, a.application_name AS application, a.xact_start IS NOT NU
 SELECT o.id, o.op_kind, o.state, o.filter, o.spec, o.total_matched, o.processed, o.skipped,
        o.errored,
        o.total_matched - o.processed - o.skipped - o.errored AS pending, o.submitted_by,
-       o.submitted_at, o.reason, o.started_at, o.paused_from, o.paused_by
+       o.submitted_at, o.reason, o.started_at, o.paused_from, o.paused_by, o.throttle
   FROM awa.batch_operations o
  WHERE o.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
  ORDER BY o.priority, o.submitted_at, o.id

@@ -111,6 +111,8 @@ WRONG: list[tuple[str, str, str | None]] = [
     ("status:running", "status:running", "state:running"),
     ("xyzzy:1", "xyzzy:1", "tag:xyzzy:1"),
     ("-acme", "-acme", "-tag:acme"),
+    ("$.amount > 100", "$.amount > 100", 'match:"$.amount > 100"'),
+    ("$.amount>100", "$.amount>100", "match:$.amount>100"),
     ("ended:>25:00", "ended:>25:00", None),
     ("match:$.*>1", "match:$.*>1", None),
     ('"timed out"', '"timed out"', 'error:"timed out"'),

@@ -184,7 +184,13 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "title": wording.headline(found),
         "deletes": found["op_kind"] in KINDS and not KINDS[found["op_kind"]].undoable,
         "why_not_undoable": why_not_undoable(found, found["undos"]),
+        "redone": {undo["id"]: await _redone(target, undo["id"]) for undo in found["undos"]},
     }
+
+
+async def _redone(target: Target, undo_id: str) -> int:
+    """Return for how many jobs an undo was itself undone."""
+    return sum(one["processed"] for one in (await service.get(target, undo_id))["undos"])
 
 
 async def _since(conn: Connection, operation: dict[str, Any]) -> dict[str, Any]:

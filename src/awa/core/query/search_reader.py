@@ -76,6 +76,9 @@ def _word(text: str, start: int) -> SearchTerm:
     end = _end_of_word(text, start)
     written = text[start:end]
     if named is None:
+        if written.startswith("$.") and (rest := _PATH_REST.match(text, end)):
+            meant = f"match:{quoted(text[start : rest.end()])}"
+            raise Unreadable(rest.end(), f"to compare arguments, write {meant[:100]}", meant)
         if written.isdecimal() or written.startswith("-") or _NOT_FREE_TEXT.search(written):
             raise _without_name(written, end)
         return SearchTerm(start, end, written, BY_NAME["text"], values=(Value(written),))
@@ -140,10 +143,15 @@ def _without_name(written: str, end: int) -> Unreadable:
             f"error:{written}" if len(written) > 2 and written.endswith('"') else None,
         )
     meant = written.strip("-:")
+    if written.startswith("$."):
+        return Unreadable(end, f"to compare arguments, write match:{shown}", f"match:{written}")
+    if meant and written.startswith("-"):
+        message = f"{shown!r} needs a field; to exclude a tag, write -tag:{shown.lstrip('-')}"
+        return Unreadable(end, message, f"-tag:{quoted(meant)}")
     return Unreadable(
         end,
         f"{shown!r} needs a field; write queue:{shown}, kind:{shown} or tag:{shown}",
-        f"{'-' if written.startswith('-') else ''}tag:{quoted(meant)}" if meant else None,
+        f"tag:{quoted(meant)}" if meant else None,
     )
 
 
