@@ -546,6 +546,7 @@ CREATE TABLE awa.activity_state (
     until timestamp with time zone,
     last_position bigint,
     blocks bigint[] DEFAULT '{}'::bigint[] NOT NULL,
+    seen pg_snapshot,
     CONSTRAINT activity_state_one_check CHECK (one)
 )
 WITH (fillfactor='50');

@@ -256,3 +256,21 @@ async def test_due_jobs_count_as_arrivals_and_reprioritised_ones_do_not(
     await world.move(ids[1:], priority=1)
     await beat()
     assert (await sums(world, "queue"))["a"]["arrived"] == 6
+
+
+@pytest.mark.parametrize("others", [0, 1, 3])
+async def test_jobs_of_a_long_transaction_are_counted_once_when_it_commits(
+    world: World, beat: StatisticsDuty, connect: Any, monkeypatch: pytest.MonkeyPatch, others: int
+) -> None:
+    monkeypatch.setattr(statistics_duty, "RECENT_TRANSACTIONS", 5)
+    await world.enqueue(1, "late")
+    producer = World(await connect(), world.runtime_id)
+    async with producer.conn.transaction():
+        await producer.enqueue(6, "late")
+        for _ in range(others):
+            await world.enqueue(2, "late")
+            await beat()
+        await beat()
+    await beat()
+    await beat()
+    assert (await sums(world, "queue"))["late"]["arrived"] == 7 + 2 * others

@@ -19,21 +19,45 @@ SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
 
 
 -- name: activity_arrived
--- Returns the number of jobs that entered lanes since a position, by queue.
--- index: ready_entries (lane_id, lane_seq)
--- bound: the jobs that arrived since; one probe per lane and partition
--- params: after_position, upto_position
+-- Returns by queue the number of jobs that entered lanes since a position, or that have an earlier
+-- position and were committed after the snapshot `seen`. Each row has this statement's snapshot.
+-- index: ready_entries (lane_id, lane_seq) and (lane_id, txid, lane_seq)
+-- bound: the jobs that arrived since, and those of `recent` earlier transactions; two probes per
+--        lane and partition, and one more for each older transaction that has ended since
+-- params: after_position, upto_position, seen (null: unknown), recent
 -- Counts new jobs, and those that have just become due or been admitted by their concurrency key.
 -- Jobs that an operator moves are left out, because they say nothing about the rate to expect.
-SELECT l.queue, sum(k.jobs)::bigint AS jobs
+WITH unseen AS MATERIALIZED (
+    SELECT x AS txid, x::text::bigint + %(recent)s >= pg_snapshot_xmax(s)::text::bigint AS is_recent
+      FROM CAST(%(seen)s::text AS pg_snapshot) s, pg_snapshot_xip(s) x
+     WHERE pg_visible_in_snapshot(x, pg_current_snapshot())
+), spans AS MATERIALIZED (
+    SELECT coalesce(min(u.txid), pg_snapshot_xmax(%(seen)s::text::pg_snapshot)) AS first,
+           pg_snapshot_xmax(pg_current_snapshot()) AS last
+      FROM unseen u WHERE u.is_recent
+    UNION ALL
+    SELECT u.txid, u.txid FROM unseen u WHERE NOT u.is_recent
+)
+SELECT l.queue, sum(k.jobs)::bigint AS jobs, pg_current_snapshot()::text AS seen
   FROM awa.lanes l
- CROSS JOIN LATERAL (SELECT count(*) AS jobs
-                       FROM (SELECT FROM awa.ready_entries r
-                              WHERE r.lane_id = l.lane_id AND r.lane_seq > %(after_position)s
-                                AND r.lane_seq <= %(upto_position)s
-                                AND (r.lane_seq = r.job_id OR r.concurrency_key IS NOT NULL
-                                     OR r.run_at > r.ready_at - interval '1 minute')
-                             OFFSET 0) r) k
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS jobs
+         FROM ((SELECT r.lane_seq, r.job_id, r.concurrency_key, r.run_at, r.ready_at
+                  FROM awa.ready_entries r
+                 WHERE r.lane_id = l.lane_id AND r.lane_seq > %(after_position)s
+                   AND r.lane_seq <= %(upto_position)s OFFSET 0)
+               UNION ALL
+               SELECT r.* FROM spans s CROSS JOIN LATERAL (
+                      SELECT e.lane_seq, e.job_id, e.concurrency_key, e.run_at, e.ready_at
+                        FROM awa.ready_entries e
+                       WHERE e.lane_id = l.lane_id AND e.txid BETWEEN s.first AND s.last
+                         AND e.lane_seq <= %(after_position)s
+                         AND NOT pg_visible_in_snapshot(e.txid, %(seen)s::text::pg_snapshot)
+                       -- The order keeps the planner from reading the whole lane by position.
+                       ORDER BY e.txid OFFSET 0) r
+                WHERE r.lane_seq >= (SELECT g.trusted_from FROM awa.ring g)) r
+        WHERE r.lane_seq = r.job_id OR r.concurrency_key IS NOT NULL
+           OR r.run_at > r.ready_at - interval '1 minute') k
  GROUP BY l.queue
 HAVING sum(k.jobs) > 0
 
@@ -43,7 +67,8 @@ HAVING sum(k.jobs) > 0
 -- bound: one row, and the length of one table per slot
 -- params: lag_s (attempts that ended less than this ago may not be committed yet), now (null: the
 --         database's clock)
-SELECT s.until AS since, s.last_position, s.blocks,
+SELECT s.until AS since, s.last_position, s.blocks, s.seen::text AS last_seen,
+       pg_current_snapshot()::text AS seen,
        coalesce(%(now)s::timestamptz, clock_timestamp()) - make_interval(secs => %(lag_s)s)
            AS until,
        (SELECT CASE WHEN p.is_called THEN p.last_value ELSE 0 END
@@ -57,14 +82,14 @@ SELECT s.until AS since, s.last_position, s.blocks,
 -- the future, which were stored before the clock was set back.
 -- index: activity (at)
 -- bound: the statistics that have expired since the last run
--- params: until, last_position, blocks, keep_s
+-- params: until, last_position, seen, blocks, keep_s
 WITH old AS (
     DELETE FROM awa.activity a
         WHERE a.at < %(until)s::timestamptz - make_interval(secs => %(keep_s)s)
            OR a.at > %(until)s::timestamptz + interval '1 minute'
 )
 UPDATE awa.activity_state s SET until = %(until)s, last_position = %(last_position)s,
-    blocks = %(blocks)s WHERE s.one
+    seen = %(seen)s::text::pg_snapshot, blocks = %(blocks)s WHERE s.one
 
 
 -- name: activity_forget_slots

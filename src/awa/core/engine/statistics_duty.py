@@ -2,8 +2,8 @@
 
 An index by time would slow down every job. Instead, the leader reads what is new: claims by their
 runtime, and ends from the last pages of their tables. Totals are complete. Kinds and times come
-from a sample and are scaled. Anything that becomes visible more than `LAG_S` after it happened is
-missing, so the figures are approximate.
+from a sample and are scaled. New jobs count when their transaction commits. A claim or an end that
+becomes visible more than `LAG_S` after it happened is missing, so the figures are approximate.
 """
 
 from collections import defaultdict
@@ -31,6 +31,9 @@ SAMPLE_CLAIMS: Final = 300
 # The first run finds everything that ever happened.
 FIRST_SAMPLE_CLAIMS: Final = 3_000
 SAMPLE_JOBS: Final = 10
+# Jobs committed late are found in one range of this many transaction ids. Older transactions are
+# looked up one by one.
+RECENT_TRANSACTIONS: Final = 1_000
 # Queues and kinds with statistics of their own. The others share a row without a name.
 NAMES_MAX: Final = 100
 CLOCK_STEP_MIN: Final = timedelta(minutes=1)
@@ -72,7 +75,7 @@ async def run_once(conn: Connection, now: datetime | None = None) -> int:
     if 0 < seconds <= GAP_MAX_S:
         await _note(conn, notes, state, seconds)
     end = {"last_position": state["position"], "blocks": state["lengths"], "keep_s": KEEP_S}
-    await run.rows(conn, "engine/activity_end", {"until": until, **end})
+    await run.rows(conn, "engine/activity_end", {"until": until, "seen": state["seen"], **end})
     return notes.all.ended
 
 
@@ -109,7 +112,11 @@ async def _note(conn: Connection, notes: "Notes", state: Row, seconds: float) ->
     started = await run.rows(conn, "awa.activity_started", {**interval, **sample})
     notes.started(scaled(started))
     positions = {"after_position": state["last_position"], "upto_position": state["position"]}
-    notes.arrived(await run.rows(conn, "engine/activity_arrived", positions))
+    late = {"seen": state["last_seen"], "recent": RECENT_TRANSACTIONS}
+    arrived = await run.rows(conn, "engine/activity_arrived", {**positions, **late})
+    notes.arrived(arrived)
+    if arrived:  # these may include jobs that were committed after the run began
+        state["seen"] = arrived[0]["seen"]
     params = {"at": state["until"], "seconds": seconds, "notes": Jsonb(notes.json())}
     await run.rows(conn, "engine/activity_note", params)
 
