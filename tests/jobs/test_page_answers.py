@@ -273,3 +273,17 @@ async def test_estimate_allows_for_aged_jobs_with_a_lower_priority(
     assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 40 s")
     await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
     assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 50 s")
+
+
+async def test_jobs_that_wait_for_their_key_are_not_ahead_of_a_new_job(
+    console: Visitor, world: World
+) -> None:
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 4}'""")
+    await world.enqueue(30, concurrency_key="acme", concurrency_limit=1)
+    assert len(await world.claim()) == 1
+    await record_minute(world, "default", started=2)
+    assert not (await console.get("/queues/default")).says("A new job starts")
+    await world.enqueue(4)
+    page = await console.get("/queues/default")
+    assert page.says("A new job starts in about 2 min")
+    assert page.says("It has 4 jobs ahead")

@@ -109,9 +109,14 @@ async def _queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
     series = charts.since_known(queue["series"], "completed_per_s")
+    due = queue["depth"]["available"]
+    # A new job passes those that wait for their concurrency key.
+    ahead = Count(due.jobs - queue["waiting_for_key"].jobs, due.bound)
     return render(
         request,
         "queues/queue.html",
+        ahead=ahead,
+        new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
         queue=queue,
         depth=queue["depth"],
         waiting=total(queue["depth"][state] for state in WAITING),
