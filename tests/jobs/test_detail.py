@@ -94,7 +94,7 @@ async def test_history_shows_the_operations_that_included_the_job(world: World) 
     event = next(e for e in found["events"] if e["what"] == "operation")
     assert found["operations"][0]["submitted_by"] in event["text"]
     assert event["operation_id"] == operation["id"]
-    assert ("move_queue" in event["text"], "claimed" in event["text"]) == (True, True)
+    assert event["text"].endswith(": already running")
 
 
 async def test_job_detail_hides_secrets_unless_requested(world: World) -> None:
