@@ -6,6 +6,7 @@ import httpx
 import pytest
 from psycopg import AsyncConnection
 
+from awa.core.engine import statistics_duty
 from awa.core.query import walk
 from awa.core.query.filter import JobFilter
 from awa.core.settings import Settings
@@ -87,7 +88,10 @@ async def test_counts_state_whether_they_are_exact(api: httpx.AsyncClient, world
     await world.enqueue(3, "email")
     counts = (await api.get("/api/jobs/counts", params={"queue": "email"})).json()
     assert counts["available"] == {"jobs": 3, "exact": True, "bound": "exact"}
-    assert counts["completed"] == {"jobs": 0, "exact": False, "bound": "about"}
+    await world.finish(await world.claim(1, "email"))
+    await statistics_duty.run_once(world.conn, await world.now(later_s=60))
+    counts = (await api.get("/api/jobs/counts", params={"queue": "email"})).json()
+    assert counts["completed"] == {"jobs": 1, "exact": False, "bound": "about"}
 
 
 async def test_job_has_a_history_and_an_etag(api: httpx.AsyncClient, world: World) -> None:

@@ -1,6 +1,7 @@
 """The kinds of jobs: their numbers, failure rates and durations."""
 
 from collections import Counter, defaultdict
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -106,6 +107,7 @@ class _Known:
         self.bounds: dict[str, Bound] = {str(state): "exact" for state in STATES}
         # The groups of each kind, for the states whose jobs were sampled.
         self.sampled: dict[str, dict[str, list[Row]]] = {}
+        self.lanes: Mapping[int, int] = {}
         for row in waiting:
             self.queues[row["kind"]].add(row["queue"])
             self._add(row["kind"], "available", row, WAITING_LOOKED_MAX)
@@ -121,6 +123,7 @@ class _Known:
         states = [s for s, bound in self.bounds.items() if bound == "at_least" and s != "running"]
         groups = await sample.groups(conn, states, sample.in_queues(None)) if states else []
         self.bounds.update(dict.fromkeys(states, "exact"))
+        self.lanes = sample.long_lanes(groups)
         inexact = {row["state"] for row in groups if not row["exact"]}
         self.sampled = {state: defaultdict(list) for state in inexact}
         estimated: Counter[tuple[str, str]] = Counter()
@@ -148,7 +151,7 @@ class _Known:
             return Count(counted, self.bounds[state])
         if not (groups := self.sampled[state][kind]):
             return Count(counted, "at_least")
-        found = sample.estimate_of(groups, state, least=counted)
+        found = sample.estimate_of(groups, state, least=counted, lanes=self.lanes)
         # The sample may have missed jobs of this kind in a long lane.
         return Count(found.jobs, "about") if found.exact else found
 

@@ -23,9 +23,8 @@ AT_MOST_PARSED_JOBS: Final = 20_000
 # For a user who has asked for exact numbers and is ready to wait.
 ALL_JOBS: Final = 2**62
 ALL_JOBS_MAX_MS: Final = 20_000
-# A sample with fewer matches is imprecise. The jobs are then counted exactly, unless their number
-# exceeds the limit by more than this factor.
-SAMPLE_HITS_MIN: Final = 400
+# If a sample has too few matches, the jobs are counted exactly, unless their number exceeds the
+# limit by more than this factor.
 RECOUNT_FACTOR: Final = 4
 _KEPT_BY_NAME: Final = {"queue": "queue", "queues": "queue", "kind": "kind", "kinds": "kind"}
 
@@ -116,13 +115,12 @@ class Counting:
         for state in states:
             rows = [row for row in groups if row["state"] == state]
             better[state] = sample.estimate_of(rows, state, least=counts[state].jobs)
-            hits = sum(row["hits"] for row in rows)
-            if rows and not better[state].exact and hits < SAMPLE_HITS_MIN:
+            if rows and better[state].bound == "at_least":
                 population = sum(row["population"] for row in rows)
                 better[state] = await self._rare(conn, state, better[state], population)
         return better
 
-    async def _rare(self, conn: Connection, state: str, estimate: Count, population: int) -> Count:
+    async def _rare(self, conn: Connection, state: str, seen: Count, population: int) -> Count:
         """Count exactly if the sample has too few matches and there aren't too many jobs."""
         thorough = Counting(self._given)
         thorough._at_most = self._at_most * RECOUNT_FACTOR
@@ -130,9 +128,8 @@ class Counting:
             found = (await run_query(conn, thorough.of_state(state)))[state]
             if found.exact:
                 return found
-            if estimate.bound == "at_least":
-                return Count(max(estimate.jobs, found.jobs), "at_least")
-        return estimate
+            return Count(max(seen.jobs, found.jobs), "at_least")
+        return seen
 
     def of_state(self, state: str) -> Query[Counts]:
         """Return the query that counts the jobs in a state."""

@@ -1,6 +1,7 @@
 """Estimate numbers of jobs from a sample, where counting them would take too long."""
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from awa.core.db import run
@@ -12,7 +13,7 @@ from awa.core.query.sql import Split
 SAMPLE_JOBS: Final = 30_000
 COMPLETED_SAMPLE_JOBS: Final = 5_000
 # Matches come in runs, so an estimate from fewer of them can be wrong by a large factor.
-ESTIMATE_MIN_HITS: Final = 200
+ESTIMATE_MIN_HITS: Final = 400
 # A few jobs in other states are always read whole, so a sample without them shows there are none.
 _MISSABLE_STATES: Final = ("available", "scheduled", "cancelled")
 DEFERRED_STATES: Final = ("scheduled", "retryable", "waiting_external")
@@ -49,17 +50,33 @@ def in_queues(queues: Iterable[str] | None) -> JobFilter:
     return JobFilter.model_construct(**fields)
 
 
-def estimate_of(rows: Sequence[Row], state: str, *, least: int) -> Count:
+def estimate_of(
+    rows: Sequence[Row], state: str, *, least: int, lanes: Mapping[int, int] | None = None
+) -> Count:
     """Return the sum of some groups, or the jobs that were seen if they are too few to estimate.
 
-    `least` jobs are known to exist.
+    `least` jobs are known to exist. `lanes` is from `long_lanes`, if `rows` aren't all groups.
     """
     found = count_of(rows, least=least)
     hits = sum(row["hits"] for row in rows)
     has_none = not rows and not least and state not in _MISSABLE_STATES
-    if found.exact or has_none or hits >= ESTIMATE_MIN_HITS:
+    # Many long lanes share the sample, but a few rows are enough if most jobs of a lane match.
+    lanes = long_lanes(rows) if lanes is None else lanes
+    matching = [row for row in rows if row["hits"] and row["lane_id"] in lanes]
+    around = sum(lanes[lane] for lane in {row["lane_id"] for row in matching})
+    fills_lanes = 2 * sum(row["jobs"] for row in matching) > around
+    if found.exact or has_none or fills_lanes or hits >= ESTIMATE_MIN_HITS:
         return found
     return Count(max(hits, least), "at_least")
+
+
+def long_lanes(rows: Iterable[Row]) -> Mapping[int, int]:
+    """Return the estimated number of jobs in each lane that wasn't read whole."""
+    jobs: Counter[int] = Counter()
+    for row in rows:
+        if row["lane_id"] is not None and not row["exact"]:
+            jobs[row["lane_id"]] += row["population"]
+    return jobs
 
 
 def count_of(rows: Iterable[Row], *, least: int = 0) -> Count:
