@@ -161,9 +161,15 @@ LINES: tuple[Line, ...] = (
     ),
     Line("move-chunk", "move", "duration of its chunks, 99th percentile", (at_most(100, "ms"),)),
     Line(
+        "move-pickup-p50",
+        "move",
+        "pickup latency of another queue meanwhile, median",
+        (at_most(2, of="without the operation"),),
+    ),
+    Line(
         "move-pickup",
         "move",
-        "pickup latency of another queue meanwhile, 99th percentile",
+        "the same, 99th percentile",
         (at_most(2, of="without the operation"),),
     ),
     Line(

@@ -39,9 +39,9 @@ class UnderLoad:
     speed.
     """
 
-    alone_ms: float
-    scanning_ms: float
-    moving_ms: float
+    alone_ms: list[float]
+    scanning_ms: list[float]
+    moving_ms: list[float]
     rows_a_second: float
     longest_pause_ms: float
 
@@ -56,7 +56,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
     turns = [(_move(arena, million), _update_rate(arena, million)) for _ in range(arena.rounds)]
     large = median([moved.rows_a_second for moved, _ in turns])
     plain = median([rows_a_second for _, rows_a_second in turns])
-    loaded = _under_load(arena, million)
+    loaded = [_under_load(arena, million) for _ in range(arena.rounds)]
     by_size = f"{few:,}: {small:,.0f}, {many:,}: {middle.rows_a_second:,.0f} rows/s"
     chunks = [ms for moved, _ in turns for ms in moved.chunks_ms]
     spread = f"median {median(chunks):.0f}, longest {max(chunks):.0f} ms, {len(chunks)} chunks"
@@ -64,15 +64,22 @@ def measure(arena: Arena) -> dict[str, Figure]:
         "move-rate": Figure(large, "rows/s", plain, by_size),
         "move-flat": Figure(large, "rows/s", small),
         "move-chunk": Figure(percentile(chunks, 0.99), "ms", note=spread),
-        "move-pickup": Figure(
-            max(loaded.scanning_ms, loaded.moving_ms),
-            "ms",
-            loaded.alone_ms,
-            f"{loaded.scanning_ms:.1f} during the scan, {loaded.moving_ms:.1f} during the chunks",
+        "move-pickup-p50": _latency(loaded, 0.5),
+        "move-pickup": _latency(loaded, 0.99),
+        "move-pause": Figure(max(one.longest_pause_ms for one in loaded), "ms"),
+        "move-awa-pg": Figure(
+            median([one.rows_a_second for one in loaded]), "rows/s", _peer_rate(arena)
         ),
-        "move-pause": Figure(loaded.longest_pause_ms, "ms"),
-        "move-awa-pg": Figure(loaded.rows_a_second, "rows/s", _peer_rate(arena)),
     }
+
+
+def _latency(rounds: list[UnderLoad], share: float) -> Figure:
+    """Return a percentile of the pickups during the scan or the changes, whichever is worse."""
+    alone = median([percentile(one.alone_ms, share) for one in rounds])
+    scanning = median([percentile(one.scanning_ms, share) for one in rounds])
+    moving = median([percentile(one.moving_ms, share) for one in rounds])
+    note = f"{scanning:.1f} during the scan, {moving:.1f} during the chunks"
+    return Figure(max(scanning, moving), "ms", alone, note)
 
 
 def _move(arena: Arena, jobs: int) -> Moved:
@@ -87,25 +94,24 @@ def _move(arena: Arena, jobs: int) -> Moved:
 
 
 def _under_load(arena: Arena, jobs: int) -> UnderLoad:
-    """Measure pickups of another queue alone, during the scan, and during the changes. The worse of
-    the last two counts.
-    """
+    """Measure pickups of another queue alone, during the scan, and during the changes."""
     count = arena.scaled(1_000, 40) + WARM_UP_JOBS
     with arena.fresh(AWA) as url:
         _load(arena, url, jobs)
         with running(AWA, "maintain", url) as leader:
             leader.event("ready")
-            alone = percentile(_pickups(url, count), 0.99)
+            alone = _pickups(url, count)
             with running(AWA, "move", url) as operation:
                 operation.event("submitted")
-                scanning = percentile(_pickups(url, count // 2 + WARM_UP_JOBS), 0.99)
+                scanning = _pickups(url, count // 2 + WARM_UP_JOBS)
                 _wait_until_it_moves(arena, url)
                 began_s, before = time.monotonic(), arena.value(url, "items_processed")
-                changing = percentile(_pickups(url, count), 0.99)
+                changing = _pickups(url, count)
                 moved = arena.value(url, "items_processed") - before
                 seconds = time.monotonic() - began_s
             ends_s = leader.finish()["ends_s"]
-    arena.say(f"pickup p99 alone {alone:.1f}, scanning {scanning:.1f}, moving {changing:.1f} ms")
+    p99 = [percentile(waits, 0.99) for waits in (alone, scanning, changing)]
+    arena.say("pickup p99 alone {:.1f}, scanning {:.1f}, moving {:.1f} ms".format(*p99))
     return UnderLoad(
         alone,
         scanning,

@@ -64,7 +64,11 @@ async def test_operation_is_held_until_the_replica_has_caught_up(
     assert slowed == held | {"action": "slowed", "since": slowed["since"]}
     assert slowed["since"] != held["since"]
     assert await runner.step()
-    assert [await checked(conn, guard) and guard.rest for _ in range(3)] == [0.5, 0.25, None]
+    rests = [guard.rest]
+    while await checked(conn, guard):
+        rests.append(guard.rest)
+    assert rests == sorted(set(rests), reverse=True)
+    assert (len(rests), guard.rest) == (10, 0)
     assert [record.levelname for record in caplog.records] == ["WARNING", "WARNING", "INFO"]
     assert held["reason"] in caplog.text
 
@@ -127,10 +131,13 @@ async def test_runner_rests_while_the_server_writes_too_much(
 @pytest.mark.parametrize(
     ("queue", "usual_s", "now_s", "slowed"),
     [
-        ("mail", 0, 9_000, True),
-        ("mail", 500, 600, False),
-        ("mail", 2_000, 9_000, False),  # it had a backlog
-        ("target", 0, 9_000, False),
+        ("mail", [0] * 10, [9_000] * 10, True),
+        ("mail", [500] * 10, [600] * 10, False),
+        ("mail", [2_000] * 10, [9_000] * 10, False),  # it had a backlog
+        ("target", [0] * 10, [9_000] * 10, False),
+        ("mail", [100] * 100, [100] * 97 + [900] * 3, True),
+        ("mail", [100] * 100, [100] * 99 + [900], False),
+        ("mail", [100] * 97 + [800] * 3, [100] * 97 + [900] * 3, False),
     ],
 )
 async def test_operation_slows_down_if_other_queues_wait_twice_as_long(
@@ -139,21 +146,22 @@ async def test_operation_slows_down_if_other_queues_wait_twice_as_long(
     monkeypatch: pytest.MonkeyPatch,
     *,
     queue: str,
-    usual_s: int,
-    now_s: int,
+    usual_s: list[int],
+    now_s: list[int],
     slowed: bool,
 ) -> None:
-    for name in ("RECENT_CLAIMS_S", "USUAL_CLAIMS_S", "BACKLOG_MS"):
+    for name in ("USUAL_CLAIMS_S", "BACKLOG_MS"):
         monkeypatch.setattr(dispatch_guard, name, 1_000 * getattr(dispatch_guard, name))
+    monkeypatch.setattr(dispatch_guard, "RECENT_CLAIMS_S", 1_000.0)
     runtime = await a_runtime(conn)
 
-    async def claim_after(seconds: int) -> None:
+    async def claim_after(waits_s: list[int]) -> None:
         await conn.execute(
-            "UPDATE awa.ready_entries SET ready_at = ready_at - make_interval(secs => %s) "
-            "WHERE job_id = ANY (%s)",
-            [seconds, await add_jobs(conn, 10, queue=queue)],
+            "UPDATE awa.ready_entries SET ready_at = ready_at - make_interval(secs => w.s) "
+            "FROM unnest(%s::int[], %s::bigint[]) w(s, id) WHERE job_id = w.id",
+            [waits_s, await add_jobs(conn, len(waits_s), queue=queue)],
         )
-        for _ in range(10):
+        for _ in waits_s:
             await claim_jobs(conn, queue, 1, runtime)
 
     await claim_after(usual_s)

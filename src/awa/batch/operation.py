@@ -333,8 +333,8 @@ def throttle_in_words(throttle: Mapping[str, str]) -> str:
     """Describe what the dispatch guard does to an operation, since when and why."""
     since = datetime.fromisoformat(throttle["since"]).astimezone(UTC)
     return (
-        f"{throttle['action'].capitalize()} by the dispatch guard, because {throttle['reason']}. "
-        f"Throttling began at {since:%H:%M:%S} UTC."
+        f"{throttle['action'].capitalize()} by the dispatch guard since {since:%H:%M:%S} UTC, "
+        f"because {throttle['reason']}."
     )
 
 

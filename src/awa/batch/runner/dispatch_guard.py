@@ -1,13 +1,14 @@
 """The dispatch guard: slow down or hold operations while they harm other users of the database.
 
 The runner asks the guard to check about once a second. While a limit is exceeded, the runner rests
-after each step, twice as long after each check. Afterwards the rests are halved until they vanish.
+after each step, twice as long after each check. Afterwards the rests shrink slowly, because
+full speed would soon exceed the limit again.
+
 Only replication lag holds operations completely. The other signals may have causes that never end,
 and an operation is often the remedy.
 """
 
 import logging
-import math
 from dataclasses import dataclass
 from statistics import median, quantiles
 from typing import Final
@@ -26,12 +27,14 @@ HOLD_S: Final = 2.0
 # Rests, as multiples of the duration of a step.
 REST_MIN: Final = 0.25
 REST_MAX: Final = 4.0
+REST_DECAY: Final = 0.8
 # Claims of the last seconds are compared with those before the operation started.
 RECENT_CLAIMS_S: Final = 2.0
 USUAL_CLAIMS_S: Final = 10.0
-CLAIMS_MIN: Final = 10
-CLAIMS_MAX: Final = 200
-LATE_SHARE: Final = 0.1
+RECENT_MAX_CLAIMS: Final = 200
+USUAL_MAX_CLAIMS: Final = 1_000
+# The waits that are compared: the longest of ten, and the longest of a hundred.
+ONE_IN: Final = (10, 100)
 # Longer waits come from a backlog, and say nothing about the database.
 BACKLOG_MS: Final = 1_000
 
@@ -57,7 +60,7 @@ class DispatchGuard:
     def _reset(self) -> None:
         self.rest = 0.0
         self._excess: Excess | None = None
-        self._usual_ms: dict[str, float] | None = None
+        self._usual_ms: dict[tuple[str, int], float] | None = None
         self._wal: Row | None = None
         self._lock_wait_s = 0.0
 
@@ -75,7 +78,7 @@ class DispatchGuard:
         if excess is not None:
             self._excess, self.rest = excess, min(REST_MAX, max(1.0, 2 * self.rest))
         elif self.rest > REST_MIN:
-            self.rest /= 2
+            self.rest *= REST_DECAY
         else:
             self._excess, self.rest = None, 0.0
         if self._excess is None and not active["throttled"]:
@@ -128,20 +131,22 @@ class DispatchGuard:
 
     async def _claim_latency(self, conn: Connection, limit: float, active: Row) -> str | None:
         if self._usual_ms is None:
-            before = await _claims(conn, active["started_at"], USUAL_CLAIMS_S)
+            before = await _claims(conn, active["started_at"], USUAL_CLAIMS_S, USUAL_MAX_CLAIMS)
             self._usual_ms = {
-                queue: quantiles(waits, n=10, method="inclusive")[-1]
+                (queue, one_in): quantiles(waits, n=one_in, method="inclusive")[-1]
                 for queue, waits in before.items()
-                if len(waits) >= CLAIMS_MIN
+                for one_in in ONE_IN
+                if len(waits) >= one_in
             }
         if not self._usual_ms:
             return None
-        for queue, waits in (await _claims(conn, None, RECENT_CLAIMS_S)).items():
-            usual_ms = self._usual_ms.get(queue, math.inf)
+        recent = await _claims(conn, None, RECENT_CLAIMS_S, RECENT_MAX_CLAIMS)
+        for (queue, one_in), usual_ms in self._usual_ms.items():
             if queue in active["queues"] or usual_ms > BACKLOG_MS:
                 continue
+            waits = recent.get(queue, [])
             late = [ms for ms in waits if ms > max(limit, 2 * usual_ms)]
-            if len(late) > max(1, LATE_SHARE * len(waits)):
+            if len(late) > max(1, len(waits) / one_in):
                 return (
                     f"jobs of the queue {queue} waited {median(late):,.0f} ms for a worker instead "
                     f"of {usual_ms:,.0f} ms (AWA_GUARD_CLAIM_LATENCY_MS is {limit:g})"
@@ -171,7 +176,9 @@ class DispatchGuard:
         )
 
 
-async def _claims(conn: Connection, until: object, seconds: float) -> dict[str, list[float]]:
+async def _claims(
+    conn: Connection, until: object, seconds: float, claims: int
+) -> dict[str, list[float]]:
     """Return by queue how many milliseconds a sample of claimed jobs had waited."""
-    params = {"until": until, "seconds": seconds, "claims": CLAIMS_MAX}
+    params = {"until": until, "seconds": seconds, "claims": claims}
     return {row["queue"]: row["ms"] for row in await run.rows(conn, "runner/claim_waits", params)}
