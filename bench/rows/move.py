@@ -8,6 +8,7 @@ other queue run in separate processes.
 import time
 from dataclasses import dataclass
 from itertools import pairwise
+from statistics import harmonic_mean
 from typing import Any
 
 from bench.arena import Arena
@@ -23,6 +24,7 @@ QUEUE = "bench"
 OTHER = "other"
 SCAN_MAX_S = 120
 LOOK_S = 0.05
+UPDATES_PER_MOVE = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +54,16 @@ def measure(arena: Arena) -> dict[str, Figure]:
     million = arena.scaled(1_000_000, 1_200)
     small = median([_move(arena, few).rows_a_second for _ in range(arena.rounds)])
     middle = _move(arena, many)
-    # In turns, because the speed of a shared machine varies from minute to minute.
-    turns = [(_move(arena, million), _update_rate(arena, million)) for _ in range(arena.rounds)]
-    large = median([moved.rows_a_second for moved, _ in turns])
-    plain = median([rows_a_second for _, rows_a_second in turns])
+    # In turns, because the speed of a shared machine varies every few seconds.
+    moves, updates = [], [_update_rate(arena, million)]
+    for _ in range(arena.rounds):
+        moves.append(_move(arena, million))
+        updates += [_update_rate(arena, million) for _ in range(UPDATES_PER_MOVE)]
+    large = harmonic_mean([moved.rows_a_second for moved in moves])
+    plain = harmonic_mean(updates)
     loaded = [_under_load(arena, million) for _ in range(arena.rounds)]
     by_size = f"{few:,}: {small:,.0f}, {many:,}: {middle.rows_a_second:,.0f} rows/s"
-    chunks = [ms for moved, _ in turns for ms in moved.chunks_ms]
+    chunks = [ms for moved in moves for ms in moved.chunks_ms]
     spread = f"median {median(chunks):.0f}, longest {max(chunks):.0f} ms, {len(chunks)} chunks"
     return {
         "move-rate": Figure(large, "rows/s", plain, by_size),

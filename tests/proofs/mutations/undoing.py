@@ -33,6 +33,7 @@ MUTATIONS = (
                 "lane_id = o.lane_id, lane_seq = o.lane_seq",
                 "lane_id = o.lane_id, lane_seq = i.lane_seq",
             ),
+            Rewrite("411_relocate_alike", "THEN placed.seqs", "THEN p_seqs"),
         ),
         proofs.test_job_is_not_moved_while_an_undo_restores_it,
     ),

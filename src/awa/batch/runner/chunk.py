@@ -77,6 +77,8 @@ PASS_WAIT_MAX_S: Final = 5.0
 CONSTANT_FIELDS: Final = ("kind", "kinds", "kind_prefix", "created_at_gte", "created_at_lt")
 ROWS: Final = ("runner/recheck_rows", "runner/recheck_ended_rows")
 PLACES: Final = ("runner/recheck_places", "runner/recheck_ended_places")
+# Faster statements for chunks whose jobs all get the same result.
+ALIKE: Final = {"kinds/relocate": "kinds/relocate_alike"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +156,7 @@ def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
     statement = run.statement("runner/change").format(
         filter=predicate.sql,
         rows=sql.SQL(" UNION ALL ").join(run.statement(name) for name in sources),
+        alike=run.statement(ALIKE.get(parsed.spec.statement, "runner/none_alike")),
         apply=run.statement(parsed.spec.statement).format(
             filter=predicate.sql, still_ended=run.statement("kinds/still_ended")
         ),

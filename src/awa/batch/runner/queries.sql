@@ -48,9 +48,23 @@ WITH picked AS MATERIALIZED (
     SELECT unnest(awa.outside_lanes(ids, lanes)) AS job_id FROM picked
 ), drifted AS MATERIALIZED (
     SELECT j.id FROM ({rows}) j WHERE ({filter}) IS NOT TRUE
+), whole AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and still match
+    SELECT * FROM picked WHERE ids = items AND NOT EXISTS (SELECT FROM drifted) OFFSET 0
+), alike AS MATERIALIZED (
+    {alike}
+), noted_alike AS (
+    UPDATE awa.pending_items i
+       SET state = 'processed', before = (SELECT before FROM alike),
+           processed_at = clock_timestamp(),
+           lane_id = (SELECT lane_id FROM alike), slot = (SELECT slot FROM alike),
+           lane_seq = (SELECT seqs FROM alike)[width_bucket(i.job_id, (SELECT items FROM picked))],
+           found_seq = i.job_id
+     WHERE i.ctid = ANY ((SELECT addresses FROM picked)::tid[]) AND EXISTS (SELECT FROM alike)
+    RETURNING i.job_id
 ), chosen AS MATERIALIZED (
     SELECT c.* FROM picked p,
            awa.without_jobs(p.ids, p.lanes, p.seqs, p.slots, ARRAY(SELECT id FROM drifted)) c
+     WHERE NOT EXISTS (SELECT FROM alike)
 ), progress AS MATERIALIZED (
     SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
 ), changed AS MATERIALIZED (
@@ -95,7 +109,10 @@ SELECT (a.operation).*, a.locked_s, a.awaited_s, s.sums, p.taken
   FROM (SELECT coalesce(jsonb_agg(k), '[]') AS sums
           FROM (SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items,
                        max(job_id) AS last_id
-                  FROM noted GROUP BY state, noted.reason) k) s,
+                  FROM noted GROUP BY state, noted.reason
+                UNION ALL
+                SELECT 'processed', 'changed', count(*), max(job_id)
+                  FROM noted_alike HAVING count(*) > 0) k) s,
        picked p, progress g,
        awa.account_chunk(%(id)s, %(runner)s, s.sums, p.taken, p.cursor, p.pause_s, g.spread_from) a
 
@@ -271,6 +288,12 @@ SELECT extract(epoch FROM min(greatest(w.until, w.now)) - min(w.now))::float8 AS
          WHERE o.state IN ('pending', 'scanning', 'running')) w
  WHERE w.until IS NOT NULL
    AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)
+
+
+-- name: none_alike
+-- Takes the place of relocate_alike for kinds that return a row for each job.
+SELECT NULL::bigint[] AS seqs, NULL::int AS lane_id, NULL::smallint AS slot, NULL::jsonb AS before
+ WHERE false
 
 
 -- name: pause

@@ -31,8 +31,8 @@ LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
     SELECT m.node, m.name FROM awa.fleet_members m;
 $$;
 
--- Returns the name under which this database has joined its fleet, or null. Programs compare it with
--- their own list of databases.
+-- Returns the name under which this database has joined its fleet, or null. Programs compare it
+-- with their own list of databases.
 CREATE OR REPLACE FUNCTION awa.fleet_name() RETURNS text
 LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
     SELECT m.name FROM awa.fleet_members m WHERE m.node = awa.node_number();
