@@ -58,8 +58,8 @@ async def test_undo_keeps_the_origin_of_an_earlier_move(conn: Conn, runner: Runn
 
 
 async def test_undo_restores_several_priorities(conn: Conn, runner: Runner) -> None:
-    for priority in (1, 3):
-        await add_jobs(conn, 2, priority=priority)
+    for priority in (1, 3, 4):
+        await add_jobs(conn, 1, priority=priority)
     await moved_and_restored(conn, runner)
 
 

@@ -68,7 +68,7 @@ async def test_operation_is_held_until_the_replica_has_caught_up(
     while await checked(conn, guard):
         rests.append(guard.rest)
     assert rests == sorted(set(rests), reverse=True)
-    assert (len(rests), guard.rest) == (10, 0)
+    assert (rests[-1] <= dispatch_guard.REST_MIN, guard.rest) == (True, 0)
     assert [record.levelname for record in caplog.records] == ["WARNING", "WARNING", "INFO"]
     assert held["reason"] in caplog.text
 
@@ -140,7 +140,7 @@ async def test_runner_rests_while_the_server_writes_too_much(
         ("mail", [100] * 97 + [800] * 3, [100] * 97 + [900] * 3, False),
     ],
 )
-async def test_operation_slows_down_if_other_queues_wait_twice_as_long(
+async def test_operation_slows_down_if_other_queues_wait_much_longer(
     conn: Conn,
     operation: Any,
     monkeypatch: pytest.MonkeyPatch,

@@ -34,14 +34,14 @@ def settled(pace: Pace, fixed_s: float, row_s: float) -> int:
 
 
 def test_chunk_size_settles_at_the_target_duration() -> None:
-    assert settled(chunk_pace(100), 0.01, 0.00002) == pytest.approx(2_000, rel=0.05)
+    assert settled(chunk_pace(100), 0.01, 0.00002) == pytest.approx(2_250, rel=0.05)
 
 
 def test_fixed_cost_of_an_overloaded_server_does_not_shrink_chunks_to_nothing() -> None:
     pace = chunk_pace(100)
     for _ in range(2):
         assert settled(pace, 0.1, 0.0002) == pytest.approx(1_000, rel=0.3)
-        assert settled(pace, 0.01, 0.00002) == pytest.approx(2_000, rel=0.05)
+        assert settled(pace, 0.01, 0.00002) == pytest.approx(2_250, rel=0.05)
 
 
 def test_single_slow_chunk_is_not_taken_for_fixed_cost() -> None:

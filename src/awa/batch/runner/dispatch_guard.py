@@ -27,7 +27,7 @@ HOLD_S: Final = 2.0
 # Rests, as multiples of the duration of a step.
 REST_MIN: Final = 0.25
 REST_MAX: Final = 4.0
-REST_DECAY: Final = 0.8
+REST_DECAY: Final = 0.9
 # Claims of the last seconds are compared with those before the operation started.
 RECENT_CLAIMS_S: Final = 2.0
 USUAL_CLAIMS_S: Final = 10.0
@@ -35,6 +35,8 @@ RECENT_MAX_CLAIMS: Final = 200
 USUAL_MAX_CLAIMS: Final = 1_000
 # The waits that are compared: the longest of ten, and the longest of a hundred.
 ONE_IN: Final = (10, 100)
+# Waits must not double, and the guard needs a second to react.
+LATE_FACTOR: Final = 1.5
 # Longer waits come from a backlog, and say nothing about the database.
 BACKLOG_MS: Final = 1_000
 
@@ -145,7 +147,7 @@ class DispatchGuard:
             if queue in active["queues"] or usual_ms > BACKLOG_MS:
                 continue
             waits = recent.get(queue, [])
-            late = [ms for ms in waits if ms > max(limit, 2 * usual_ms)]
+            late = [ms for ms in waits if ms > max(limit, LATE_FACTOR * usual_ms)]
             if len(late) > max(1, len(waits) / one_in):
                 return (
                     f"jobs of the queue {queue} waited {median(late):,.0f} ms for a worker instead "

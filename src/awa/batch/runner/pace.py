@@ -21,7 +21,7 @@ PAGE_MIN_ROWS: Final = 100
 PAGE_MAX_ROWS: Final = 20_000
 GROWTH_MAX: Final = 2.0
 # Lower than the limit, because the duration of chunks varies.
-CHUNK_AIM: Final = 0.5
+CHUNK_AIM: Final = 0.55
 # A page locks no jobs. It only delays a pause and other operations.
 PAGE_AIM: Final = 2.0
 SAMPLES_MAX: Final = 12

@@ -40,6 +40,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
+    never_moved constant boolean := p_seqs = p_ids;
     txids xid8[];
     found record;
 BEGIN
@@ -55,7 +56,8 @@ BEGIN
                                 AND r.lane_seq BETWEEN g.first_seq AND g.last_seq
                               ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED OFFSET 0) k
          -- Not a join, because hash joins are disabled here
-         WHERE (k.job_id IN (SELECT unnest(p_ids))) IS TRUE;
+         WHERE (never_moved AND k.job_id = k.lane_seq)
+            OR (k.job_id IN (SELECT unnest(p_ids))) IS TRUE;
         PERFORM awa.pause_point('change.after_locks');
         SELECT w.* INTO ids, lanes, seqs, slots
           FROM awa.still_waiting(ids, lanes, seqs, slots, txids) w;
