@@ -213,7 +213,7 @@ async def test_broken_pool_connections_are_replaced_without_errors(
     for _ in range(2):
         assert (await api.get("/api/batch-ops")).status_code == 200
         await conn.execute(
-            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+            "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity "  # waits for their end
             "WHERE datname = current_database() AND pid <> pg_backend_pid()"
         )
     assert (await api.post("/api/batch-ops", json=MOVE)).status_code == 201

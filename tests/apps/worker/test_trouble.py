@@ -251,7 +251,7 @@ async def test_shutdown_ends_without_a_database(
     await ready.wait()
     await asyncio.to_thread(own_server.halt, "immediate")
     async with asyncio.timeout(60):
-        assert await client.shutdown(timeout=0) == 1
+        assert await client.shutdown(timeout=0) == 0, "no job could be handed back"
         await client.close()
 
 
