@@ -1136,7 +1136,7 @@ CREATE INDEX past_places_job_id_lane_seq_idx ON awa.past_places USING btree (job
 CREATE INDEX past_places_left_at_idx ON awa.past_places USING brin (left_at) WITH (pages_per_range='16', autosummarize='on');
 CREATE INDEX ready_entries_completed ON awa.ready_entries USING btree (closed_at) WHERE (closed_at IS NOT NULL);
 CREATE INDEX ready_entries_job_id_idx ON awa.ready_entries USING btree (job_id);
-CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING btree (lane_id, txid, lane_seq);
+CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
 CREATE INDEX ready_entries_running ON awa.ready_entries USING btree (runtime_id) WHERE ((claim_id IS NOT NULL) AND (closed_at IS NULL));
 CREATE INDEX ready_entries_waiting ON awa.ready_entries USING btree (lane_id, lane_seq) WHERE (claim_id IS NULL);
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();

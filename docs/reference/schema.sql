@@ -1337,7 +1337,7 @@ CREATE INDEX owed_follow_ups_kind_id_idx ON awa.owed_follow_ups USING btree (kin
 CREATE INDEX owed_follow_ups_owed_at_idx ON awa.owed_follow_ups USING btree (owed_at);
 CREATE INDEX ready_entries_job_id_idx ON ONLY awa.ready_entries USING btree (job_id);
 CREATE UNIQUE INDEX ready_entries_lane_id_lane_seq_slot_idx ON ONLY awa.ready_entries USING btree (lane_id, lane_seq, slot);
-CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON ONLY awa.ready_entries USING btree (lane_id, txid, lane_seq);
+CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON ONLY awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
 CREATE INDEX ready_tombstones_lane_id_first_seq_last_seq_idx ON ONLY awa.ready_tombstones USING btree (lane_id, first_seq) INCLUDE (last_seq);
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();

@@ -166,3 +166,17 @@ async def blocks(world: World, query: str) -> int:
         (plan,) = await world.fetch(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {query}")
     top: dict[str, Any] = (json.loads(plan) if isinstance(plan, str) else plan)[0]["Plan"]
     return int(top["Shared Hit Blocks"]) + int(top["Shared Read Blocks"])
+
+
+async def test_only_searches_by_transaction_use_the_index_of_transactions(world: World) -> None:
+    """Without statistics it seems as good as the index of positions, but it reads a whole lane."""
+
+    async def plan(condition: str) -> str:
+        (found,) = await world.fetch(
+            "EXPLAIN (FORMAT JSON) SELECT kind FROM awa.ready_entries"
+            f" WHERE lane_id = 1 AND {condition}"
+        )
+        return json.dumps(found)
+
+    assert "_txid_" not in await plan("lane_seq >= 100 AND lane_seq < 200")
+    assert "_txid_" in await plan("txid >= '100' AND txid < '200'")

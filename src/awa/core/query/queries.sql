@@ -1,13 +1,20 @@
 -- name: count_backlog
 -- Counts matching available jobs, among looked_max of them.
--- index: that of awa.available_backlog_of
--- bound: looked_max rows
+-- index: those of awa.lane_backlog_of and awa.parked_backlog_of
+-- bound: looked_max rows in lanes, and as many parked ones
 -- params: looked_max, lane_queues and lane_priority (null: all), and those of the filter. {rows} is
 --         the part of the filter that depends only on the job's row, with the alias j.
-SELECT count(*) FILTER (WHERE {rows}) AS jobs, count(*) AS looked
-  FROM (SELECT * FROM awa.available_backlog_of(%(lane_queues)b::text[],
-                                               %(lane_priority)s::smallint) j
-                                                   LIMIT %(looked_max)s) j
+-- Narrow rows, and a count for each place, save a third of the time.
+SELECT sum(k.jobs)::bigint AS jobs, sum(k.looked)::bigint AS looked
+  FROM (SELECT count(*) FILTER (WHERE b.hit) AS jobs, count(*) AS looked
+          FROM (SELECT {rows} AS hit
+                  FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
+                 LIMIT %(looked_max)s) b
+        UNION ALL
+        SELECT count(*) FILTER (WHERE p.hit), count(*)
+          FROM (SELECT {rows} AS hit
+                  FROM awa.parked_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
+                 LIMIT %(looked_max)s) p) k
 
 
 -- name: count_deferred
@@ -149,7 +156,8 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 -- params: before_id (null: from the newest), max_rows, jobs, passed_max, lane_queues and
 --         lane_priority (null: all lanes), and those of the filter, for the alias j: {predicate} is
 --         the whole filter, {places} the part that depends only on the lane, and {raw} the part
---         that depends only on the job's row in the lane.
+--         that depends only on the job's row in the lane. count_first: don't evaluate an expensive
+--         filter if there are too many jobs.
 -- Each row has `to_id`, the lowest id that the search has covered, and `waiting`, the
 -- number of matching jobs in lanes. One row with a null id if none matches. Useful where operations
 -- moved jobs often, so that each id has many rows. Claimed jobs are before their lane's cursor, and
@@ -157,9 +165,13 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 -- cursor.
 WITH walked AS MATERIALIZED (
     SELECT count(*) AS looked, min(j.id) AS oldest,
-           coalesce(array_agg(j.id) FILTER (WHERE {predicate}), '{{}}') AS ids
-      FROM (SELECT * FROM awa.lane_backlog_of(%(lane_queues)b::text[],
-                                              %(lane_priority)s::smallint) j LIMIT %(jobs)s + 1) j
+           coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
+      FROM (SELECT j.id, {predicate} AS hit
+              FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
+             LIMIT %(jobs)s + 1) j
+     WHERE NOT %(count_first)s OR NOT EXISTS (
+           SELECT FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint)
+           OFFSET %(jobs)s)
 ), found AS MATERIALIZED (
     SELECT w.looked, w.oldest, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
@@ -288,11 +300,10 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 -- params: before_id (null: from the newest), max_rows, jobs, lane_queues and lane_priority (null:
 --         all lanes), and those of the filter: {predicate} over alias j
 WITH walked AS MATERIALIZED (
-    SELECT count(*) AS looked,
-           coalesce(array_agg(j.id) FILTER (WHERE {predicate}), '{{}}') AS ids
-      FROM (SELECT * FROM awa.available_backlog_of(%(lane_queues)b::text[],
-                                                   %(lane_priority)s::smallint) j
-                                                       LIMIT %(jobs)s + 1) j
+    SELECT count(*) AS looked, coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
+      FROM (SELECT j.id, {predicate} AS hit
+              FROM awa.available_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
+             LIMIT %(jobs)s + 1) j
 ), found AS MATERIALIZED (
     SELECT w.looked, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)

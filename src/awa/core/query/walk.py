@@ -118,7 +118,7 @@ async def page_down_to_waiting(
     raw: sql.Composable,
     limit: int,
     before_id: int | None = None,
-    waiting_max: int = FEW_WAITING_JOBS,
+    reads_args: bool = False,
 ) -> Found | None:
     """Return the newest matching jobs, down to the oldest waiting one. None if there are too many,
     or none waits.
@@ -131,7 +131,8 @@ async def page_down_to_waiting(
     more = {
         "before_id": before_id,
         "max_rows": limit,
-        "jobs": waiting_max,
+        "jobs": FEW_PARSED_JOBS if reads_args else FEW_WAITING_JOBS,
+        "count_first": reads_args,
         "passed_max": PASSED_MAX_JOBS,
     }
     rows = await run.rows_of(conn, statement, {**params, **more})
@@ -259,7 +260,7 @@ class Walk:
             raw=self._split.raw.sql,
             limit=self._wanted - len(self.rows),
             before_id=self.below,
-            waiting_max=FEW_PARSED_JOBS if self._given.reads_args else FEW_WAITING_JOBS,
+            reads_args=self._given.reads_args,
         )
         if found is not None:
             self._take(found)

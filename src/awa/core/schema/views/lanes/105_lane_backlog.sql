@@ -29,10 +29,12 @@ LANGUAGE sql STABLE ROWS 100000 BEGIN ATOMIC
                           AND (p_priority IS NULL OR l.priority = p_priority))) k
               JOIN awa.lanes l ON l.lane_id = k.lane_id OFFSET 0) s
      CROSS JOIN LATERAL (
-           SELECT e.* FROM awa.ready_entries e
+           SELECT e.job_id, e.kind, e.attempt, e.max_attempts, e.args, e.tags, e.metadata, e.errors,
+                  e.run_at, e.created_at, e.ready_at, e.lane_id, e.lane_seq, e.slot
+             FROM awa.ready_entries e
             WHERE e.lane_id = s.lane_id AND e.lane_seq >= s.first_seq AND e.lane_seq < s.past_seq
-           OFFSET 0) r
-     WHERE s.dead IS NULL OR NOT r.lane_seq <@ s.dead;
+              AND (s.dead IS NULL OR NOT e.lane_seq <@ s.dead)
+           OFFSET 0) r;
 END;
 
 CREATE OR REPLACE VIEW awa.lane_backlog AS SELECT * FROM awa.lane_backlog_of(NULL, NULL);
