@@ -47,10 +47,16 @@ DECLARE
     shards int;
     shard int;
     lanes int[];
+    unused text;
 BEGIN
-    -- Fast for single jobs: one statement for three calls, and no subquery for one position.
-    PERFORM awa.require_read_committed(), awa.check_job(o),
-        awa.pause_point('enqueue.before_position');
+    -- PERFORM starts the executor, unlike conditions and assignments. Single jobs notice that.
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        PERFORM awa.require_read_committed();
+    END IF;
+    unused := awa.check_job(o);
+    IF current_setting('awa.pause_points', true) <> '' THEN
+        PERFORM awa.pause_point('enqueue.before_position');
+    END IF;
     created_at := clock_timestamp();
     state := CASE WHEN o.run_at > created_at THEN 'scheduled' ELSE 'available' END;
     -- Also finds the lane in the usual case of one shard, which saves a call.
@@ -93,7 +99,7 @@ BEGIN
            (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, k.args, o.tags,
            o.metadata, sha256(convert_to(o.ordering_key, 'UTF8'))
       FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
-    PERFORM awa.notify_if_idle(o.queue);
+    unused := awa.notify_if_idle(o.queue);
 END $$;
 
 -- Does the same in a transaction of its own, and wakes an idle worker, or the maintenance leader
@@ -115,13 +121,14 @@ DECLARE
     o constant awa.job_options
         := pg_catalog.jsonb_populate_record(awa.default_options(), p_options);
     done record;
+    unused pg_catalog.text;
 BEGIN
     SET LOCAL awa.wake TO 'later';
     done := awa.enqueue_alike(p_args, o);
     job_ids := done.job_ids; state := done.state; created_at := done.created_at;
     IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN
         COMMIT;
-        PERFORM awa.wake_if_idle(
+        unused := awa.wake_if_idle(
             CASE WHEN state OPERATOR(pg_catalog.=) 'available' THEN o.queue ELSE '' END);
     END IF;
 END $$;
@@ -131,10 +138,14 @@ END $$;
 -- bound: two lock calls
 CREATE OR REPLACE FUNCTION awa.wake_if_idle(p_queue text) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    unused text;
 BEGIN
     -- A full notification queue would fail the commit, where the handler below can't catch it.
-    PERFORM set_config('synchronous_commit', 'off', true), awa.notify_if_idle(p_queue)
-      WHERE pg_notification_queue_usage() < 0.9;
+    IF pg_notification_queue_usage() < 0.9 THEN
+        unused := set_config('synchronous_commit', 'off', true);
+        unused := awa.notify_if_idle(p_queue);
+    END IF;
 EXCEPTION WHEN OTHERS THEN
     RAISE LOG 'could not wake the workers of queue %: %', p_queue, SQLERRM;
 END $$;

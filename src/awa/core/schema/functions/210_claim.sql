@@ -30,13 +30,6 @@ DECLARE
     meta record;
     cut record;
     note awa.claimed_job;  -- has a kind if something reduced this claim
-    lanes int[] := '{}';
-    nos bigint[] := '{}';
-    priorities smallint[] := '{}';
-    seqs int8multirange[] := '{}';
-    -- The claimed jobs are within these slots. Opening only their partitions is faster.
-    first_slot int;
-    last_slot int;
 BEGIN
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
@@ -70,13 +63,20 @@ BEGIN
         CONTINUE WHEN room <= 0;
         one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline);
         more := more OR one.o_more;
-        IF one.o_jobs > 0 THEN
-            served := served + one.o_jobs;
-            lanes := lanes || lane.lane_id; nos := nos || one.o_claim_no;
-            priorities := priorities || lane.priority; seqs := seqs || one.o_seqs;
-            first_slot := least(first_slot, coalesce(one.o_slot, 0));
-            last_slot := greatest(last_slot, coalesce(one.o_slot, 32767));
-        END IF;
+        CONTINUE WHEN one.o_jobs = 0;
+        served := served + one.o_jobs;
+        -- If the slot is known, only its partition is opened.
+        RETURN QUERY
+        SELECT r.job_id, lane.lane_id, one.o_claim_no, r.lane_seq, p_queue, lane.priority, r.kind,
+               r.args, (r.attempt + 1)::smallint, r.max_attempts, r.tags, r.metadata, r.errors,
+               coalesce(r.run_at, r.created_at), r.created_at, r.ready_at, claimed_at_, deadline
+          FROM (SELECT unnest(one.o_seqs) AS seqs) g
+         CROSS JOIN LATERAL (
+               SELECT e.* FROM awa.ready_entries e
+                WHERE e.lane_id = lane.lane_id AND e.lane_seq >= lower(g.seqs)
+                  AND e.lane_seq < upper(g.seqs)
+                  AND e.slot BETWEEN coalesce(one.o_slot, 0) AND coalesce(one.o_slot, 32767)
+                ORDER BY e.lane_seq OFFSET 0) r;
     END LOOP;
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('claim.before_alive');
@@ -97,17 +97,6 @@ BEGIN
         END IF;
         RETURN;
     END IF;
-    RETURN QUERY
-    SELECT r.job_id, c.lane_id, c.claim_no, r.lane_seq, p_queue, c.priority, r.kind, r.args,
-           (r.attempt + 1)::smallint, r.max_attempts, r.tags, r.metadata, r.errors,
-           coalesce(r.run_at, r.created_at),
-           r.created_at, r.ready_at, claimed_at_, deadline
-      FROM unnest(lanes, nos, priorities, seqs) c(lane_id, claim_no, priority, seqs)
-     CROSS JOIN LATERAL unnest(c.seqs) g
-     CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                          WHERE e.lane_id = c.lane_id AND e.lane_seq >= lower(g)
-                            AND e.lane_seq < upper(g) AND e.slot BETWEEN first_slot AND last_slot
-                          ORDER BY e.lane_seq OFFSET 0) r;
     IF served < p_limit THEN note.kind := CASE WHEN more IS NULL THEN 'locked' END; END IF;
     IF note.kind IS NOT NULL THEN RETURN NEXT note; END IF;
 END $$;
