@@ -3,7 +3,8 @@
 import asyncio
 import random
 import time
-from functools import partial
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import awa
 from bench.arena import Arena
@@ -19,19 +20,14 @@ LOOK_UPS = 200
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Claim from both backlogs alternately, then look up jobs in the large one."""
+    """Make single claims from both backlogs alternately, then look up jobs in the large one."""
     small, large = arena.scaled(100_000, 2_000), arena.scaled(10_000_000, 20_000)
-    taken = small // 10
+    claims = small // 2 // CLAIM_JOBS
     with arena.fresh(AWA) as url, arena.fresh(AWA, "beside") as beside:
         _load(arena, url, large)
         _load(arena, beside, small)
-        seen = in_turns(
-            arena.rounds,
-            {
-                "large": partial(_claim_rate, arena, url, taken),
-                "small": partial(_claim_rate, arena, beside, taken),
-            },
-        )
+        with _claimer(arena, url) as of_large, _claimer(arena, beside) as of_small:
+            seen = in_turns(claims, {"large": of_large, "small": of_small})
         look_ups_ms = asyncio.run(_look_ups(url, _ids(arena, url, large)))
     return {
         "backlog": Figure(median(seen["large"]), "jobs/s", median(seen["small"])),
@@ -48,16 +44,18 @@ def _load(arena: Arena, url: str, jobs: int) -> None:
     arena.say(f"{jobs:,} jobs stored")
 
 
-def _claim_rate(arena: Arena, url: str, jobs: int) -> float:
-    """Return the claimed jobs per second. Claimed jobs are completed in between, as by a worker."""
+@contextmanager
+def _claimer(arena: Arena, url: str) -> Iterator[Callable[[], float]]:
+    """Yield a function that claims once and returns the jobs per second. It then completes them."""
     with arena.connect(url) as connection:
         runtime_id = register(connection)
-        seconds, seen = 0.0, 0
-        while seen < jobs:
-            found, took = claim(connection, QUEUE, CLAIM_JOBS, runtime_id)
+
+        def claim_rate() -> float:
+            found, took_s = claim(connection, QUEUE, CLAIM_JOBS, runtime_id)
             complete(connection, found, runtime_id)
-            seconds, seen = seconds + took, seen + len(found)
-    return rate(seen, seconds)
+            return rate(len(found), took_s)
+
+        yield claim_rate
 
 
 def _ids(arena: Arena, url: str, jobs: int) -> list[int]:
