@@ -198,6 +198,18 @@ async def test_dump_started_before_a_prune_contains_the_carried_jobs(stage: Stag
     await stage.audit()
 
 
+async def test_dump_of_another_role_prevents_the_prune(stage: Stage) -> None:
+    """The server hides most columns of other roles' sessions from an ordinary role."""
+    claimer, dump, leader = await stage.actors(3)
+    await fill_and_close(claimer)
+    await leader.conn.execute("ALTER FUNCTION awa.is_pinned SECURITY DEFINER")
+    await leader.conn.execute("ALTER FUNCTION awa.is_pinned OWNER TO pg_read_all_data")
+    async with dump.conn.transaction():
+        await take_snapshot(dump)
+        assert await leader.prune() == "pinned"
+    assert await leader.prune() == "pruned"
+
+
 async def test_dump_started_before_a_job_left_its_slot_contains_the_job(stage: Stage) -> None:
     """Nothing needs to be carried now, but the dump's snapshot still needs the rows."""
     claimer, dump, leader = await stage.actors(3)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import parse_qs, urlsplit
 
+import psycopg
 import pytest
 
 import awa
@@ -16,6 +17,8 @@ from awa.embedded.relocate import reachable_binaries
 from awa.embedded.temporary import temporary_server
 from tests.embedded.helpers import QUICK, run
 from tests.fixtures.engine import World
+
+HAS_FEEDBACK = "SELECT 1 FROM pg_replication_slots WHERE xmin IS NOT NULL"
 
 
 @dataclass
@@ -127,3 +130,27 @@ async def test_each_job_runs_once_while_tables_and_indexes_are_rewritten(
         assert sorted([await ran.get() for _ in ids]) == ids
     await client.shutdown(timeout=60)
     assert set(await world.states(ids)) == {"completed"}
+
+
+@pytest.mark.lanes
+@pytest.mark.slow
+async def test_dump_on_a_standby_with_a_replication_slot_prevents_the_prune(
+    servers: tuple[Server, Server],
+) -> None:
+    primary, standby = servers
+    async with awa.AsyncClient(primary.url()) as client:
+        await client.migrate()
+    run(primary, "SELECT pg_create_physical_replication_slot('standby')")
+    run(standby, "ALTER SYSTEM SET primary_slot_name = 'standby'")
+    run(standby, "ALTER SYSTEM SET hot_standby_feedback = on")
+    run(standby, "SELECT pg_reload_conf()")
+    with (
+        psycopg.connect(primary.url(), autocommit=True) as leader,
+        psycopg.connect(standby.url()) as dump,
+    ):
+        dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT FROM awa.jobs")
+        async with asyncio.timeout(60):
+            while not leader.execute(HAS_FEEDBACK).fetchall():  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+        retired = leader.execute("SELECT pg_current_xact_id(), now()").fetchone()
+        assert leader.execute("SELECT awa.is_pinned(%s, %s)", retired).fetchone() == (True,)

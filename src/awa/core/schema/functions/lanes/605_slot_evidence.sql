@@ -81,15 +81,17 @@ $$;
 -- bound: the sessions
 -- params: the transaction, and a time at which it was known to be committed. Later snapshots show
 --         it, whatever older transactions they list.
--- Only members of pg_read_all_stats see when other roles' sessions began. An unknown start counts
--- as old.
+-- Only members of pg_read_all_stats see the type of other roles' sessions, and when they began. An
+-- unknown start counts as old. Autovacuum has no user, and a standby has no database. A standby with
+-- a replication slot reports its snapshots there.
 CREATE OR REPLACE FUNCTION awa.is_pinned(p_txid xid8, p_seen_at timestamptz) RETURNS boolean
 LANGUAGE sql VOLATILE AS $$
     SELECT EXISTS (
         SELECT FROM pg_stat_activity a
          WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
-           AND (a.backend_type = 'walsender' OR (a.datname = current_database()
-                                                 AND a.backend_type <> 'autovacuum worker'))
+           AND a.usesysid IS NOT NULL AND (a.datid IS NULL OR a.datname = current_database())
            AND age(a.backend_xmin) >= age(p_txid::xid)
-           AND coalesce(a.xact_start, '-infinity') <= p_seen_at);
+           AND coalesce(a.xact_start, '-infinity') <= p_seen_at)
+        OR EXISTS (SELECT FROM pg_replication_slots s
+                    WHERE s.active AND age(s.xmin) >= age(p_txid::xid));
 $$;
