@@ -1,6 +1,9 @@
 # Prometheus alerting rules for Awa. See docs/guide/monitoring.md.
 #
 # `severity` is "page" if jobs don't run, and "ticket" if it can wait until the next day.
+#
+# `increase` ignores the first value of a series, such as that of a new pod. So rules for rare events
+# count a new series in full: `(x unless x offset 10m) or increase(x[10m])`.
 groups:
   - name: awa
     rules:
@@ -34,13 +37,18 @@ groups:
             Its jobs can't be enqueued or run. To see the cause, run: awa doctor
 
       - alert: AwaWorkerDied
-        expr: sum(increase(awa_attempts_rescued_total{cause="runtime"}[10m])) > 0
+        expr: >-
+          sum (
+            (awa_attempts_rescued_total{cause="runtime"}
+              unless awa_attempts_rescued_total{cause="runtime"} offset 10m)
+            or increase(awa_attempts_rescued_total{cause="runtime"}[10m])
+          ) > 0
         labels: {severity: ticket}
         annotations:
           summary: A worker died while it was running jobs
           description: >-
             Its jobs have lost an attempt, and those without another one have failed. The log of
-            the maintenance leader names them.
+            the maintenance leader names them, or says how to list them.
 
       - alert: AwaQueueFallingBehind
         expr: max by (queue) (awa_queue_oldest_available_seconds) > 600
@@ -63,7 +71,12 @@ groups:
             slots. The worker's log names them. Give their network calls a timeout.
 
       - alert: AwaEventLoopBlocked
-        expr: sum by (kind) (increase(awa_event_loop_blocked_seconds_total[10m])) > 30
+        expr: >-
+          sum by (kind) (
+            (awa_event_loop_blocked_seconds_total
+              unless awa_event_loop_blocked_seconds_total offset 10m)
+            or increase(awa_event_loop_blocked_seconds_total[10m])
+          ) > 30
         labels: {severity: ticket}
         annotations:
           summary: Jobs of the kind {{ $labels.kind }} block the event loop of their worker
@@ -95,7 +108,10 @@ groups:
             the traceback with: awa job show ID
 
       - alert: AwaNewDeadLetters
-        expr: max by (queue) (delta(awa_dead_letters[1h])) > 0
+        expr: >-
+          max by (database, queue) (awa_dead_letters) > 0
+          unless max by (database, queue) (awa_dead_letters)
+            <= max by (database, queue) (awa_dead_letters offset 1h)
         labels: {severity: ticket}
         annotations:
           summary: Jobs of queue {{ $labels.queue }} failed for good
@@ -104,7 +120,11 @@ groups:
             After correcting them, run: awa dlq retry --queue {{ $labels.queue }}
 
       - alert: AwaWorkersDeclaredDead
-        expr: sum(increase(awa_runtimes_declared_dead_total[15m])) > 0
+        expr: >-
+          sum (
+            (awa_runtimes_declared_dead_total unless awa_runtimes_declared_dead_total offset 15m)
+            or increase(awa_runtimes_declared_dead_total[15m])
+          ) > 0
         labels: {severity: ticket}
         annotations:
           summary: Workers stopped without a shutdown, or couldn't reach the database

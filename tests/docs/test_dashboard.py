@@ -5,8 +5,11 @@ exist.
 import importlib
 import json
 import re
+import shutil
+import subprocess
 from collections.abc import Iterator
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -115,3 +118,35 @@ def test_panels_are_explained_and_do_not_overlap() -> None:
         assert not cells & taken, panel["title"]
         taken |= cells
     assert max(x for x, _ in taken) < 24
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool of Prometheus")
+@pytest.mark.parametrize(
+    ("alert", "series"),
+    [
+        ("AwaWorkerDied", 'awa_attempts_rescued_total{cause="runtime"}'),
+        ("AwaWorkersDeclaredDead", "awa_runtimes_declared_dead_total"),
+        ("AwaEventLoopBlocked", 'awa_event_loop_blocked_seconds_total{kind="k"}'),
+        ("AwaNewDeadLetters", 'awa_dead_letters{queue="q"}'),
+    ],
+)
+def test_alerts_fire_for_new_series_and_for_increases_and_then_clear(
+    alert: str, series: str, tmp_path: Path
+) -> None:
+    def at(minute: int, alerts: int) -> dict[str, Any]:
+        return {
+            "expr": f'count(ALERTS{{alertname="{alert}"}}) or vector(0)',
+            "eval_time": f"{minute}m",
+            "exp_samples": [{"labels": "{}", "value": alerts}],
+        }
+
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": series, "values": "_x20 40x100 80x100"}],
+        "promql_expr_test": [at(10, 0), at(22, 1), at(100, 0), at(123, 1), at(200, 0)],
+    }
+    path = tmp_path / "test.yml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+    command = ["promtool", "test", "rules", str(path)]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
