@@ -211,6 +211,43 @@ async def test_broken_task_is_retried_and_logged_but_a_missing_one_loses_no_atte
     assert "client.task" not in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("module", "source", "error"),
+    [
+        ("exiting_tasks", "import sys; sys.exit('no key')", "raised SystemExit: no key"),
+        # The import succeeds, and the next check fails.
+        ("querying_tasks", "import django.db; task = django.db.connection.cursor()", "not a task"),
+        (
+            "foreign_tasks",
+            (
+                "from awa.contrib.django.library import Task\n"
+                "from tests.contrib import django_jobs\n"
+                "task = next(one for one in vars(django_jobs).values() if isinstance(one, Task))"
+            ),
+            "wasn't created by Django",
+        ),
+    ],
+)
+async def test_job_of_an_odd_module_fails_with_the_cause(
+    *,
+    jobs: Any,
+    database_url: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    module: str,
+    source: str,
+    error: str,
+) -> None:
+    (tmp_path / f"{module}.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    async with awa.AsyncClient(database_url) as client:
+        job: awa.Job[Any] = await client.insert({}, kind=f"{module}.task", max_attempts=1)
+        client.tasks = DjangoTasks()
+        await client.start(["default"], roles=["worker"])
+        ended = await client.wait_job(job, timeout=20)
+    assert error in ended.errors[-1]["error"]
+
+
 def test_result_of_an_unknown_or_foreign_job_does_not_exist(jobs: Any, django_db: Any) -> None:
     from awa.contrib.django.library import task_backends
 

@@ -18,6 +18,7 @@ from uuid import UUID, uuid4
 from awa.apps.worker.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.callbacks import CallbackClient
 from awa.apps.worker.cancellation import cancelled_in, drop, read_control, stop
+from awa.apps.worker.exceptions import only_exceptions
 from awa.apps.worker.execution import past_deadline
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.heartbeat import Heartbeat
@@ -354,7 +355,8 @@ async def _kept_alive(name: str, run: Callable[[], Awaitable[None]]) -> None:
     """Run until it returns. After an unexpected error, log it and start again."""
     while True:
         try:
-            await run()
+            with only_exceptions():
+                await run()
             return
         except Exception:
             log.exception("%s failed unexpectedly, restarting in %g s", name, RESTART_S)

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from inspect import iscoroutinefunction
 from typing import Any
 
+from django.core.exceptions import SynchronousOnlyOperation
+from django.db import connections
 from django.utils import timezone
 
+from awa.apps.worker.exceptions import is_from_outside
 from awa.contrib.django.connections import closing_connections, closing_in_process
 from awa.contrib.django.library import (
     TaskContext,
@@ -18,6 +22,7 @@ from awa.contrib.django.library import (
 )
 from awa.contrib.django.results import error_of, find_task, result_of, task_as_enqueued
 from awa.core.engine.results import encode_result
+from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
 from awa.core.payload import decoder
@@ -45,8 +50,30 @@ class DjangoTasks(Tasks):
         return task and closing_connections(task)
 
 
+def _imported(kind: str) -> Any:
+    """Return Django's task. A module that exits must not end the caller."""
+    try:
+        try:
+            return find_task(kind)
+        except SynchronousOnlyOperation:  # the module queries the database
+            with ThreadPoolExecutor(1) as thread:
+                return thread.submit(_find_without_event_loop, kind).result()
+    except BaseException as problem:
+        if isinstance(problem, Exception) or is_from_outside(problem):
+            raise
+        raised = f"{type(problem).__name__}: {text_of(problem)}"
+        raise ImportError(f"importing {kind} raised {raised}") from problem
+
+
+def _find_without_event_loop(kind: str) -> Any:
+    try:
+        return find_task(kind)
+    finally:
+        connections.close_all()
+
+
 def _task(kind: str) -> Task[Any]:
-    found = find_task(kind)
+    found = _imported(kind)
     is_async = iscoroutinefunction(found.func)
     handler: Handler[Any] = _async_handler(found) if is_async else _handler(found)
     return Task(
@@ -99,7 +126,8 @@ class _Call:
     """An attempt of a task, with the TaskResult for signals and the task's context."""
 
     def __init__(self, task: Any, job: Job[Any]) -> None:
-        alias = job.args["backend"]
+        if (alias := job.args.get("backend")) is None:
+            raise TerminalError(f"this job wasn't created by Django; call {job.kind}.enqueue(…)")
         self._job = job
         self.sender = type(task_backends[alias])
         self.result = result_of(job, task_as_enqueued(job, task), alias)
