@@ -77,7 +77,7 @@ class _Reporter:
             return
         with sentry_sdk.isolation_scope() as scope:
             self._describe(scope, event.job)
-            if event.exception is not None:
+            if event.exception is not None and event.error["kind"] != "DeadlineExceeded":
                 _capture(event.exception)
                 return
             scope.fingerprint = [event.job.kind, event.error["kind"]]

@@ -117,7 +117,8 @@ class JobEvent:
     """An event of an attempt.
 
     `job` is the job as its handler received it, `state` its state now, `error` the stored error,
-    `exception` what the handler raised, and `duration_s` how long it ran (0 for started).
+    `exception` what the handler raised (a TimeoutError at the deadline), and `duration_s` how long
+    it ran (0 for started).
     """
 
     event: Event

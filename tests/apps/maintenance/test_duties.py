@@ -20,6 +20,7 @@ from awa.core.engine import metrics as engine_metrics
 from awa.core.engine.claim import claim
 from awa.core.engine.duties import rescue
 from awa.core.engine.finish import Ending, finish
+from awa.core.metrics import registry
 from awa.core.settings import Settings
 from awa.monitoring import service as monitoring
 from tests.fixtures.engine import World
@@ -119,6 +120,27 @@ async def test_rescue_logs_the_jobs_whose_worker_died(
         "once": "ERROR",
     }
     assert "attempt 1 of 1 for good: the worker process" in lines["once"][1]
+
+
+async def test_rescue_counts_all_failed_jobs_and_sums_up_those_that_it_does_not_name(
+    conn: AsyncConnection[Any], now: datetime, caplog: pytest.LogCaptureFixture
+) -> None:
+    def counted() -> float:
+        labels = {"queue": "default", "outcome": "failed"}
+        return registry.get_sample_value("awa_jobs_ended_total", labels) or 0
+
+    await conn.execute("SELECT awa.enqueue('once', max_attempts => 1) FROM generate_series(1, 30)")
+    runtime_id, before = uuid4(), counted()
+    await claimed_by(conn, runtime_id)
+    await conn.execute("SELECT awa.claim('default', 30, %s)", (runtime_id,))
+    async with conn.transaction():
+        await engine.rescue_duty(Settings(), clock.DatabaseClock())(
+            conn, now + timedelta(seconds=60)
+        )
+    assert counted() == before + 30
+    *named, summary = [one.getMessage() for one in caplog.records if one.levelname == "ERROR"]
+    assert len(named) == 20
+    assert summary.startswith("10 more jobs of queue default failed for good")
 
 
 async def test_ageing_raises_the_priority_of_a_waiting_lane_and_lowers_it_again(

@@ -193,3 +193,19 @@ async def test_completed_jobs_are_not_logged(
 
     await run(client, "mail")
     assert logged(caplog) == []
+
+
+async def test_exception_whose_truth_value_is_false_is_logged_with_its_traceback(
+    client: awa.AsyncClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    class NoErrors(Exception):
+        def __len__(self) -> int:
+            return 0
+
+    @client.task(dict, kind="mail")
+    async def mail(job: awa.Job[Any]) -> None:
+        raise NoErrors
+
+    await run(client, "mail", max_attempts=1)
+    (record,) = logged(caplog)
+    assert record.exc_info

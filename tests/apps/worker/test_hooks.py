@@ -230,3 +230,18 @@ async def test_hook_that_hangs_is_logged(
     await client.shutdown(timeout=0)
     levels = [record.levelname for record in caplog.records if ".hang" in record.getMessage()]
     assert levels == ["WARNING", "ERROR"]
+
+
+async def test_hook_gets_a_timeout_error_if_the_job_passed_its_deadline(
+    client: awa.AsyncClient,
+) -> None:
+    received = Runs()
+    client.on("failed")(received.coroutine)
+
+    @client.task(Work)
+    async def handle(job: awa.Job[Work]) -> None:
+        await asyncio.Event().wait()
+
+    await client.insert(Work(), max_attempts=1)
+    await client.start([{"queue": "default", "deadline_seconds": 0.2}], roles=["worker"])
+    assert isinstance((await received.next()).exception, TimeoutError)

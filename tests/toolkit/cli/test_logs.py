@@ -89,6 +89,11 @@ def test_info_of_handlers_is_logged_without_configuration(logged: Logged) -> Non
     assert ("WARNING" in slow, slow.endswith("slow")) == (True, True)
 
 
+def test_null_handler_of_a_library_does_not_silence_the_log(logged: Logged) -> None:
+    start(lambda: logging.root.addHandler(logging.NullHandler()))
+    assert len(logged()) == 2
+
+
 def test_log_level_applies_to_all_messages(logged: Logged, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWA_LOG_LEVEL", "warning")
     start()
@@ -169,3 +174,12 @@ def test_odd_values_and_wrong_arguments_still_give_valid_json() -> None:
     assert (line["ratio"], line["big"]) == (None, 10**30)
     assert (line["level"], line["extra_level"]) == ("INFO", 3)
     assert line["message"].startswith("%s %s")
+
+
+def test_argument_whose_text_fails_still_gives_valid_json() -> None:
+    class Broken:
+        def __str__(self) -> str:
+            raise RuntimeError("no text")
+
+    record = logging.LogRecord("shop", logging.INFO, "", 0, "%s", (Broken(),), None)
+    assert "no text" in json.loads(JsonFormatter().format(record))["message"]

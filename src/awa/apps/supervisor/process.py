@@ -7,7 +7,7 @@ import json
 import os
 import signal
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from time import monotonic
@@ -165,6 +165,18 @@ class WorkerProcess:
                 self.received[name] = value
                 if (expected := self._expected.pop(name, None)) is not None:
                     expected.set_result(value)
+
+
+def reap_orphans(workers: Container[int]) -> None:
+    """Remove the ended children of this process, except workers, whose exit codes asyncio reads.
+
+    The first process of a container inherits the programs that handlers leave behind.
+    """
+    with suppress(ChildProcessError):
+        while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+            if ended.si_pid in workers:
+                return
+            os.waitpid(ended.si_pid, 0)
 
 
 @contextmanager

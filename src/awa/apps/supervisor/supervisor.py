@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
 from time import monotonic
@@ -16,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from awa.apps.supervisor import metrics
 from awa.apps.supervisor.link import Place
-from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess
+from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
 from awa.apps.worker.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.formatting import describe_exit, format_span, quantity
@@ -166,6 +167,8 @@ class Supervisor:
                 await asyncio.wait((process.exited,), timeout=self._policy.drain_interval_s)
             else:
                 await process.wait_for_limit(self._policy.check_interval_s)
+            if os.getpid() == 1:
+                reap_orphans({one.pid for one in self.processes})
             status = await self._check(process)
             if status and "limit" in process.received and await self._has_room(status, retiring):
                 log.info("%s %s. Recycling it.", process, process.received["limit"][1])

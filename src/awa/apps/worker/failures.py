@@ -168,6 +168,8 @@ class FailureLog:
 
 def _log(failure: Failure, step: _NextStep | None) -> None:
     fields, problem = failure.fields(), failure.ending.exception
+    # A tuple, because logging ignores an exception whose truth value is false.
+    raised = None if problem is None else (type(problem), problem, problem.__traceback__)
     command = None
     if failure.state == "failed":
         is_dead_letter = step is not None and step.is_dead_letter
@@ -186,7 +188,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempt)d of "
         "%(max_attempts)d %(result)s: %(error)s%(advice)s",
         {**fields, "result": result, "advice": f". To run it again: {command}" if command else ""},
-        exc_info=problem if _has_traceback(failure) else None,
+        exc_info=raised if _has_traceback(failure) else None,
         extra=fields,
     )
 

@@ -66,9 +66,8 @@ class Hooks:
         if self._hooks.get(event):
             job = RunningJob(attempt, _args_of(attempt))
             runtime_id = attempt.ledger.runtime_id
-            self._publish(
-                JobEvent(event, job, state, ending.error, busy_s, runtime_id, ending.exception)
-            )
+            problem = _exception_of(ending)
+            self._publish(JobEvent(event, job, state, ending.error, busy_s, runtime_id, problem))
 
     async def run(self) -> None:
         """Call hooks until `close` was called and all events are processed."""
@@ -101,6 +100,13 @@ class Hooks:
             self._waiting.put_nowait(event)
         except asyncio.QueueFull:
             metrics.dropped(event.event)
+
+
+def _exception_of(ending: AttemptResult) -> BaseException | None:
+    """Return what the handler raised, or a TimeoutError if it passed its deadline."""
+    if ending.exception is None and ending.error and ending.error["kind"] == "DeadlineExceeded":
+        return TimeoutError(ending.error["error"])
+    return ending.exception
 
 
 def _name_of(hook: Hook) -> str:

@@ -166,7 +166,8 @@ def rescue_duty(settings: Settings, clock: DatabaseClock) -> RunOnce:
         done = await rescue(conn, stale_after_s=stale_s, max_attempts=BOUND_ATTEMPTS, now=now)
         metrics.rescued(*done)
         if done.attempts_rescued or done.deadlines_passed:
-            metrics.rescued_jobs(await run.value(conn, "engine/rescued_jobs") or ())
+            (found,) = await run.rows(conn, "engine/rescued_jobs")
+            metrics.rescued_jobs(found["named"] or (), found["counts"] or ())
         # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
         return max(done.attempts_rescued, done.deadlines_passed)
 

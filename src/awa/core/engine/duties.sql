@@ -64,8 +64,9 @@ DELETE FROM awa.owed_follow_ups o
 
 
 -- name: rescued_jobs
--- Returns the jobs that awa.rescue has reported in this transaction.
-SELECT nullif(current_setting('awa.rescued_jobs', true), '')::jsonb AS jobs
+-- Returns the jobs that awa.rescue has named and counted in this transaction.
+SELECT nullif(current_setting('awa.rescued_jobs', true), '')::jsonb AS named,
+       nullif(current_setting('awa.rescued_counts', true), '')::jsonb AS counts
 
 
 -- name: retain_finished

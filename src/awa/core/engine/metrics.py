@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import collections
 import logging
+import shlex
 from collections.abc import Collection, Iterable, Mapping
 from time import monotonic
 from typing import Any, Final
@@ -278,9 +280,17 @@ def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
         log.warning("ended %s past the deadline", quantity(deadlines, "attempt"))
 
 
-def rescued_jobs(jobs: Iterable[Mapping[str, Any]]) -> None:
-    """These jobs were rescued. No worker logs their failure."""
-    for job in jobs:
+def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[str, Any]]) -> None:
+    """Jobs were rescued. No worker logs or counts their failure.
+
+    `counts` has the numbers of all of them by queue and state.
+    """
+    unnamed: collections.Counter[tuple[str, str]] = collections.Counter()
+    for one in counts:
+        _ended.add(one["jobs"], one["queue"], "failed" if one["state"] == "failed" else "retried")
+        unnamed[one["queue"], one["state"]] += one["jobs"]
+    for job in named:
+        unnamed[job["queue"], job["state"]] -= 1
         fails = job["state"] == "failed"
         log.log(
             logging.ERROR if fails else logging.WARNING,
@@ -288,6 +298,18 @@ def rescued_jobs(jobs: Iterable[Mapping[str, Any]]) -> None:
             "%(max_attempts)d %(result)s: %(error)s (host %(host)s, process %(pid)d)",
             {**job, "result": "for good" if fails else "and runs again later"},
             extra=dict(job),
+        )
+    for (queue, state), jobs in (+unnamed).items():
+        log.log(
+            logging.ERROR if state == "failed" else logging.WARNING,
+            "%s of queue %s failed %s for the same reason. To list them: awa job list --queue %s "
+            "--state %s",
+            quantity(jobs, "more job"),
+            queue,
+            "for good" if state == "failed" else "in an attempt",
+            shlex.quote(queue),
+            state,
+            extra={"queue": queue, "state": state, "count": jobs},
         )
 
 

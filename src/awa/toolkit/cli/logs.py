@@ -58,7 +58,7 @@ def configure_logging(log_format: LogFormat | None = None, *, debug: bool = Fals
     named = os.environ.get(LEVEL_VARIABLE)
     level = logging.getLevelNamesMapping().get((named or "INFO").upper(), logging.INFO)
     root = logging.getLogger()
-    if not root.handlers:
+    if all(isinstance(handler, logging.NullHandler) for handler in root.handlers):
         to_stderr = logging.StreamHandler(sys.stderr)
         to_stderr.setFormatter(_text_formatter())
         to_stderr.addFilter(_is_new)
@@ -143,8 +143,8 @@ def _message(record: logging.LogRecord) -> str:
     """Return the message, even if its arguments don't fit. Python would report that as text."""
     try:
         return record.getMessage()
-    except (TypeError, ValueError, KeyError) as problem:
-        return f"{record.msg} (can't be formatted: {problem})"
+    except Exception as problem:
+        return f"{text_of(record.msg)} (can't be formatted: {text_of(problem)})"
 
 
 _OWN: Final = {"time", "level", "logger"}

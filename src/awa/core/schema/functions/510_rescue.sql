@@ -50,8 +50,9 @@ END $$;
 -- know tasks.
 -- index: as awa.rescue, awa.last_attempts_of, awa.owe_follow_ups
 -- bound: p_limit attempts
--- The setting awa.rescued_jobs names the first 20 jobs until the transaction ends, for the leader's
--- log. It isn't a result column, because older programs use this function too.
+-- Until the transaction ends, the setting awa.rescued_jobs names the first 20 jobs for the leader's
+-- log, and awa.rescued_counts counts all by queue and state. They aren't result columns, because
+-- older programs use this function too.
 CREATE OR REPLACE FUNCTION awa.rescue_attempts(p_limit int, p_now timestamptz,
                                                p_by_deadline boolean) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
@@ -61,6 +62,7 @@ DECLARE
     last record;  -- attempts of jobs with an on_failed hook
     failed bigint[];
     rescued int;
+    seqs bigint[];  -- of the attempts that this call has ended
     named bigint[];  -- jobs for the log
 BEGIN
     error := CASE WHEN p_by_deadline
@@ -86,7 +88,8 @@ BEGIN
                     WHERE r.runtime_id = ANY (a.runtimes)
                       AND (NOT p_by_deadline OR r.deadline_at <= p_now) LIMIT 20);
     PERFORM awa.pause_point('rescue.before_finish');
-    SELECT count(*), array_agg(f.lane_seq) FILTER (WHERE f.state = 'failed') INTO rescued, failed
+    SELECT count(*), array_agg(f.lane_seq), array_agg(f.lane_seq) FILTER (WHERE f.state = 'failed')
+      INTO rescued, seqs, failed
       FROM awa.finish(NULL, a.lanes, a.nos, a.seqs,
                       array_fill('retried'::text, ARRAY[cardinality(a.seqs)]), NULL, a.errors) f;
     -- Only for attempts ended by this rescue. If their worker ended them, it inserted the
@@ -106,6 +109,14 @@ BEGIN
          CROSS JOIN LATERAL (SELECT j.errors -> -1 AS last) e
           JOIN awa.runtimes t ON t.id = (e.last ->> 'runtime_id')::uuid
          WHERE j.state IN ('retryable', 'failed') AND t.id = ANY (a.runtimes))::text, true);
+    PERFORM set_config('awa.rescued_counts', (
+        SELECT coalesce(nullif(current_setting('awa.rescued_counts', true), '')::jsonb, '[]')
+               || coalesce(jsonb_agg(k), '[]')
+          FROM (SELECT l.queue, CASE WHEN u.seq = ANY (failed) THEN 'failed' ELSE 'retryable' END
+                           AS state, count(*) AS jobs
+                  FROM unnest(a.lanes, a.seqs) u(lane_id, seq)
+                  JOIN awa.lanes l ON l.lane_id = u.lane_id
+                 WHERE u.seq = ANY (seqs) GROUP BY 1, 2) k)::text, true);
     IF p_by_deadline THEN
         PERFORM pg_notify('awa_control', json_build_object('cancelled', json_agg(k.seq))::text)
            FROM (SELECT seq, (row_number() OVER () - 1) / 300 AS part FROM unnest(a.seqs) seq) k
