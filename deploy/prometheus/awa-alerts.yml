@@ -150,8 +150,9 @@ groups:
             doctor
 
       - alert: AwaUnknownKind
-        expr: max by (queue, kind) (awa_jobs_unknown_kind) > 0
-        for: 15m
+        # Every few minutes, such a job waits for a worker again, and isn't counted meanwhile.
+        expr: max by (queue, kind) (max_over_time(awa_jobs_unknown_kind[5m])) > 0
+        for: 20m
         labels: {severity: ticket}
         annotations:
           summary: No worker knows the kind {{ $labels.kind }}

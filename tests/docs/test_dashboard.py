@@ -120,7 +120,31 @@ def test_panels_are_explained_and_do_not_overlap() -> None:
     assert max(x for x, _ in taken) < 24
 
 
-@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool of Prometheus")
+def check_alert(alert: str, series: str, values: str, firing: dict[int, int], path: Path) -> None:
+    """Run the rules on one value per minute. `firing` has the number of alerts at some minutes."""
+    if shutil.which("promtool") is None:
+        pytest.skip("needs promtool of Prometheus")
+    checks = [
+        {
+            "expr": f'count(ALERTS{{alertname="{alert}",alertstate="firing"}}) or vector(0)',
+            "eval_time": f"{minute}m",
+            "exp_samples": [{"labels": "{}", "value": alerts}],
+        }
+        for minute, alerts in firing.items()
+    ]
+    inputs = [{"series": series, "values": values}]
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
+    (path / "test.yml").write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+    command = ["promtool", "test", "rules", str(path / "test.yml")]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+def test_unknown_kind_fires_although_its_job_sometimes_waits_for_a_worker(tmp_path: Path) -> None:
+    series, values = 'awa_jobs_unknown_kind{queue="q",kind="k"}', "1 1 1 1 0 " * 6 + "0x20"
+    check_alert("AwaUnknownKind", series, values, {15: 0, 25: 1, 40: 0}, tmp_path)
+
+
 @pytest.mark.parametrize(
     ("alert", "series"),
     [
@@ -133,20 +157,5 @@ def test_panels_are_explained_and_do_not_overlap() -> None:
 def test_alerts_fire_for_new_series_and_for_increases_and_then_clear(
     alert: str, series: str, tmp_path: Path
 ) -> None:
-    def at(minute: int, alerts: int) -> dict[str, Any]:
-        return {
-            "expr": f'count(ALERTS{{alertname="{alert}"}}) or vector(0)',
-            "eval_time": f"{minute}m",
-            "exp_samples": [{"labels": "{}", "value": alerts}],
-        }
-
-    test = {
-        "interval": "1m",
-        "input_series": [{"series": series, "values": "_x20 40x100 80x100"}],
-        "promql_expr_test": [at(10, 0), at(22, 1), at(100, 0), at(123, 1), at(200, 0)],
-    }
-    path = tmp_path / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
-    command = ["promtool", "test", "rules", str(path)]
-    ran = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert ran.returncode == 0, ran.stdout + ran.stderr
+    firing = {10: 0, 22: 1, 100: 0, 123: 1, 200: 0}
+    check_alert(alert, series, "_x20 40x100 80x100", firing, tmp_path)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from pathlib import Path
 from time import monotonic, sleep
+from types import SimpleNamespace
 from typing import Any
 
 import httpx
@@ -22,6 +23,7 @@ from awa.apps.supervisor.http import HttpServer, Response, json_response
 from awa.apps.supervisor.link import Place
 from awa.apps.supervisor.process import WorkerProcess
 from awa.apps.supervisor.supervisor import Supervisor
+from awa.core.metrics import Family
 from tests.fixtures.commands import Awa, Start
 
 MODULE = """
@@ -164,6 +166,29 @@ async def test_readiness_tells_a_starting_process_from_one_that_has_ended() -> N
     process.kill()
     await process.exited
     assert b"worker process 1 isn't running" in (await health.readyz()).body
+
+
+async def test_scrape_does_not_wait_for_a_slow_database_or_a_frozen_process(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("awa.apps.supervisor.health.SCRAPE_MAX_S", 0.05)
+    responds = asyncio.Event()
+
+    async def slow(name: str, timeout_s: float) -> list[Family]:
+        await responds.wait()
+        return [Family("awa_depth", "", "gauge", "database", [("awa_depth", {}, 7.0)])]
+
+    async def frozen(name: str, timeout_s: float) -> None:
+        await asyncio.Event().wait()
+
+    supervisor: Any = Supervisor(("unused",), 2)
+    supervisor.current[1] = SimpleNamespace(request=frozen, responded_s=1.0)
+    supervisor.current[2] = SimpleNamespace(request=slow, responded_s=2.0)
+    health = Health(supervisor)
+    async with asyncio.timeout(20):
+        assert b"awa_depth" not in (await health.metrics()).body
+        responds.set()
+        assert b"awa_depth 7.0" in (await health.metrics()).body
 
 
 async def test_health_port_limits_requests(monkeypatch: pytest.MonkeyPatch) -> None:

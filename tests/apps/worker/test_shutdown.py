@@ -103,6 +103,26 @@ async def test_shutdown_returns_the_job_of_a_thread_that_does_not_end(
     go_on.set()
 
 
+@pytest.mark.parametrize(("asks", "state"), [(False, "completed"), (True, "available")])
+async def test_thread_that_ends_just_after_the_timeout_completes_unless_it_was_told_to_stop(
+    client: awa.AsyncClient, worker_of: Callable[[awa.AsyncClient], Worker], asks: bool, state: str
+) -> None:
+    started, loop = asyncio.Event(), asyncio.get_running_loop()
+
+    @client.task(Work)
+    def handle(job: awa.Job[Work]) -> None:
+        (attempt,) = worker_of(client).running()
+        loop.call_soon_threadsafe(started.set)
+        while not (job.is_cancelled() if asks else attempt.why):
+            time.sleep(0.001)
+
+    await client.start([("default", 1)], roles=["worker"])
+    job = await client.insert(Work())
+    await started.wait()
+    await client.shutdown(timeout=0)
+    assert (await client.get_job(job.id)).state == state
+
+
 async def test_shutdown_does_not_wait_for_handlers_whose_attempt_has_ended(
     client: awa.AsyncClient,
     worker_of: Callable[[awa.AsyncClient], Worker],

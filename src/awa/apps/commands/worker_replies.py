@@ -27,7 +27,8 @@ from awa.monitoring.fleet import read_gauges
 from awa.toolkit.cli.session import connections
 from awa.toolkit.fleet import without_name
 
-DATABASE_TIMEOUT_S: Final = 5.0
+# Long enough to get past two hosts of the URL that don't respond.
+DATABASE_TIMEOUT_S: Final = 30.0
 # Leaves time to report the other databases of a fleet if one doesn't respond.
 MEMBER_TIMEOUT_S: Final = 2.0
 

@@ -38,7 +38,10 @@ UNHEALTHY_AFTER_S: Final = 300.0
 BLOCKED_MAX_S: Final = 10.0
 # Several scrapes within this time share one query.
 DATABASE_MAX_AGE_S: Final = 5.0
-DATABASE_TIMEOUT_S: Final = 8.0
+DATABASE_TIMEOUT_S: Final = 35.0
+# Prometheus gives up after 10 s. A scrape that can't wait for the database gets the last values.
+SCRAPE_MAX_S: Final = 5.0
+LAST_VALUES_MAX_AGE_S: Final = 120.0
 
 log = logging.getLogger("awa.supervisor")
 
@@ -50,7 +53,7 @@ class Health:
         self._supervisor = supervisor
         self._database: list[Family] = []
         self._database_read_s = -DATABASE_MAX_AGE_S
-        self._reading = asyncio.Lock()
+        self._reading: asyncio.Task[None] | None = None
 
     async def healthz(self) -> Response:
         """Return 503 if no process has worked for minutes, whatever the state of the database."""
@@ -75,22 +78,28 @@ class Health:
 
     async def metrics(self) -> Response:
         """Return the metrics of all processes together, and those of the database."""
+        until_s = monotonic() + SCRAPE_MAX_S
         processes = list(self._supervisor.processes)
         await asyncio.gather(*(one.request("metrics", REPLY_TIMEOUT_S) for one in processes))
-        body = self._supervisor.metrics_text(await self._read_database())
+        body = self._supervisor.metrics_text(await self._of_database(until_s))
         return Response(HTTPStatus.OK, body, CONTENT_TYPE_LATEST)
 
-    async def _read_database(self) -> list[Family]:
-        """Return the metrics of the database from any process that can read them."""
-        async with self._reading:
-            if monotonic() - self._database_read_s >= DATABASE_MAX_AGE_S:
-                self._database = []
-                for process in list(self._supervisor.current.values()):
-                    if found := await process.request("database", DATABASE_TIMEOUT_S):
-                        self._database = [Family(*family) for family in found]
-                        break
-                self._database_read_s = monotonic()
-            return self._database
+    async def _of_database(self, until_s: float) -> list[Family]:
+        """Return the newest metrics of the database. A slow read continues for the next scrape."""
+        if monotonic() - self._database_read_s >= DATABASE_MAX_AGE_S:
+            if self._reading is None or self._reading.done():
+                self._reading = asyncio.create_task(self._read_database())
+            await asyncio.wait((self._reading,), timeout=until_s - monotonic())
+        return self._database if monotonic() - self._database_read_s < LAST_VALUES_MAX_AGE_S else []
+
+    async def _read_database(self) -> None:
+        """Ask one process after the other, beginning with the one that has responded last."""
+        found = None
+        for process in sorted(self._supervisor.current.values(), key=lambda one: -one.responded_s):
+            if found := await process.request("database", DATABASE_TIMEOUT_S):
+                break
+        self._database = [Family(*family) for family in found or ()]
+        self._database_read_s = monotonic()
 
 
 async def _problem(process: WorkerProcess | None) -> str | None:

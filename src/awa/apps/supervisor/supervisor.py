@@ -263,7 +263,9 @@ def _kill(process: WorkerProcess, why: str, running: int | None) -> None:
     process.kill()
     jobs = "running jobs" if running is None else quantity(running, "running job")
     what = f"This counts as a failed attempt of its {jobs}."
-    log.error("%s %s. %s", process, why, "No job was still running." if running == 0 else what)
+    if running == 0:
+        what = "Its jobs were requeued." if process.handed_back else "No job was still running."
+    log.error("%s %s. %s", process, why, what)
 
 
 def _reason(process: WorkerProcess) -> str:

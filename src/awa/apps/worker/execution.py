@@ -85,7 +85,7 @@ async def run_attempt(
     if task is None:
         if isinstance(result, UnknownJobKind):
             return return_job(attempt.row, result), monotonic() - began_s
-    elif not task.is_async and attempt.why is StopReason.SHUTDOWN:
+    elif attempt.why is StopReason.SHUTDOWN and attempt.saw_stop and not task.is_async:
         # The handler may have returned early, because `job.is_cancelled()` was true.
         return RETURNED, monotonic() - began_s
     elif result is None and task.on_completed is None:

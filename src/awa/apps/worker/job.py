@@ -66,10 +66,13 @@ class RunningJob(Job[A]):
     result = property(lambda job: None)
 
     def is_cancelled(self) -> bool:
-        return self._attempt.why is not None
+        return self._attempt.why is not None and self.should_stop()
 
     def should_stop(self) -> bool:
-        return self._attempt.why is not None or self._attempt.ledger.stopping
+        if self._attempt.why is not None or self._attempt.ledger.stopping:
+            self._attempt.saw_stop = True
+            return True
+        return False
 
     def set_progress(self, percent: float, message: str | None = None) -> None:
         self._attempt.report(checked_progress(percent, message))

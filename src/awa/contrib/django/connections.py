@@ -8,11 +8,15 @@ from dataclasses import replace
 from functools import wraps
 from typing import Any
 
-from asgiref.sync import SyncToAsync, sync_to_async
+from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
 from django.db import connections
 
 from awa.core.job import Job
 from awa.core.task import Task
+
+# Each running async job has a thread for the ORM. By default, all would share one, and wait for
+# each other's queries. The threads are reused, so that CONN_MAX_AGE keeps their connections.
+_free_threads: list[ThreadSensitiveContext] = []
 
 
 def closing_connections(task: Task[Any]) -> Task[Any]:
@@ -28,11 +32,17 @@ def closing_connections(task: Task[Any]) -> Task[Any]:
             _close_old()
 
     async def run_async(job: Job[Any]) -> object:
-        await close()
+        thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
+        token = SyncToAsync.thread_sensitive_context.set(thread)
         try:
-            return await handler(job)
-        finally:
             await close()
+            try:
+                return await handler(job)
+            finally:
+                await close()
+                _free_threads.append(thread)
+        finally:
+            SyncToAsync.thread_sensitive_context.reset(token)
 
     return replace(task, handler=wraps(handler)(run_async if task.is_async else run))
 
