@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterable
 from time import monotonic
 from typing import Any
@@ -16,11 +15,12 @@ from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import RESTART_S, Worker, end_tasks
 from awa.core.db.migrate import check_schema
 from awa.core.errors import invalid_field, nearest
+from awa.core.logs import Log
 from awa.core.task import Tasks
 from awa.core.waiting import wait
 from awa.cron import service as cron
 
-log = logging.getLogger("awa.node")
+log = Log("awa.node")
 
 
 class Node:

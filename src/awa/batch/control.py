@@ -5,7 +5,6 @@ operation doesn't change any jobs. `hold_all` does that for all operations at on
 lock that it takes exclusively.
 """
 
-import logging
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
@@ -25,8 +24,9 @@ from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict, DatabaseError
+from awa.core.logs import Log
 
-log = logging.getLogger("awa.operations")
+log = Log("awa.operations")
 
 _LOCK_TIMEOUT = "55P03"
 _NOTHING_UNDER_WAY = frozenset({OperationState.PENDING, OperationState.PAUSED})

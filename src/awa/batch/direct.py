@@ -5,7 +5,6 @@ lock the operation's row, so a leader may start at any time.
 """
 
 import asyncio
-import logging
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,10 +24,11 @@ from awa.core.db.run import Row
 from awa.core.engine import runtimes
 from awa.core.engine.leases import LeaseGuard
 from awa.core.errors import AwaError, Conflict, DatabaseError
+from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.core.waiting import Backoff
 
-log = logging.getLogger("awa.operations")
+log = Log("awa.operations")
 
 POLL_FIRST_S: Final = 0.02
 POLL_MAX_S: Final = 0.25

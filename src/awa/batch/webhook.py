@@ -6,7 +6,6 @@ else. Each attempt is recorded first, so delivery is at-least-once, also when th
 
 import asyncio
 import hmac
-import logging
 from http.client import HTTPException
 from typing import Final
 from urllib.error import HTTPError
@@ -18,6 +17,7 @@ from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Row
 from awa.core.engine import metrics
 from awa.core.json import to_json
+from awa.core.logs import Log
 from awa.core.settings import VERSION, Settings
 from awa.core.waiting import wait
 
@@ -32,7 +32,7 @@ FIELDS: Final = (
     *("total_matched", "processed", "skipped", "errored"),
 )
 
-log = logging.getLogger("awa.operations")
+log = Log("awa.operations")
 
 
 async def keep_sending(pool: Pool, settings: Settings, stop: asyncio.Event) -> None:

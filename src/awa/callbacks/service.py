@@ -14,7 +14,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
@@ -31,11 +30,12 @@ from awa.core.engine.documents import documents
 from awa.core.engine.duties import HOUR_S
 from awa.core.engine.leases import RunOnce
 from awa.core.errors import Conflict, NotFound, invalid_field
+from awa.core.logs import Log
 from awa.core.metrics import Counter
 from awa.core.prepare import NewJob
 from awa.core.settings import Settings
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 _registered = Counter("awa_callbacks_registered_total", "Callbacks registered by this process")
 _responses = Counter(

@@ -1,11 +1,45 @@
-"""The state of Awa's own loggers."""
+"""Awa's own loggers."""
 
 import logging
 import stat
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+from awa.core.errors import text_of
 
 NAME: Final = "awa"
+_FIELDS: Final = "_awa_fields"
+
+
+class Log(logging.LoggerAdapter[logging.Logger]):
+    """A logger that never raises an error, whatever the application's handlers do.
+
+    Most messages report trouble, and the code that follows them recovers from it.
+    """
+
+    def __init__(self, name: str) -> None:
+        super().__init__(logging.getLogger(name))
+        self.logger.addFilter(_set_fields)
+
+    def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
+        """Log a message. If that fails, write it to stderr."""
+        if "extra" in options:
+            options["extra"] = {_FIELDS: options["extra"]}
+        try:
+            self.logger.log(level, msg, *args, stacklevel=2, **options)
+        except (Exception, SystemExit) as problem:
+            if logging.lastResort is not None:
+                record = logging.LogRecord(self.name, level, "", 0, msg, args, None)
+                cause = f"{type(problem).__name__}: {text_of(problem)}"
+                cause = cause.replace("%", "%%") if args else cause
+                record.msg = f"{msg} (the application's logging failed with {cause})"
+                logging.lastResort.handle(record)
+
+
+def _set_fields(record: logging.LogRecord) -> bool:
+    """Apply `extra`. Python refuses names that the application's record factory has set."""
+    vars(record).update(vars(record).pop(_FIELDS, ()))
+    return True
 
 
 def enable_loggers() -> None:
@@ -25,6 +59,6 @@ def warn_if_exposed(path: Path, content: str) -> None:
     mode = path.stat().st_mode
     if stat.S_ISREG(mode) and mode & 0o066:
         access = "readable" if mode & 0o044 else "writable"
-        logging.getLogger(NAME).warning(
+        Log(NAME).warning(
             "%s contains %s and is %s by others; run: chmod 600 %s", path, content, access, path
         )

@@ -6,7 +6,6 @@ enqueues its jobs, so only one of them can run it.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -21,6 +20,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
+from awa.core.logs import Log
 from awa.core.metrics import Counter
 from awa.core.options import DEFAULTS
 from awa.core.paging import BY_NAME
@@ -34,7 +34,7 @@ from awa.cron.schedule import (
     next_ticks,
 )
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 _fired = Counter("awa_cron_fires_total", "Jobs that schedules enqueued", ["name"])
 _failures = Counter("awa_cron_failures_total", "Schedules that could not run", ["name"])

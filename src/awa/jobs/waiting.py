@@ -8,7 +8,6 @@ is polled until these transactions have ended, as in `awa.core.engine.idle`.
 from __future__ import annotations
 
 import asyncio
-import logging
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
@@ -26,6 +25,7 @@ from awa.core.engine.change import no_job
 from awa.core.engine.idle import ANNOUNCED_SLEEP_S
 from awa.core.errors import AwaError, Conflict
 from awa.core.job import Job, job_from_row
+from awa.core.logs import Log
 from awa.core.waiting import Backoff, wait
 from awa.toolkit.client import ClientBase
 
@@ -39,7 +39,7 @@ RECONNECT_S: Final = 1.0
 RECONNECT_MAX_S: Final = 60.0
 CANCEL_AGAIN_S: Final = 0.2
 
-log = logging.getLogger("awa.client")
+log = Log("awa.client")
 
 
 @dataclass(slots=True)

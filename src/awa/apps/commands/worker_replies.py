@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from functools import partial
@@ -21,6 +20,7 @@ from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect_like
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import TimedBorrow, for_each
+from awa.core.logs import Log
 from awa.core.metrics import Family, read_metrics
 from awa.monitoring import service as monitoring
 from awa.monitoring.fleet import read_gauges
@@ -32,7 +32,7 @@ DATABASE_TIMEOUT_S: Final = 30.0
 # Leaves time to report the other databases of a fleet if one doesn't respond.
 MEMBER_TIMEOUT_S: Final = 2.0
 
-log = logging.getLogger("awa.supervisor")
+log = Log("awa.supervisor")
 
 
 def replies(client: RunMethods) -> Mapping[str, Callable[[], Any]]:

@@ -1,15 +1,15 @@
 """The worker of `awa dev`: the handlers of the demo, and two schedules."""
 
-import logging
 from typing import Any, Final
 
 from awa.apps.demo.demo_worker import client
 from awa.apps.demo.load import WORKED_QUEUE
 from awa.core.job import Job
+from awa.core.logs import Log
 
 KIND: Final = "measure_backlog"
 
-log = logging.getLogger("awa.dev")
+log = Log("awa.dev")
 
 
 @client.task(dict, kind=KIND)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -32,6 +31,7 @@ from awa.core.fleet.gather import (
     with_name,
 )
 from awa.core.fleet.placement import Placement, rendezvous
+from awa.core.logs import Log
 from awa.core.settings import Settings
 
 T = TypeVar("T")
@@ -39,7 +39,7 @@ T = TypeVar("T")
 # How long opening or starting waits for the other databases after the first one is ready.
 OTHERS_WAIT_S: Final = 1.0
 
-log = logging.getLogger("awa.fleet")
+log = Log("awa.fleet")
 
 
 class Member(AsyncClient):

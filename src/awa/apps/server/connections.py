@@ -14,6 +14,7 @@ from typing import Any, Final
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
+from awa.core.logs import Log
 from awa.toolkit.http.access import ANONYMOUS
 from awa.toolkit.http.throttle import LogLimit
 
@@ -30,7 +31,7 @@ HEADERS_MAX_BYTES: Final = 64 * 1024
 HEADERS_MAX_COUNT: Final = 200
 BODY_MAX_PARTS: Final = 10_000
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 
 class Connections:

@@ -7,7 +7,6 @@ hasn't helped for minutes, and never because of the database: a restart wouldn't
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import socket
 import tempfile
@@ -29,6 +28,7 @@ from awa.apps.supervisor.http import (
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess
 from awa.apps.supervisor.supervisor import Supervisor
 from awa.core.formatting import format_span
+from awa.core.logs import Log
 from awa.core.metrics import Family
 
 RUN_DIR_VARIABLE: Final = "AWA_RUN_DIR"
@@ -43,7 +43,7 @@ DATABASE_TIMEOUT_S: Final = 35.0
 SCRAPE_MAX_S: Final = 5.0
 LAST_VALUES_MAX_AGE_S: Final = 120.0
 
-log = logging.getLogger("awa.supervisor")
+log = Log("awa.supervisor")
 
 
 class Health:

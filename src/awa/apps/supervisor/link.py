@@ -9,7 +9,6 @@ from __future__ import annotations
 import faulthandler
 import io
 import json
-import logging
 import os
 import signal
 import socket
@@ -22,6 +21,8 @@ from dataclasses import asdict, dataclass
 from multiprocessing import current_process
 from typing import Any, Final
 
+from awa.core.logs import Log
+
 # The supervisor sets this variable for its worker processes only.
 PLACE_VARIABLE: Final = "AWA_WORKER_PROCESS"
 # A worker process that doesn't end this long after the shutdown timeout is killed. Together with
@@ -30,7 +31,7 @@ KILL_AFTER_S: Final = 4.0
 # One leads, and the other takes over if it dies.
 MAINTENANCE_PROCESSES: Final = 2
 
-log = logging.getLogger("awa.supervisor")
+log = Log("awa.supervisor")
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,6 @@ also recycles a process that reports a limit of its lifetime.
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
@@ -21,12 +20,13 @@ from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orp
 from awa.apps.worker.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.formatting import describe_exit, format_span, quantity
+from awa.core.logs import Log
 from awa.core.metrics import Family
 
 # A worker that can't start for these reasons doesn't need a new container.
 DATABASE_ERRORS: Final = (DatabaseError.code, SchemaNotMigrated.code)
 
-log = logging.getLogger("awa.supervisor")
+log = Log("awa.supervisor")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import Token
 from functools import partial
@@ -22,6 +21,7 @@ from awa.apps.worker.attempt import COMPLETED, RETURNED, Attempt, AttemptResult,
 from awa.apps.worker.exceptions import (
     ERROR_MAX_CHARS,
     is_from_outside,
+    only_exceptions,
     stored_error,
     without_worker,
 )
@@ -35,6 +35,7 @@ from awa.core.engine.results import encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.json import bounded
+from awa.core.logs import Log
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.core.pydantic_errors import field_problems
 from awa.core.task import Middleware, Task, Tasks
@@ -44,7 +45,7 @@ _NO_ATTEMPT_LEFT: Final = {
     "kind": "RetryAfter",
 }
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 async def run_attempt(
@@ -256,8 +257,9 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
     if not is_final(attempt, ending):
         return ending
     try:
-        task = tasks.need(attempt.row.kind)
-        job: Job[Any] = RunningJob(attempt, attempt.read_args(task))
+        with only_exceptions():
+            task = tasks.need(attempt.row.kind)
+            job: Job[Any] = RunningJob(attempt, attempt.read_args(task))
     except Exception:  # the handler can't have started either
         return ending
     return _with_follow_ups(attempt, task, job, ending)

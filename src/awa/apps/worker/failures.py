@@ -19,6 +19,7 @@ from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.errors import AwaError
 from awa.core.formatting import format_span, plural
+from awa.core.logs import Log
 
 DETAILED_MAX_FAILURES: Final = 10
 SUMMARY_INTERVAL_S: Final = 60.0
@@ -31,7 +32,7 @@ _CALLBACK: Final = {
     "error": "the callback doesn't belong to this attempt, or its response was an error",
 }
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Failure(NamedTuple):

@@ -9,7 +9,6 @@ invalid attempt, which then ends without the data that it reported.
 from __future__ import annotations
 
 import asyncio
-import logging
 from bisect import bisect
 from collections import defaultdict, deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
@@ -36,6 +35,7 @@ from awa.core.engine.finish import Ending, complete, finish
 from awa.core.engine.results import store_results
 from awa.core.errors import AwaError
 from awa.core.formatting import quantity
+from awa.core.logs import Log
 from awa.core.prepare import NewJob
 
 BATCH_MAX_ENDINGS: Final = 2_000
@@ -47,7 +47,7 @@ LOGGED_MAX_IDS: Final = 20
 _QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
 _UNSTORABLE: Final = "Unstorable"
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 @dataclass(slots=True)

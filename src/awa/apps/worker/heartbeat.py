@@ -8,7 +8,6 @@ the database declared this runtime dead, its attempts belong to others.
 from __future__ import annotations
 
 import asyncio
-import logging
 from datetime import datetime
 from time import monotonic
 from typing import Any, Final, NamedTuple
@@ -29,9 +28,10 @@ from awa.core.engine import metrics
 from awa.core.engine.finish import Ending, finish
 from awa.core.engine.runtimes import HeartbeatResult, Trouble, heartbeat, report_trouble
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 from awa.core.waiting import wait
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 RECORD_AFTER_S: Final = 5.0
 # How long after a lost response a claim may still be committed.

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from awa.apps.worker.exceptions import only_exceptions
 from awa.apps.worker.job import RunningJob
 from awa.core.engine import metrics
+from awa.core.logs import Log
 from awa.core.task import Event, Hook, JobEvent
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _EVENTS: Final = {
 # A callback's response may come before the attempt waits, and has then already moved the job.
 _WAITED: Final = "waiting"
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Hooks:
@@ -126,8 +126,9 @@ def _warn_about_slow(hook: Hook, event: JobEvent) -> None:
 def _args_of(attempt: Attempt) -> Any:
     """Return the arguments as the handler gets them, or None if they can't be read."""
     try:
-        task = None if attempt.tasks is None else attempt.tasks.get(attempt.row.kind)
-        return None if task is None else attempt.read_args(task)
+        with only_exceptions():
+            task = None if attempt.tasks is None else attempt.tasks.get(attempt.row.kind)
+            return None if task is None else attempt.read_args(task)
     except Exception:  # Django's tasks are imported here
         return None
 

@@ -7,7 +7,6 @@ tested with a message first.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable
 from typing import Final
 from uuid import uuid4
@@ -22,6 +21,7 @@ from awa.core.db.listener import Connect, Listener
 from awa.core.db.pool import Pool, connection
 from awa.core.engine import metrics
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 from awa.core.waiting import Backoff, wait
 
 LISTEN_TEST_TIMEOUT_S: Final = 3.0
@@ -30,7 +30,7 @@ LISTEN_TEST_TIMEOUT_S: Final = 3.0
 SILENT_PAUSE_S: Final = 1.0
 SILENT_PAUSE_MAX_S: Final = 60.0
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Listening:

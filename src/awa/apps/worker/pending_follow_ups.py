@@ -12,10 +12,10 @@ in one transaction.
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Any, Final
 
 from awa.apps.worker.context import WorkerContext
+from awa.apps.worker.exceptions import only_exceptions
 from awa.apps.worker.follow_ups import follow_ups_from, insert_follow_ups
 from awa.apps.worker.pacing import Retry
 from awa.core.db.errors import is_unstorable
@@ -24,13 +24,14 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, metrics
 from awa.core.errors import AwaError
 from awa.core.job import job_from_row
+from awa.core.logs import Log
 from awa.core.prepare import NewJob
 from awa.core.task import Tasks
 
 POLL_INTERVAL_S: Final = 5.0
 TAKE_MAX: Final = 50
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 def known_kinds(tasks: Tasks) -> list[str]:
@@ -101,9 +102,9 @@ class PendingFollowUps:
         task = tasks.need(row["kind"])
         try:
             assert task.on_failed is not None
-            return follow_ups_from(
-                task.on_failed, _failed_job(row, task.decode(row["args"])), tasks
-            )
+            with only_exceptions():
+                job = _failed_job(row, task.decode(row["args"]))
+            return follow_ups_from(task.on_failed, job, tasks)
         except Exception:
             log.exception(
                 "on_failed of %s failed for job %d, so it has no follow-ups", row["kind"], row["id"]

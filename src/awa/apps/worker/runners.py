@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import logging
 from collections import deque
 from collections.abc import Callable, Collection
 from time import monotonic
@@ -22,6 +21,7 @@ from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.execution import run_attempt
 from awa.apps.worker.hooks import Hooks
 from awa.apps.worker.threads import Threads
+from awa.core.logs import Log
 from awa.core.task import Tasks
 
 # A runner yields to the event loop after this time without a pause.
@@ -30,7 +30,7 @@ THREAD_CHECK_S: Final = 0.1
 
 OnEnd: TypeAlias = Callable[[Attempt, AttemptResult, float], None]
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Runners:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from importlib.metadata import PackageNotFoundError, version
@@ -44,7 +43,7 @@ from awa.core.db.pool import Pool, connection, pool_like
 from awa.core.engine import metrics, runtimes
 from awa.core.engine.idle import Sleeper
 from awa.core.errors import AwaError
-from awa.core.logs import enable_loggers
+from awa.core.logs import Log, enable_loggers
 from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
 
@@ -57,7 +56,7 @@ CANCEL_AGAIN_S: Final = 0.2
 CLAIM_CONNECTIONS: Final = 8
 CONNECTIONS_BESIDE: Final = 3
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Worker:

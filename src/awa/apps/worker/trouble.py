@@ -5,7 +5,6 @@ The worker's row in awa.runtimes has the result, for `awa doctor` and the consol
 
 from __future__ import annotations
 
-import logging
 from collections import Counter, deque
 from collections.abc import Iterable
 from time import monotonic
@@ -15,11 +14,12 @@ from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.stacks import line_of_handler
 from awa.core.engine.runtimes import BLOCKED_WINDOW_S, Trouble
 from awa.core.formatting import format_span
+from awa.core.logs import Log
 
 KINDS_MAX: Final = 10
 SLOW_AFTER_S: Final = 300.0
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class LostHandlers:

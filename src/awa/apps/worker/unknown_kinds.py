@@ -7,7 +7,6 @@ worker can't be recognised, the job also becomes due again, after a growing dela
 
 from __future__ import annotations
 
-import logging
 import random
 from datetime import datetime
 from time import monotonic
@@ -16,6 +15,7 @@ from typing import Final
 from awa.apps.worker.attempt import AttemptResult
 from awa.core.engine.claim import ClaimedJob
 from awa.core.errors import UnknownJobKind
+from awa.core.logs import Log
 from awa.core.task import Tasks
 
 DELAY_MIN_S: Final = 1.0
@@ -26,7 +26,7 @@ DUE_PER_S: Final = 100
 LOG_INTERVAL_S: Final = 60.0
 KINDS_MAX: Final = 1_000
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 def return_job(row: ClaimedJob, problem: UnknownJobKind, later_s: float = 0.0) -> AttemptResult:

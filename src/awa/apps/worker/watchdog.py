@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 import threading
 from time import monotonic
@@ -28,6 +27,7 @@ from awa.core.engine import metrics, runtimes
 from awa.core.engine.finish import Ending, finish
 from awa.core.engine.runtimes import Trouble
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 
 # The pause between two checks while handlers run.
 PAUSE_S: Final = 0.5
@@ -39,7 +39,7 @@ SIGN_TIMEOUT_S: Final = 10.0
 # After a logged block, further ones are summarized at this interval.
 SUMMARY_S: Final = 60.0
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 class Watchdog:

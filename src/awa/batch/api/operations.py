@@ -1,6 +1,5 @@
 """The HTTP API of batch operations."""
 
-import logging
 import time
 from typing import Annotated, Any
 
@@ -25,6 +24,7 @@ from awa.batch.operation import OperationState, operation_changes
 from awa.batch.runner import retention
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import invalid_field
+from awa.core.logs import Log
 from awa.core.query.filter import JobFilter
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
@@ -90,7 +90,7 @@ async def release_operations(
         return await service.release_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 PURGE_MAX_S = 5.0
 

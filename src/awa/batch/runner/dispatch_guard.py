@@ -8,7 +8,6 @@ Only replication lag holds operations completely. The other signals may have cau
 and an operation is often the remedy.
 """
 
-import logging
 from dataclasses import dataclass
 from statistics import median, quantiles
 from typing import Final
@@ -17,9 +16,10 @@ from awa.core.db import run
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 from awa.core.settings import Settings
 
-log = logging.getLogger("awa.operations")
+log = Log("awa.operations")
 
 CHECK_INTERVAL_S: Final = 1.0
 # A hold expires unless a check renews it, so it can't outlive its leader.

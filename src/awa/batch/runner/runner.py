@@ -6,7 +6,6 @@ of a million. Its state is in the database, so another leader can continue.
 """
 
 import asyncio
-import logging
 import math
 import time
 from collections import defaultdict
@@ -31,10 +30,11 @@ from awa.core.db.run import Connection
 from awa.core.engine import metrics as engine_metrics
 from awa.core.engine.leases import Guard
 from awa.core.errors import AwaError, TooSlow
+from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.core.waiting import Backoff, wait
 
-log = logging.getLogger("awa.operations")
+log = Log("awa.operations")
 
 IDLE_POLL_S: Final = 0.25
 BUSY_WAIT_S: Final = 0.05

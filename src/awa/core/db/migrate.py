@@ -9,7 +9,6 @@ oldest program that can work with it. A program never changes a newer schema.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from time import monotonic
@@ -22,6 +21,7 @@ from awa.core.db.catalog import CANONICAL, LANES, STORAGES, Storage
 from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, FieldProblem, SchemaNotMigrated, ValidationError
+from awa.core.logs import Log
 
 # The version of this program's schema. Raise it with the first change of a migration, function or
 # view after a release.
@@ -36,7 +36,7 @@ DEADLOCK_RETRIES: Final = 5
 MIGRATION_WAIT_S: Final = 600.0
 MIGRATION_CHECK_S: Final = 1.0
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 
 async def migrate(conn: Connection, storage: Storage | None = None) -> list[str]:

@@ -8,7 +8,6 @@ kernel already knows when a socket was last used, so statements do no extra work
 from __future__ import annotations
 
 import asyncio
-import logging
 import select
 import socket
 import struct
@@ -23,6 +22,7 @@ import psycopg
 
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.logs import Log
 
 CHECK_INTERVAL_S: Final = 5.0
 SILENT_AFTER_S: Final = 10.0
@@ -30,7 +30,7 @@ RESPONSE_MAX_S: Final = 30.0
 # tcpi_last_data_sent and tcpi_last_data_recv of Linux's struct tcp_info, in milliseconds
 _LAST_DATA: Final = struct.Struct("44xI4xI")
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 # When the server process of each connection started (None behind a pooler). After a failover, its
 # process id alone may belong to another session.

@@ -1,6 +1,5 @@
 """Notice when the database's clock jumps forward, which makes all heartbeats look old."""
 
-import logging
 import math
 from datetime import datetime
 from time import monotonic
@@ -9,10 +8,11 @@ from typing import Final
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.formatting import format_span
+from awa.core.logs import Log
 
 JUMP_MIN_S: Final = 2.0
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 
 class DatabaseClock:

@@ -15,7 +15,6 @@ Nothing depends on notifications. Without a listener, the sleeper polls at growi
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from dataclasses import dataclass
 from typing import Final
@@ -25,13 +24,14 @@ import psycopg
 from awa.core.db.listener import Listener
 from awa.core.db.run import Row
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 from awa.core.waiting import Backoff, wait
 
 # A notification can still get lost: its sender may die after the commit, or the server's queue of
 # notifications may be full.
 ANNOUNCED_SLEEP_S: Final = 10.0
 
-log = logging.getLogger("awa.worker")
+log = Log("awa.worker")
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,5 @@
 """Report and bypass advisory locks of Awa that other programs hold."""
 
-import logging
 from functools import lru_cache
 from time import monotonic
 from typing import Final
@@ -10,8 +9,9 @@ from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Row
 from awa.core.engine import metrics
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 CHECK_INTERVAL_S: Final = 2.0
 LOG_INTERVAL_S: Final = 600

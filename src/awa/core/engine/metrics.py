@@ -13,9 +13,10 @@ from uuid import UUID
 from awa.core.db.errors import is_lost_connection, is_read_only
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.formatting import quantity
+from awa.core.logs import Log
 from awa.core.metrics import Counter, Duration, Gauge
 
-worker_log = logging.getLogger("awa.worker")
+worker_log = Log("awa.worker")
 
 _failures = Counter("awa_hook_failures_total", "Hooks that raised an error", ["event"])
 _dropped = Counter(
@@ -105,7 +106,7 @@ def finish_took(seconds: float) -> None:
     _finish_s.observe(seconds)
 
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 _beats = Counter("awa_heartbeats_total", "Heartbeats, by result", ["result"])
 _trouble = Counter("awa_database_errors_total", "Calls that failed and are retried", ["call"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import math
 from contextvars import ContextVar
 from threading import Lock
@@ -10,6 +9,7 @@ from time import monotonic
 from typing import Final
 
 from awa.core.formatting import format_span
+from awa.core.logs import Log
 
 # The interval between the log lines of one outage.
 REMIND_S: Final = 30.0
@@ -19,7 +19,7 @@ SETTLE_S: Final = 10.0
 # longer.
 FORGET_S: Final = 120.0
 
-log = logging.getLogger("awa")
+log = Log("awa")
 
 
 class Outage:

@@ -1,6 +1,5 @@
 """Encode and store what handlers return, and delete it after its retention."""
 
-import logging
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Final
@@ -11,12 +10,13 @@ from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection
 from awa.core.engine.leases import RunOnce
+from awa.core.logs import Log
 from awa.core.outcome import TerminalError
 from awa.core.settings import Settings
 
 RESULT_MAX_BYTES: Final = 1024 * 1024
 
-log = logging.getLogger("awa.maintenance")
+log = Log("awa.maintenance")
 
 
 def encode_result(value: object) -> bytes:

@@ -5,7 +5,6 @@ If the database is down, or after an internal error, the reason is only in the l
 reference in the response. It may contain hosts, users or statements.
 """
 
-import logging
 import math
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,6 +20,7 @@ from starlette.types import Scope
 
 from awa.core.db.errors import Failure, classify
 from awa.core.errors import AwaError, DatabaseError, FieldProblem, invalid_fields
+from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
 
 
@@ -47,7 +47,7 @@ def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
             yield from _flat(included.routes if included is not None else ())
 
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 RETRY_AFTER_S = 5
 FIELDS_MAX = 50

@@ -5,7 +5,6 @@ check is left out at once, so it doesn't slow down the pages of the others.
 """
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
@@ -18,6 +17,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated
 from awa.core.fleet.gather import Databases, gather
 from awa.core.fleet.nodes import locate
+from awa.core.logs import Log
 from awa.toolkit.fleet import Locate, Target
 from awa.toolkit.http.context import ServerContext, changing, reading, served
 from awa.toolkit.http.shares import Use
@@ -30,7 +30,7 @@ OUTDATED: Final = "the schema is not up to date"
 
 Begin = Callable[[ServerContext], AbstractAsyncContextManager[Connection]]
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 
 def reading_all(request: Request, *, search: bool = False) -> AbstractAsyncContextManager[Target]:

@@ -11,13 +11,14 @@ from contextlib import suppress
 from starlette.requests import ClientDisconnect, HTTPConnection
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from awa.core.logs import Log
 from awa.toolkit.http import errors
 from awa.toolkit.http.access import ANONYMOUS
 from awa.toolkit.http.origin import peer_of
 from awa.toolkit.http.paths import route_path
 from awa.toolkit.http.throttle import LogLimit
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 # Room for the longest filter, percent-encoded with 12 bytes per character.
 URL_MAX_BYTES = 160 * 1024

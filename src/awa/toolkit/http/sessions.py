@@ -14,7 +14,6 @@ instead of the login page. Origin checks and CSRF tokens protect every change.
 """
 
 import hmac
-import logging
 import secrets
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
@@ -27,6 +26,7 @@ from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, ReadOnly, Unauthorized
+from awa.core.logs import Log
 from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Caller
 from awa.toolkit.http.context import ServerContext, caller_of, changing, site
@@ -43,7 +43,7 @@ TEMPORARY_SESSIONS_MAX: Final = 1_000
 # read_only_sql_transaction (on a standby, for example) and insufficient_privilege
 _CANNOT_WRITE: Final = frozenset({"25006", "42501"})
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 
 async def find_session(request: Request, session_token: str) -> Caller:

@@ -5,7 +5,6 @@ than their last one, so slow ones skip versions.
 """
 
 import asyncio
-import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import asynccontextmanager
@@ -13,9 +12,10 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from awa.core.errors import AwaError, TooMany
+from awa.core.logs import Log
 from awa.core.waiting import wait
 
-log = logging.getLogger("awa.api")
+log = Log("awa.api")
 
 STREAMS_MAX = 100
 ACTOR_STREAMS_MAX = 50
