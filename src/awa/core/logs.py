@@ -2,6 +2,7 @@
 
 import logging
 import stat
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,6 +26,8 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         """Log a message. If that fails, write it to stderr."""
         if "extra" in options:
             options["extra"] = {_FIELDS: options["extra"]}
+        if level >= logging.WARNING:
+            self.logger.disabled = False  # see enable_loggers; a handler may configure logging too
         try:
             self.logger.log(level, msg, *args, stacklevel=2, **options)
         except (Exception, SystemExit) as problem:
@@ -33,7 +36,8 @@ class Log(logging.LoggerAdapter[logging.Logger]):
                 cause = f"{type(problem).__name__}: {text_of(problem)}"
                 cause = cause.replace("%", "%%") if args else cause
                 record.msg = f"{msg} (the application's logging failed with {cause})"
-                logging.lastResort.handle(record)
+                with suppress(ValueError):  # the application has closed stderr
+                    logging.lastResort.handle(record)
 
 
 def _set_fields(record: logging.LogRecord) -> bool:

@@ -319,7 +319,10 @@ def _follow_ups(pending: list[Row]) -> Iterator[Finding]:
 def _transaction(oldest: Row | None) -> Iterator[Finding]:
     age_s = (oldest and oldest["age_s"]) or 0.0
     if oldest is None or age_s <= OLD_TRANSACTION_S:
-        yield Finding("transactions", Severity.OK, "No transaction has been open for long")
+        title = "No transaction has been open for long"
+        if oldest and oldest["hidden"]:
+            title = "Other roles have open transactions; grant pg_read_all_stats to check their age"
+        yield Finding("transactions", Severity.OK, title)
         return
     session = ", ".join(filter(None, (oldest["application"], oldest["state"])))
     yield Finding(

@@ -91,6 +91,14 @@ def _server(server: Row) -> Iterator[Finding]:
     else:
         name = f"PostgreSQL {server['version']}, awa {version('awa-jobs')}"
         yield Finding("server", Severity.OK, name)
+    if server["lacks_standby"] and not server["in_recovery"]:
+        yield Finding(
+            "no_standby",
+            Severity.PROBLEM,
+            "Commits wait for a synchronous standby, but none is connected",
+            "Until one is, enqueueing hangs, and workers can't store results or send heartbeats.",
+            "Start the standby, or clear synchronous_standby_names.",
+        )
     skew_s = abs((server["now"] - datetime.now(UTC)).total_seconds())
     if skew_s > CLOCK_SKEW_S:
         yield Finding(

@@ -106,9 +106,10 @@ SELECT quote_ident(n.nspname) AS schema,
 -- Returns the session with the oldest open transaction, which prevents vacuum from removing rows.
 -- bound: the sessions of this database
 -- Without the right to see another role's session, the server shows only its process, and `visible`
--- is false.
+-- is false. `hidden` counts such sessions.
 SELECT a.pid, a.state, a.application_name AS application, a.xact_start IS NOT NULL AS visible,
-       extract(epoch FROM clock_timestamp() - a.xact_start)::float8 AS age_s
+       extract(epoch FROM clock_timestamp() - a.xact_start)::float8 AS age_s,
+       count(*) FILTER (WHERE a.backend_type IS NULL) OVER () AS hidden
   FROM pg_stat_activity a
  WHERE a.datname = current_database() AND a.pid <> pg_backend_pid()
    -- Autovacuum, which has no user, may run for hours and holds nothing back.
@@ -221,4 +222,7 @@ SELECT coalesce(o.kind, p.kind) AS kind, coalesce(o.name, p.name) AS name,
 -- Returns the server's version, time and encoding, and whether it is a standby or read-only.
 SELECT current_setting('server_version') AS version, pg_is_in_recovery() AS in_recovery,
        current_setting('default_transaction_read_only')::boolean AS read_only,
-       current_setting('server_encoding') AS encoding, clock_timestamp() AS now
+       current_setting('server_encoding') AS encoding, clock_timestamp() AS now,
+       current_setting('synchronous_standby_names') <> ''
+           AND current_setting('synchronous_commit') NOT IN ('local', 'off')
+           AND NOT EXISTS (SELECT FROM pg_stat_replication) AS lacks_standby

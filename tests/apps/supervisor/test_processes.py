@@ -62,6 +62,11 @@ async def poll(job):
         time.sleep(0.01)
     say("done")
 
+@client.task(dict, kind="die")
+async def die(job):
+    await poll(job)
+    os._exit(3)
+
 @client.task(dict, kind="exit")
 async def exit_in_a_task(job):
     async def leave():
@@ -341,3 +346,13 @@ def test_closed_terminal_shuts_down_gracefully(
     program.signal_all(signal.SIGHUP)
     assert program.end().code == 0
     assert rows("SELECT state, attempt FROM awa.jobs") == [("available", 0)]
+
+
+def test_process_that_dies_during_its_shutdown_is_logged(
+    awa: Awa, work: Callable[..., Program]
+) -> None:
+    awa("enqueue", "--kind", "die")
+    program = work()
+    reported(program, "begun")
+    program.process.terminate()
+    assert "ended with exit code 3 during its shutdown" in program.end().err

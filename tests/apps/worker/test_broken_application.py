@@ -1,6 +1,7 @@
 """Mistakes in the application's logging and validation don't stop a worker."""
 
 import asyncio
+import io
 import logging
 import sys
 from typing import Any
@@ -64,3 +65,24 @@ async def test_hook_is_called_if_a_validator_exits(client: awa.AsyncClient) -> N
             sys.exit("no key")
 
     await fail_two_jobs(client, Mail)
+
+
+async def test_failure_is_logged_if_logging_is_configured_after_the_start(
+    client: awa.AsyncClient, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def disable(event: awa.JobEvent) -> None:
+        monkeypatch.setattr(logging.getLogger("awa.worker"), "disabled", True)  # as dictConfig does
+
+    client.on("failed")(disable)
+    await fail_two_jobs(client)
+    assert caplog.text.count("failed in attempt 1 of 1") == 2
+
+
+async def test_worker_continues_if_stderr_is_closed(
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    closed = io.StringIO()
+    closed.close()
+    monkeypatch.setattr(sys, "stderr", closed)
+    monkeypatch.setattr(logging.getLogger("awa"), "handlers", [logging.StreamHandler(closed)])
+    await fail_two_jobs(client)

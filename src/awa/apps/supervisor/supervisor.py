@@ -238,9 +238,13 @@ class Supervisor:
         self._totals.keep(process.metrics)
 
     async def _shut_down(self, process: WorkerProcess) -> None:
+        was_working = process.is_working
         if not await process.shut_down():
             _kill(process, "didn't stop in time and was killed", await process.running_jobs())
             await process.exited
+        elif was_working and "stopped" not in process.received:
+            message = "%s %s during its shutdown. This counts as a failed attempt of running jobs."
+            log.error(message, process, _reason(process))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work)

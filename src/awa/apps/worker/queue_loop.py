@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from itertools import repeat
 from time import monotonic
 from typing import Final
@@ -30,6 +31,7 @@ from awa.core.objects import create_all
 CLAIMED_AHEAD_MAX_S: Final = 2.0
 # How long to wait while another queue's claim has reserved the rest of this process's job limit.
 RESERVED_WAIT_S: Final = 0.02
+STUCK_CLAIM_S: Final = 15.0
 RHYTHM: Final = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
 
 
@@ -58,6 +60,8 @@ class QueueLoop:
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
         self._problem: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
+        self._claiming_since_s = math.inf
+        self._warned_about_s = math.inf
         once = {
             t.queue or QUEUE_DEFAULT for t in worker.tasks if t.defaults.get("max_attempts") == 1
         }
@@ -134,9 +138,15 @@ class QueueLoop:
         """Return how many slots are busy and lost. May be called from any thread."""
         running = tuple(self.runners.running)
         lost = sum(attempt.is_lost(cancel_grace_s) for attempt in running)
-        return QueueStatus(
-            self.queue, self.options.max_workers, len(running), lost, self._retry.keeps_failing
-        )
+        fails = self._retry.keeps_failing or monotonic() - self._claiming_since_s > STUCK_CLAIM_S
+        return QueueStatus(self.queue, self.options.max_workers, len(running), lost, fails)
+
+    def warn_if_stuck(self) -> None:
+        """Log once that the current claim takes too long."""
+        since_s = self._claiming_since_s
+        if monotonic() - since_s > STUCK_CLAIM_S and since_s != self._warned_about_s:
+            self._warned_about_s = since_s
+            metrics.claim_stuck(self.queue, monotonic() - since_s)
 
     async def _claim(self, limit: int) -> Claimed | None:
         """Claim jobs. Returns None after an error, which is kept in `_problem`."""
@@ -146,13 +156,14 @@ class QueueLoop:
                 return await self._call(limit)
         finally:
             self.slots.ask(0)
+            self._claiming_since_s = math.inf
 
     async def _call(self, limit: int) -> Claimed | None:
         ledger = self._worker.ledger
         number = ledger.claim_begins()
         self.wake.begin()
         self.holding.begin_claim()
-        began_s = monotonic()
+        began_s = self._claiming_since_s = monotonic()
         sent = False
         try:
             async with connection(self._worker.pool) as conn:

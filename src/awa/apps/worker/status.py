@@ -15,7 +15,7 @@ class QueueStatus:
     busy: int
     lost: int
     claims_fail: bool = False
-    """Several claims in a row have failed."""
+    """Several claims in a row have failed, or one doesn't return."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -137,6 +137,16 @@ def loop_blocked(kind: str, seconds: float) -> None:
     _blocked_s.add(seconds, kind)
 
 
+def claim_stuck(queue: str, seconds: float) -> None:
+    """A claim hasn't returned for this long."""
+    if monotonic() >= _Late.until_s:
+        message = (
+            "%sa claim from queue %s has been waiting for the database for %.0f s; another session "
+            "may have locked Awa's tables: see pg_blocking_pids in pg_stat_activity"
+        )
+        worker_log.warning(message, _database(), queue, seconds)
+
+
 _outage = Outage()
 
 
