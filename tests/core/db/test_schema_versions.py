@@ -103,3 +103,9 @@ async def test_new_program_does_not_wait_for_a_missing_schema(empty_database_url
 
     with pytest.raises(SchemaNotMigrated, match="awa migrate"):
         await migrate.wait_for_migration(connect)
+
+
+def test_schema_version_rises_with_each_migration() -> None:
+    """Otherwise the previous program would refuse a migration that it doesn't know."""
+    numbers = [int(name[:4]) for name, _ in catalog.migrations("lanes") if name[:4].isdigit()]
+    assert max(numbers) <= migrate.SCHEMA_VERSION
