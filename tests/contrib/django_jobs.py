@@ -53,6 +53,11 @@ def much() -> str:
 
 
 @task
+def odd() -> object:
+    return object()
+
+
+@task
 def later() -> Any:
     return awa.Snooze(3600)
 

@@ -356,3 +356,16 @@ def test_process_that_dies_during_its_shutdown_is_logged(
     reported(program, "begun")
     program.process.terminate()
     assert "ended with exit code 3 during its shutdown" in program.end().err
+
+
+def test_supervisor_waits_for_its_process_if_nobody_reads_the_output(
+    awa: Awa, work: Callable[..., Program], rows: Rows
+) -> None:
+    awa("enqueue", "--kind", "wait")
+    program = work(AWA_SHUTDOWN_TIMEOUT_S="2")
+    reported(program, "begun")
+    assert program.process.stdout is not None
+    program.process.stdout.close()
+    program.process.terminate()
+    program.process.wait(60)
+    assert rows("SELECT state FROM awa.jobs") == [("available",)]

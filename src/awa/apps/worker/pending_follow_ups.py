@@ -12,6 +12,7 @@ in one transaction.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Container
 from typing import Any, Final
 
 from awa.apps.worker.context import WorkerContext
@@ -20,6 +21,7 @@ from awa.apps.worker.follow_ups import follow_ups_from, insert_follow_ups
 from awa.apps.worker.pacing import Retry
 from awa.core.db.errors import is_unstorable
 from awa.core.db.pool import connection
+from awa.core.db.reading import run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, metrics
 from awa.core.errors import AwaError
@@ -47,9 +49,11 @@ def kinds_with_on_failed(tasks: Tasks) -> list[str]:
 class PendingFollowUps:
     """Processes returned jobs and pending `on_failed` hooks, for one worker."""
 
-    def __init__(self, worker: WorkerContext) -> None:
+    def __init__(self, worker: WorkerContext, queues: Container[str] = ()) -> None:
         self._worker = worker
+        self._queues = queues
         self._promoted: list[str] | None = None
+        self._imported: set[str] | None = None
         self._retry = Retry("inserting pending follow-ups")
 
     async def run(self) -> None:
@@ -76,7 +80,10 @@ class PendingFollowUps:
 
     async def _promote(self) -> None:
         """Put returned jobs into their lanes, once for the kinds that this worker knows now."""
-        ledger, kinds = self._worker.ledger, known_kinds(self._worker.tasks)
+        if self._imported is None:
+            self._imported = await self._import_returned_kinds()
+        ledger = self._worker.ledger
+        kinds = sorted({*known_kinds(self._worker.tasks), *self._imported})
         if kinds == self._promoted:
             return
         async with connection(self._worker.pool) as conn:
@@ -86,6 +93,21 @@ class PendingFollowUps:
             while await duties.promote_known(conn) == duties.BOUND_KNOWN:
                 pass
         self._promoted = kinds
+
+    async def _import_returned_kinds(self) -> set[str]:
+        """Return the kinds of returned jobs whose tasks this worker finds by path (Django)."""
+        tasks, imported = self._worker.tasks, set[str]()
+        if tasks.knows_all:
+            return imported
+        async with connection(self._worker.pool) as conn:
+            returned = await run_query(conn, duties.unknown_kinds_query())
+        for kind in {row["kind"] for row in returned if row["queue"] in self._queues}:
+            try:
+                if tasks.get(kind) is not None:
+                    imported.add(kind)
+            except Exception as problem:  # the next attempt of such a job reports it
+                log.debug("the task %s can't be imported: %s", kind, problem)
+        return imported
 
     async def settle(self, kinds: list[str]) -> int:
         """Process up to `TAKE_MAX` jobs in one transaction. Returns how many."""

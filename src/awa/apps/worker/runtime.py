@@ -154,7 +154,8 @@ class Worker:
         self.watchdog.start()
         self._spawn(self._services, "heartbeat", self.heartbeat.run)
         if self.queues:
-            self._spawn(self._services, "pending follow-ups", PendingFollowUps(self).run)
+            pending = PendingFollowUps(self, self.queues)
+            self._spawn(self._services, "pending follow-ups", pending.run)
         if self._connect is not None and self._sleepers:
             listening = Listening(
                 self._connect,

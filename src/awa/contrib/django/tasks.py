@@ -95,10 +95,10 @@ def _handler(task: Any) -> Callable[[Job[Any]], Any]:
             outcome = call.returned(value)
         except BaseException as problem:
             if call.raised(problem):
-                signals.task_finished.send(call.sender, task_result=call.result)
+                signals.task_finished.send_robust(call.sender, task_result=call.result)
             raise
         if call.result.is_finished:
-            signals.task_finished.send(call.sender, task_result=call.result)
+            signals.task_finished.send_robust(call.sender, task_result=call.result)
         return outcome
 
     return handler
@@ -113,10 +113,10 @@ def _async_handler(task: Any) -> Callable[[Job[Any]], Any]:
             outcome = call.returned(value)
         except BaseException as problem:
             if call.raised(problem):
-                await signals.task_finished.asend(call.sender, task_result=call.result)
+                await signals.task_finished.asend_robust(call.sender, task_result=call.result)
             raise
         if call.result.is_finished:
-            await signals.task_finished.asend(call.sender, task_result=call.result)
+            await signals.task_finished.asend_robust(call.sender, task_result=call.result)
         return outcome
 
     return handler
@@ -140,7 +140,10 @@ class _Call:
         """Return the outcome or the result for the worker."""
         if isinstance(value, RetryAfter | Snooze | Cancel):
             return value
-        kept = normalize_json(value)
+        try:
+            kept = normalize_json(value)
+        except (TypeError, ValueError) as problem:  # a retry would repeat the finished work
+            raise TerminalError(f"the task's result isn't JSON: {problem}") from problem
         encode_result(kept)  # raises here, so that the signal reports the failure
         self._ended(TaskResultStatus.SUCCESSFUL)
         object.__setattr__(self.result, "_return_value", kept)

@@ -66,7 +66,9 @@ class Stop:
             loop.remove_signal_handler(each)
             if self._end_now is not None:
                 loop.add_signal_handler(each, self._handle_second, each)
-        self._out.say(f"\n{self._words}" if self._out.is_terminal else self._words)
+        # Rich exits if the reader of the output is gone, which would cut the shutdown short.
+        with contextlib.suppress(BrokenPipeError, SystemExit):
+            self._out.say(f"\n{self._words}" if self._out.is_terminal else self._words)
 
     def _handle_second(self, number: signal.Signals) -> None:
         assert self._end_now is not None
