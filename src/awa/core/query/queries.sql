@@ -34,10 +34,10 @@ SELECT count(*) FILTER (WHERE j.state = 'scheduled' AND {rows}) AS scheduled,
 -- index: finished_jobs primary key, or (queue, job_id), backwards
 -- bound: looked_max rows
 -- params: as query/count_backlog
-SELECT count(*) FILTER (WHERE j.state = 'failed' AND {rows}) AS failed,
-       count(*) FILTER (WHERE j.state = 'cancelled' AND {rows}) AS cancelled, count(*) AS looked
-  FROM (SELECT * FROM awa.finished_places j WHERE {places} ORDER BY j.id DESC
-         LIMIT %(looked_max)s) j
+SELECT count(*) FILTER (WHERE k.hit = 'failed') AS failed,
+       count(*) FILTER (WHERE k.hit = 'cancelled') AS cancelled, count(*) AS looked
+  FROM (SELECT CASE WHEN j.state <> 'completed' AND {rows} THEN j.state END AS hit
+          FROM awa.finished_places j WHERE {places} ORDER BY j.id DESC LIMIT %(looked_max)s) k
 
 
 -- name: count_ids

@@ -81,7 +81,7 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "kind": Condition("j.kind = %(f_kind)s", "scan", _EACH_ROW),
     "queue": Condition("j.queue = %(f_queue)s", "index", "reads the lanes of this queue"),
     "ids": Condition("j.id = ANY (%(f_ids)s::bigint[])", "index", "one look-up per id"),
-    "tag": Condition("j.tags @> ARRAY[%(f_tag)s::text]", "scan", _EACH_ROW),
+    "tag": Condition("%(f_tag)s::text = ANY (j.tags)", "scan", _EACH_ROW),
     "state": Condition("j.state = %(f_state)s", "index", "reads the place of this state"),
     "created_at_gte": Condition("j.created_at >= %(f_created_at_gte)s", "scan", _EACH_ROW),
     "created_at_lt": Condition("j.created_at < %(f_created_at_lt)s", "scan", _EACH_ROW),
