@@ -58,9 +58,10 @@ def set_pickups(histograms: Sequence[Row]) -> None:
     )
 
 
-def set_dead_letters(depths: Sequence[Row]) -> None:
-    """Set the number of dead letters by queue."""
-    _dead_letters.replace({(row["queue"],): row["depth"] for row in depths})
+def set_dead_letters(served: Sequence[str], depths: Sequence[Row]) -> None:
+    """Set the number of dead letters by queue. Queues with workers are reported even without."""
+    found = dict.fromkeys(served, 0) | {row["queue"]: row["depth"] for row in depths}
+    _dead_letters.replace({(name,): depth for name, depth in found.items()})
 
 
 def set_leader(is_known: bool) -> None:

@@ -37,7 +37,7 @@ async def update_gauges(conn: Connection) -> None:
         }
         found = await run_queries(conn, queries)
         waiting = await queues.whole_backlog(conn, None, found["lanes"])
-        metrics.set_dead_letters(await dead_letters.depth(conn))
+        metrics.set_dead_letters(found["runtimes"]["served"], await dead_letters.depth(conn))
     metrics.set_backlogs(found["runtimes"]["served"], waiting, found["now"])
     metrics.set_pickups(found["waits"])
     metrics.set_leader(found["leader"] is not None)
