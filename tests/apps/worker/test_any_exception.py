@@ -86,9 +86,7 @@ async def test_any_exception_ends_the_attempt(
     await client.start([("default", 2)], roles=["worker"])
 
     async def ended() -> bool:
-        return not await client.list_jobs(state="running") and not await client.list_jobs(
-            state="available"
-        )
+        return len(await client.list_jobs(state="retryable")) == len(jobs)
 
     await eventually(ended)
     found = [await client.get_job(job.id) for job in jobs]
