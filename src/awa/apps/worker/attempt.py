@@ -84,7 +84,7 @@ class Attempt:
         self.claimed_s = claimed_s  # monotonic clock, when the claim returned
         self.ended = False  # the end is decided; later results of the handler are ignored
         self.why: StopReason | None = None
-        self.saw_stop = False  # the handler has asked whether to stop, and was told to
+        self.saw_stop = False  # should_stop() or is_cancelled() has returned True
         self.stopped_s = 0.0  # monotonic clock, when `why` was set
         self.runner: asyncio.Task[None] | None = None  # only while the handler runs
         self.thread_id: int | None = None  # of a plain handler
