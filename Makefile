@@ -73,7 +73,7 @@ format: $(STAMP) ## Format the code
 	$(BIN)/ruff format .
 
 .PHONY: types
-types: $(STAMP) ## Check the types of src and tests
+types: $(STAMP) ## Check the types of src
 	$(BIN)/mypy
 
 .PHONY: docs
