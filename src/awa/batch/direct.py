@@ -6,8 +6,8 @@ lock the operation's row, so a leader may start at any time.
 
 import asyncio
 import math
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
@@ -25,6 +25,7 @@ from awa.core.engine import runtimes
 from awa.core.engine.leases import LeaseGuard
 from awa.core.errors import AwaError, Conflict, DatabaseError
 from awa.core.logs import Log
+from awa.core.query import remarks
 from awa.core.settings import Settings
 from awa.core.waiting import Backoff
 
@@ -44,6 +45,7 @@ class Result:
 
     operation: Row
     changed: int
+    warnings: Sequence[str] = ()
 
     @property
     def more(self) -> bool:
@@ -70,6 +72,11 @@ class Bulk:
         """
         subject = ParsedOperation.parse(op_kind, filter, spec).subject
         params = submit_params(subject, self.actor, {"reason": reason})
+        async with connection(self.pool) as conn:
+            warnings = await remarks.about(conn, subject.filter, subject.spec)
+        return replace(await self._run(params), warnings=warnings)
+
+    async def _run(self, params: Row) -> Result:
         until_s, changed = monotonic() + self.max_s, 0
         async with connection(self.pool) as conn:
             earlier = await run.row(conn, "batch/same_active", params)

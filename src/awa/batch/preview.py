@@ -21,6 +21,7 @@ from awa.core.db import run
 from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, TooSlow
+from awa.core.query import remarks
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.settings import PlanLimits
 from awa.core.states import JobState
@@ -119,15 +120,18 @@ async def preview(
     *,
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
+    is_part: bool = False,
 ) -> Row:
     """Count and sample the jobs that the operation would change now.
 
     An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
     changed; it is None if counting them takes longer than half a second. `plan_token` is None for a
     database role that may not submit. Raises `ValidationError` as `submit` does, and `TooSlow`.
+    With `is_part`, the fleet checks the names, because another database may know them.
     """
     operation = ParsedOperation.parse(op_kind, filter, spec)
     predicate = compile_filter(operation.filter)
+    unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
     found = await preview_candidates(
         conn,
         operation.subject,
@@ -144,7 +148,7 @@ async def preview(
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": operation.spec.warnings() + operation.filter.warnings() + order,
+        "warnings": unknown + operation.spec.warnings() + operation.filter.warnings() + order,
     }
 
 

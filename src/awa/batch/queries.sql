@@ -361,24 +361,6 @@ WITH moved AS (
 SELECT * FROM moved
 
 
--- name: target_queue
--- Returns whether a queue exists, is paused, and has a worker.
--- index: queue_meta primary key; lanes and deferred_jobs (queue, ...)
--- params: queue
-SELECT m.queue IS NOT NULL
-       OR EXISTS (SELECT FROM awa.lanes WHERE queue = %(queue)s)
-       OR EXISTS (SELECT FROM awa.deferred_jobs WHERE queue = %(queue)s) AS known,
-       coalesce(m.paused, false) AS paused, m.paused_by,
-       EXISTS (
-           SELECT FROM awa.runtimes r
-            WHERE r.state = 'alive' AND 'worker' = ANY (r.roles) AND r.queues ? %(queue)s
-              -- As in queues/servers: without a leader, nobody declares a silent worker dead.
-              AND (r.heartbeat_at > now() - interval '1 minute'
-                   OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
-       ) AS served
-  FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s
-
-
 -- name: splits_keys
 -- Returns whether a moved job can get another shard than a new job with the same ordering key.
 -- index: the primary key of queue_meta

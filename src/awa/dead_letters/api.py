@@ -11,6 +11,7 @@ from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import NotConfirmed
 from awa.core.masking import Mask
+from awa.core.query import remarks
 from awa.core.query.filter import Moment
 from awa.dead_letters import service
 from awa.dead_letters.service import DeadLetterFilter
@@ -108,8 +109,10 @@ async def list_letters(  # noqa: PLR0917 -- each is a query parameter
     )
     async with reading(request) as conn:
         rows, next_cursor = await service.page(conn, chosen, limit=limit, cursor=cursor)
+        warnings = [] if rows else await remarks.about(conn, chosen.for_jobs())
     mask = Mask.of(served(request).settings.masked_keys)
-    return with_etag(request, {"items": await mask.rows(rows), "next_cursor": next_cursor})
+    page = {"items": await mask.rows(rows), "next_cursor": next_cursor}
+    return with_etag(request, remarks.added(page, warnings))
 
 
 @router.get(
@@ -179,7 +182,8 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
             priority=body.to_priority,
             run_at=body.run_at,
         )
-    return {"jobs": done.changed, "more": done.more, "kept": done.operation["errored"]}
+    result = {"jobs": done.changed, "more": done.more, "kept": done.operation["errored"]}
+    return remarks.added(result, done.warnings)
 
 
 @router.post(
@@ -193,7 +197,7 @@ async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
     """Delete matching dead letters permanently. If `more` is true, repeat the request."""
     async with bulk_of(request) as bulk:
         done = await service.purge_all(bulk, _chosen(body, "purge"))
-    return {"jobs": done.changed, "more": done.more}
+    return remarks.added({"jobs": done.changed, "more": done.more}, done.warnings)
 
 
 @router.post(
@@ -208,6 +212,7 @@ async def retry(
     request: Request, id: JobId, body: Annotated[Destination, Body()] = _ANYWHERE
 ) -> dict[str, Any]:
     """Give a dead letter all its attempts again. Returns 409 if another job has its unique key."""
+    warnings: list[str] = []
     async with changing(request) as conn:
         job = await service.retry_one(
             conn,
@@ -216,8 +221,9 @@ async def retry(
             priority=body.priority,
             run_at=body.run_at,
             actor=actor_of(request).name,
+            warn=warnings.extend,
         )
-    return {"id": job.id, "state": job.state, "queue": job.queue}
+    return remarks.added({"id": job.id, "state": job.state, "queue": job.queue}, warnings)
 
 
 def _chosen(body: Choice, action: str) -> DeadLetterFilter:

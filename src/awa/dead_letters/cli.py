@@ -12,6 +12,7 @@ from awa.core.checks import check_queue
 from awa.core.db.reading import omitting_large
 from awa.core.errors import NotConfirmed
 from awa.core.formatting import quantity
+from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.client import DeadLetterMethods
 from awa.dead_letters.service import DeadLetterFilter
@@ -82,8 +83,11 @@ def list_letters(
     async def work(session: Session[DeadLetterMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
             rows, more = await service.page(conn, chosen, limit=limit, cursor=cursor)
+            warnings = [] if rows else await remarks.about(conn, chosen.for_jobs())
         shown = rows if session.out.as_json else [_line(row) for row in rows]
-        session.out.page(shown, _LETTERS, empty="No dead letters found.", more=more)
+        session.out.page(
+            shown, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings
+        )
 
     run(context, work, DeadLetterMethods)
 
@@ -96,12 +100,14 @@ def depth(context: typer.Context, queue: Queue = None) -> None:
         async with session.client.connection() as conn:
             queues = [row for row in await service.depth(conn) if queue in (None, row["queue"])]
             causes = await service.groups(conn, queue=queue)
+            warnings = await remarks.about(conn, DeadLetterFilter(queue).for_jobs())
         if session.out.as_json:
-            session.out.json({"queues": queues, "causes": causes})
+            session.out.json(remarks.added({"queues": queues, "causes": causes}, warnings))
             return
         nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
         shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
         session.out.listing(shown, _DEPTHS, empty=nothing)
+        session.out.warn(warnings)
         if causes:
             session.out.say("")
             session.out.listing(causes, _GROUPS, empty="")
@@ -120,7 +126,8 @@ def keep(
     check_queue(queue)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
-        row = await session.client.set_dlq(queue, not off)
+        async with session.client.connection() as conn:
+            row = await service.enable(conn, queue, not off)
         words = "no longer become" if off else "become"
         session.out.result(row, f"Jobs of the queue {queue} that fail {words} dead letters.")
 
@@ -162,16 +169,21 @@ def retry(
         )
 
     async def one(session: Session[DeadLetterMethods], letter: int) -> None:
-        job = await session.client.retry_from_dlq(letter, **way)
+        warnings: list[str] = []
+        async with session.client.connection() as conn:
+            job = await service.retry_one(conn, letter, **way, warn=warnings.extend)
         words = f"Job {letter} is {job.state} in the queue {job.queue}."
-        session.out.result({"id": letter, "state": str(job.state), "queue": job.queue}, words)
+        result = {"id": letter, "state": str(job.state), "queue": job.queue}
+        session.out.result(remarks.added(result, warnings), words)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
         if job_id is not None:
             await one(session, job_id)
         else:
             _refuse_everything(chosen, everything, "retry")
-            done = await _go_on(session, chosen, "Retry", yes, partial(service.retry_all, **way))
+            done = await _go_on(
+                session, chosen, "Retry", yes, partial(service.retry_all, **way), to_queue=to_queue
+            )
             kept = done.operation["errored"]
             note = (
                 f" Not retried, because other jobs hold their unique keys: {kept:,}."
@@ -179,7 +191,7 @@ def retry(
                 else ""
             )
             session.out.result(
-                {"retried": done.changed, "kept": kept},
+                remarks.added({"retried": done.changed, "kept": kept}, done.warnings),
                 f"Retried {quantity(done.changed, 'dead letter')}.{note}",
             )
 
@@ -205,7 +217,8 @@ def purge(
         _refuse_everything(chosen, everything, "purge")
         done = await _go_on(session, chosen, "Permanently delete", yes, service.purge_all)
         session.out.result(
-            {"purged": done.changed}, f"Deleted {quantity(done.changed, 'dead letter')}."
+            remarks.added({"purged": done.changed}, done.warnings),
+            f"Deleted {quantity(done.changed, 'dead letter')}.",
         )
 
     run(context, work, DeadLetterMethods)
@@ -225,13 +238,17 @@ async def _go_on(
     action: str,
     yes: bool,
     change: Callable[[batch.Bulk, DeadLetterFilter], Awaitable[batch.Result]],
+    *,
+    to_queue: str | None = None,
 ) -> batch.Result:
     """Ask for confirmation, then change the dead letters that were counted."""
     session.if_interrupted = "Interrupted. Nothing was changed."
     async with session.client.connection() as conn:
         seen = await service.frozen(conn, chosen)
         total = await service.count(conn, seen)
+        warnings = await remarks.about(conn, None, {"queue": to_queue})
     if not yes and total:
+        session.out.warn(warnings)
         confirm(session.out, f"{action} {quantity(total, 'dead letter')}?")
     session.if_interrupted = (
         "Interrupted. Some jobs were changed. Run the command again to continue."

@@ -9,6 +9,7 @@ from awa import batch
 from awa.core.db.reading import PYTHON_FACTOR, omitting_large
 from awa.core.errors import NotConfirmed
 from awa.core.job import Job
+from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.toolkit.client import ClientBase
 
@@ -22,7 +23,7 @@ class DeadLetterMethods(ClientBase):
         The default is off.
         """
         async with self.connection() as conn:
-            return await service.enable(conn, queue, enabled)
+            return remarks.logged(await service.enable(conn, queue, enabled))
 
     async def list_dlq(
         self,
@@ -121,6 +122,7 @@ class DeadLetterMethods(ClientBase):
         done = await service.retry_all(
             bulk, chosen, queue=to_queue, priority=to_priority, run_at=run_at
         )
+        remarks.log(done.warnings)
         if kept is not None:
             async with self.connection() as conn:
                 kept += await service.kept_by(conn, done)
@@ -144,7 +146,9 @@ class DeadLetterMethods(ClientBase):
         )
         _confirmed(chosen, allow_all, "purge")
         await self.open()
-        return (await service.purge_all(batch.Bulk(self.pool, self.settings), chosen)).changed
+        done = await service.purge_all(batch.Bulk(self.pool, self.settings), chosen)
+        remarks.log(done.warnings)
+        return done.changed
 
 
 def _confirmed(chosen: service.DeadLetterFilter, allow_all: bool, action: str) -> None:

@@ -97,10 +97,10 @@ async def keep(request: Request) -> Response:
     form = await read_form(request)
     queue, on = check_queue(form.one("queue")), form.one("on") == "1"
     async with changing(request) as conn:
-        await service.enable(conn, queue, on)
+        row = await service.enable(conn, queue, on)
     become = "become" if on else "no longer become"
     notice = f"Jobs of the queue {queue} that fail from now on {become} dead letters."
-    return go(request, PATH, notice=notice)
+    return go(request, PATH, notice="\n".join([notice, *row.get("warnings", ())]))
 
 
 @router.post(PATH + "/purge")

@@ -6,7 +6,7 @@ simultaneous requests succeeds. Changes of many dead letters are batch operation
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from typing import Any, Final
@@ -36,6 +36,7 @@ from awa.core.errors import Conflict, invalid_field
 from awa.core.job import Job
 from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
+from awa.core.query import remarks
 from awa.core.settings import Settings
 
 MAX_ROWS = 1_000
@@ -186,13 +187,15 @@ async def retry_one(
     priority: int | None = None,
     run_at: datetime | None = None,
     actor: str | None = None,
+    warn: Callable[[list[str]], object] = remarks.log,
 ) -> Job[Any]:
-    """Give a dead letter all its attempts again.
+    """Give a dead letter all its attempts again. `warn` receives the remarks about `queue`.
 
     Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
     """
     check_job_id(job_id)
-    _check_destination(queue, priority, run_at)
+    run_at = _check_destination(queue, priority, run_at)
+    warnings = await remarks.about(conn, None, {"queue": queue})
     async with conn.transaction():
         done = await retry_letters(conn, [job_id], queue=queue, priority=priority, run_at=run_at)
         job = await get_job(conn, job_id)
@@ -202,6 +205,7 @@ async def retry_one(
                 f"job {job_id} is {job.state}, not a dead letter", details={"state": str(job.state)}
             )
         await record_change(conn, job_id, "retried", actor)
+    warn(warnings)
     return job
 
 
@@ -233,13 +237,15 @@ async def enable(conn: Connection, queue: str, enabled: bool) -> Row:
     """Set whether failed jobs of a queue become dead letters from now on. The queue may be new."""
     if not isinstance(enabled, bool):
         raise invalid_field("enabled", f"expected True or False, got {enabled!r}")
-    return await set_enabled(conn, check_queue(queue), enabled)
+    warnings = await remarks.about_setting(conn, check_queue(queue))
+    return remarks.added(await set_enabled(conn, queue, enabled), warnings)
 
 
-def _check_destination(queue: str | None, priority: int | None, run_at: datetime | None) -> None:
+def _check_destination(
+    queue: str | None, priority: int | None, run_at: datetime | None
+) -> datetime | None:
     if queue is not None:
         check_queue(queue)
     if priority is not None:
         check_priority(priority)
-    if run_at is not None:
-        check_run_at(run_at)
+    return None if run_at is None else check_run_at(run_at)

@@ -32,6 +32,7 @@ from awa.core.errors import (
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options, check_run_at
 from awa.core.prepare import Draft, NewJob, complete_options, prepare, task_of
+from awa.core.query import remarks
 from awa.core.states import JobState
 from awa.core.task import Tasks
 
@@ -112,9 +113,10 @@ async def move_job(
     priority: int | None = None,
     *,
     actor: str | None = None,
+    warn: Callable[[list[str]], object] = remarks.log,
 ) -> Job[Any]:
     """Move a waiting job to another queue, optionally with another priority. Raises NotFound,
-    Conflict.
+    Conflict. `warn` receives the remarks about the queue.
     """
     check_queue(queue)
     if priority is not None:
@@ -124,7 +126,10 @@ async def move_job(
         return _relocated(await engine.relocate(conn, locked, queue=queue, priority=priority))
 
     done = f"moved to {queue}" + (f" with priority {priority}" if priority else "")
-    return await _change(conn, job_id, done, actor, waiting)
+    warnings = await remarks.about_target(conn, queue)
+    job = await _change(conn, job_id, done, actor, waiting)
+    warn(warnings)
+    return job
 
 
 async def reschedule_job(

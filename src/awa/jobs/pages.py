@@ -17,7 +17,7 @@ from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationErr
 from awa.core.fleet.nodes import node_of
 from awa.core.formatting import Count, total
 from awa.core.masking import Mask
-from awa.core.query import search, search_text, search_words
+from awa.core.query import remarks, search, search_text, search_words
 from awa.core.query.count import too_few_to_estimate
 from awa.jobs import change as jobs
 from awa.jobs import fleet, headings, read, table, whereabouts
@@ -32,7 +32,7 @@ from awa.toolkit.console.sorting import sort_of
 from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
-from awa.toolkit.http.fleet import reading_all, select_job
+from awa.toolkit.http.fleet import reading_all, select_job, unreachable
 from awa.toolkit.http.forms import Form, read_form
 
 
@@ -81,6 +81,7 @@ class _Found:
     slow: TooSlow | None = None
     similar: Sequence[str] = ()
     error: str | None = None
+    warnings: Sequence[str] = ()
 
     def matching(self, wanted: search.Search) -> Count | None:
         """The number of jobs that match the search, including its state."""
@@ -148,7 +149,10 @@ async def _find(
         if page is None:
             return _Found(by_state=by_state, slow=slow)
         error = await example_error(target, wanted.filter, [job["id"] for job in page.rows[:1]])
-    return _Found(page.rows, page.next_cursor, by_state, slow, similar, error)
+        is_short = cursor is None and (not page.rows or wanted.filter.ids)
+        gaps = unreachable(request)
+        warnings = await remarks.about(target, wanted.filter, without=gaps) if is_short else []
+    return _Found(page.rows, page.next_cursor, by_state, slow, similar, error, warnings)
 
 
 def _page(
@@ -265,8 +269,9 @@ async def move(request: Request, job_id: str) -> Response:
     queue = (await read_form(request)).get("queue")
 
     async def change_job(conn: Connection, identity: int) -> str:
-        await jobs.move_job(conn, identity, queue, actor=actor_of(request).name)
-        return f"Job {identity} is now in the queue {queue}."
+        lines = [f"Job {identity} is now in the queue {queue}."]
+        await jobs.move_job(conn, identity, queue, actor=actor_of(request).name, warn=lines.extend)
+        return "\n".join(lines)
 
     return await _do(request, job_id, change_job)
 

@@ -8,8 +8,8 @@ from pydantic import BaseModel, ConfigDict, Field, StrictInt
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
-from awa.core.errors import NotFound
 from awa.core.options import UNCHANGED
+from awa.core.query import remarks
 from awa.queues import fleet, read, service
 from awa.queues.service import queue_limits
 from awa.toolkit.http.access import Right, needs
@@ -112,6 +112,7 @@ router = APIRouter(
 )
 
 _NO_REASON = ReasonBody()
+_LIST_HINT = "see: GET /api/queues"
 _QUEUE: dict[str, Any] = {
     "queue": "email",
     "paused": False,
@@ -238,8 +239,8 @@ async def resume_queue(request: Request, queue: QueueName) -> dict[str, Any]:
     check_queue(queue)
     async with changing(request) as conn:
         resumed = await service.resume(conn, queue)
-    if resumed is None:
-        raise _unknown(queue)
+        if resumed is None:
+            raise await remarks.no_queue(conn, queue, _LIST_HINT)
     return resumed
 
 
@@ -260,10 +261,6 @@ async def drain_queue(
     check_queue(queue)
     async with reading(request) as conn:
         if not await service.exists(conn, queue):
-            raise _unknown(queue)
+            raise await remarks.no_queue(conn, queue, _LIST_HINT)
     done = await drain(request, queue, body.reason)
     return {"queue": queue, "drained": done.changed, "more": done.more}
-
-
-def _unknown(queue: str) -> NotFound:
-    return NotFound(f"there is no queue {queue!r}", hint="see: GET /api/queues")

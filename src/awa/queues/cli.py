@@ -6,9 +6,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from awa.core.checks import check_queue
+from awa.core.checks import check_actor, check_queue
 from awa.core.errors import NotFound
 from awa.core.formatting import format_span, limit_words, quantity, rate_words
+from awa.core.query import remarks
 from awa.queues import service
 from awa.queues.client import QueueMethods
 from awa.queues.service import read_rate
@@ -61,7 +62,7 @@ def stats(
     async def work(session: Session[QueueMethods]) -> None:
         found = await session.client.queue_stats(queue)
         if not found:
-            raise _unknown(queue)
+            raise await _unknown(session, queue)
         session.out.record(found[0])
 
     run(context, work, QueueMethods)
@@ -84,13 +85,12 @@ def pause(
 ) -> None:
     """Pause a queue, which may be new. Running jobs finish, and new jobs wait."""
     check_queue(queue)
+    actor = None if by is None else check_actor(by, field="paused_by")
 
     async def work(session: Session[QueueMethods]) -> None:
         async with session.client.connection() as conn:
-            known = await service.exists(conn, queue)
-        row = await session.client.pause_queue(queue, paused_by=by, reason=reason)
-        new = "" if known else " This queue is new. To see existing queues: awa queue list"
-        session.out.result(row, f"The queue {queue} is paused.{new}")
+            row = await service.pause(conn, queue, actor, reason)
+        session.out.result(row, f"The queue {queue} is paused.")
 
     run(context, work, QueueMethods)
 
@@ -135,12 +135,14 @@ def limit(
         if not changes:
             found = await session.client.queue_stats(queue)
             if not found:
-                raise _unknown(queue)
+                raise await _unknown(session, queue)
             (row,) = found
         else:
-            row = await session.client.set_queue_limits(queue, **changes)
+            async with session.client.connection() as conn:
+                row = await service.set_limits(conn, queue, service.queue_limits(**changes))
         limits = {name: row[name] for name in ("max_running", "rate_limit", "rate_period_s")}
-        session.out.result({"queue": queue, **limits}, f"The queue {queue} {limit_words(limits)}.")
+        result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
+        session.out.result(result, f"The queue {queue} {limit_words(limits)}.")
 
     run(context, work, QueueMethods)
 
@@ -174,8 +176,9 @@ def drain(
     async def work(session: Session[QueueMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was cancelled."
         async with session.client.connection() as conn:
-            if not await service.exists(conn, queue):
-                raise _unknown(queue)
+            exists = await service.exists(conn, queue)
+        if not exists:
+            raise await _unknown(session, queue)
         if not yes:
             confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
         session.if_interrupted = (
@@ -188,8 +191,9 @@ def drain(
     run(context, work, QueueMethods)
 
 
-def _unknown(queue: str) -> NotFound:
-    return NotFound(f"there is no queue {queue!r}", hint="see: awa queue list")
+async def _unknown(session: Session[QueueMethods], queue: str) -> NotFound:
+    async with session.client.connection() as conn:
+        return await remarks.no_queue(conn, queue, "see: awa queue list")
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:

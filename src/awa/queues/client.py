@@ -6,8 +6,8 @@ from typing import Any
 
 from awa import batch
 from awa.core.checks import check_actor, check_queue, check_shards
-from awa.core.errors import NotFound
 from awa.core.options import UNCHANGED
+from awa.core.query import remarks
 from awa.queues import service
 from awa.queues.service import Limit, queue_limits
 from awa.toolkit.client import ClientBase
@@ -23,15 +23,15 @@ class QueueMethods(ClientBase):
         check_queue(queue)
         by = None if paused_by is None else check_actor(paused_by, field="paused_by")
         async with self.connection() as conn:
-            return await service.pause(conn, queue, by, reason)
+            return remarks.logged(await service.pause(conn, queue, by, reason))
 
     async def resume_queue(self, queue: str) -> dict[str, Any]:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
         check_queue(queue)
         async with self.connection() as conn:
             resumed = await service.resume(conn, queue)
-        if resumed is None:
-            raise NotFound(f"there is no queue {queue!r}", hint="see: awa queue list")
+            if resumed is None:
+                raise await remarks.no_queue(conn, queue, "see: awa queue list")
         return resumed
 
     async def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
@@ -40,7 +40,9 @@ class QueueMethods(ClientBase):
         This is a batch operation, which can be undone.
         """
         await self.open()
-        return (await service.drain(batch.Bulk(self.pool, self.settings), queue, reason)).changed
+        done = await service.drain(batch.Bulk(self.pool, self.settings), queue, reason)
+        remarks.log(done.warnings)
+        return done.changed
 
     async def set_enqueue_shards(self, queue: str, shards: int) -> dict[str, Any]:
         """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
@@ -52,7 +54,7 @@ class QueueMethods(ClientBase):
         check_queue(queue)
         check_shards(shards)
         async with self.connection() as conn:
-            return await service.set_enqueue_shards(conn, queue, shards)
+            return remarks.logged(await service.set_enqueue_shards(conn, queue, shards))
 
     async def set_queue_limits(
         self,
@@ -71,7 +73,7 @@ class QueueMethods(ClientBase):
         check_queue(queue)
         changes = queue_limits(max_running, rate_limit, rate_period_seconds)
         async with self.connection() as conn:
-            return await service.set_limits(conn, queue, changes)
+            return remarks.logged(await service.set_limits(conn, queue, changes))
 
     async def queue_stats(self, queue: str | None = None) -> list[dict[str, Any]]:
         """Return each queue with its jobs by state, its pause, and the age of the oldest waiting

@@ -8,8 +8,9 @@ from fastapi import APIRouter, Request, Response
 from awa import batch
 from awa.core import formatting
 from awa.core.checks import check_queue
-from awa.core.errors import NotFound, ValidationError
+from awa.core.errors import ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
+from awa.core.query import remarks
 from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.service import queue_limits, read_rate
@@ -61,11 +62,12 @@ async def pause(request: Request) -> Response:
     form = await read_form(request)
     name = check_queue(form.one("queue"))
     async with changing_all(request, urgent=True) as target:
-        await each(
+        found = await each(
             target,
             lambda conn: service.pause(conn, name, actor_of(request).name, form.get("reason")),
         )
-    return _back(request, name, f"The queue {name} is paused. Running jobs finish.")
+    notice = f"The queue {name} is paused. Running jobs finish."
+    return _back(request, name, "\n".join([notice, *remarks.in_all(found.values())]))
 
 
 @router.post("/queue/resume")
@@ -75,8 +77,9 @@ async def resume(request: Request) -> Response:
     name = check_queue((await read_form(request)).one("queue"))
     async with changing_all(request) as target:
         found = await each(target, lambda conn: service.resume(conn, name))
-    if not any(found.values()):
-        raise NotFound(f"there is no queue {name!r}")
+        if not any(found.values()):
+            errors = await each(target, lambda conn: remarks.no_queue(conn, name))
+            raise max(errors.values(), key=lambda error: len(error.message))
     return _back(request, name, f"The queue {name} is resumed.")
 
 
@@ -188,9 +191,8 @@ async def set_limits(request: Request) -> Response:
         return await _page(request, name, status=422, form=form, problems=problems)
     async with changing(request) as conn:
         limits = await service.set_limits(conn, name, changes)
-    return go_to(
-        request, queue_url(request, name), notice=f"The queue {name} {limit_words(limits)}."
-    )
+    lines = [f"The queue {name} {limit_words(limits)}.", *limits.get("warnings", ())]
+    return go_to(request, queue_url(request, name), notice="\n".join(lines))
 
 
 def _read(form: Form) -> dict[str, Any]:

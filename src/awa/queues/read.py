@@ -14,10 +14,9 @@ from awa.core.db import run
 from awa.core.db.reading import Query, bounded, clock_query, run_queries, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
-from awa.core.errors import NotFound
 from awa.core.formatting import ZERO, Bound, Count
 from awa.core.paging import BY_NAME
-from awa.core.query import sample
+from awa.core.query import remarks, sample
 from awa.core.query.count import AT_MOST_JOBS
 from awa.core.query.secrets import mask_filters
 from awa.queues import service
@@ -60,7 +59,7 @@ async def detail(conn: Connection, queue: str) -> dict[str, Any]:
     async with bounded(conn, f"reading queue {queue!r}", "try again in a moment"):
         found = await _names(conn, 1, names=[queue])
         if not found:
-            raise NotFound(f"there is no queue {queue!r}", hint="see: awa queue list")
+            raise await remarks.no_queue(conn, queue, "see: awa queue list")
         looked = {"looked_max": OPERATIONS_LOOKED_MAX, "max_rows": OPERATIONS_MAX_ROWS}
         queries: dict[str, Query[Any]] = {
             "operations": Query("queues/queue_operations", {"queue": queue, **looked}, list),

@@ -13,6 +13,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formatting import UNIT_S
 from awa.core.options import UNCHANGED
+from awa.core.query import remarks
 from awa.core.states import WAITING_STATES
 
 if TYPE_CHECKING:
@@ -88,9 +89,7 @@ async def pause(
 ) -> Row:
     """Pause a queue. Pausing it again keeps the first actor and reason."""
     params = {"queue": queue, "paused_by": paused_by, "reason": check_reason(reason)}
-    found = await run.row(conn, "queues/pause_queue", params)
-    assert found is not None
-    return found
+    return await _configure(conn, "queues/pause_queue", params)
 
 
 async def resume(conn: Connection, queue: str) -> Row | None:
@@ -103,9 +102,7 @@ async def resume(conn: Connection, queue: str) -> Row | None:
 
 async def set_enqueue_shards(conn: Connection, queue: str, shards: int) -> Row:
     """Spread new jobs of each priority over `shards` lanes, 1 to 64."""
-    found = await run.row(conn, "queues/set_enqueue_shards", {"queue": queue, "shards": shards})
-    assert found is not None
-    return found
+    return await _configure(conn, "queues/set_enqueue_shards", {"queue": queue, "shards": shards})
 
 
 async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -> Row:
@@ -117,10 +114,16 @@ async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -
         **dict.fromkeys(("max_running", "rate_limit", "rate_period_s")),
         **changes,
     }
-    found = await run.row(conn, "queues/set_queue_limits", params)
-    assert found is not None
+    found = await _configure(conn, "queues/set_queue_limits", params)
     found.pop("woken")
     return found
+
+
+async def _configure(conn: Connection, statement: str, params: Row) -> Row:
+    """Change a setting. The result has `warnings` if this has created the queue."""
+    warnings = await remarks.about_setting(conn, params["queue"])
+    (found,) = await run.rows(conn, statement, params)
+    return remarks.added(found, warnings)
 
 
 async def held_by(conn: Connection, queue: Mapping[str, Any]) -> str | None:

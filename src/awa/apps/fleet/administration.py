@@ -14,6 +14,7 @@ from awa.core.errors import Conflict, NotFound
 from awa.core.fleet.gather import Gathered
 from awa.core.job import Job
 from awa.core.paging import BY_NAME, BY_TIME_AND_JOB
+from awa.core.query import remarks
 from awa.core.states import JobState
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -45,7 +46,9 @@ def _row(found: Gathered[Row]) -> Row:
     totals = {name: how(given) for name, how in _COMBINED.items() if (given := values(rows, name))}
     if found.unreachable:  # the flag may be false there
         totals |= {name: None for name in _FLAGS if totals.get(name)}
-    return rows[0] | totals | {"databases": found.results, "unreachable": found.unreachable}
+    first = {name: value for name, value in rows[0].items() if name != "warnings"}
+    whole = first | totals | {"databases": found.results, "unreachable": found.unreachable}
+    return remarks.added(whole, remarks.in_all(rows))
 
 
 def _switched(found: Gathered[Row]) -> Row:

@@ -12,6 +12,7 @@ from awa.batch.client import Filter, Row
 from awa.batch.operation import operation_changes
 from awa.batch.read import Page
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.query import remarks
 
 
 class FleetOperations(FleetBase):
@@ -28,7 +29,8 @@ class FleetOperations(FleetBase):
     ) -> Row:
         """Submit an operation to all databases. Those that are down are listed as `missing`."""
         options |= self._limits
-        return await fleet.submit(self._connections, op_kind, filter, spec, **options)
+        row = await fleet.submit(self._connections, op_kind, filter, spec, **options)
+        return remarks.logged(row)
 
     async def submit_missing_parts(
         self, operation_id: UUID | str, *, plan_token: str | None = None

@@ -207,9 +207,13 @@ async def confirm_and_submit(
     submitted = f"Submitted as {row['id']}."
     if follow:
         out.say(submitted)
+        if out.as_json and "warnings" in row:  # people have seen them in the preview
+            out.json({"warnings": row["warnings"]})
         await watch(session, row["id"])
     else:
-        out.result(row, f"{submitted}\nTo watch it: awa batch-ops watch {row['id']}")
+        if out.as_json:
+            out.json(row)
+        out.say(f"{submitted}\nTo watch it: awa batch-ops watch {row['id']}")
         for line in missing_lines(row):
             out.show(line)
     for name in row.get("missing", ()):

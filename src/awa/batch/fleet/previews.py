@@ -18,6 +18,7 @@ from awa.core.db.run import Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.fleet.nodes import node_of
+from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 
 T = TypeVar("T")
@@ -29,11 +30,14 @@ TOKEN_MAX_BYTES: Final = 200_000
 async def preview(databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
     """Count and sample the jobs that an operation would change."""
     refuse_old_ids(databases, filter)
-    return _added_up(
+    seen = _added_up(
         await gather(
-            databases, lambda _, conn: single.preview(conn, op_kind, filter, spec, **limits)
+            databases,
+            lambda _, conn: single.preview(conn, op_kind, filter, spec, is_part=True, **limits),
         )
     )
+    unknown = await remarks.about(databases, filter, seen["spec"], without=seen["unreachable"])
+    return seen | {"warnings": unknown + seen["warnings"]}
 
 
 def refuse_old_ids(databases: Databases, filter: Any) -> None:
@@ -101,6 +105,7 @@ def _added_up(found: Gathered[Row]) -> Row:
             "rate_per_s": total(estimates, "rate_per_s"),
             "measured": all(values(estimates, "measured")),
         },
+        "warnings": list(dict.fromkeys(text for row in rows for text in row["warnings"])),
         "plan_token": _packed(tokens) if all(tokens.values()) else None,
         "plan_expires_at": min(values(rows, "plan_expires_at"), default=None),
         "databases": parts,

@@ -32,6 +32,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.query import remarks
 from awa.core.settings import PlanLimits
 
 Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
@@ -65,7 +66,9 @@ async def submit(
         options=options,
     )
     request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
-    return await request.submit(databases, options)
+    row = await request.submit(databases, options)
+    unknown = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
+    return remarks.added(row, unknown)
 
 
 async def undo(

@@ -20,10 +20,10 @@ from awa.batch.kinds.base import UNDO, Kind
 from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, read_pace
 from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject
 from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine import runtimes
 from awa.core.errors import TooSlow, ValidationError
+from awa.core.query import remarks
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.pages import go
 from awa.toolkit.fleet import Target, each, for_database
@@ -37,7 +37,6 @@ REASON_FIELD: Final = "reason"
 ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
-_NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
 
 Row = dict[str, Any]
 
@@ -83,15 +82,9 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Row]
 
     The preview comes last, because it leaves its own time limits in the transaction.
     """
-    places: dict[str, list[str]] = {}
-    for name, texts in (await each(target, lambda conn: _warnings(conn, spec))).items():
-        for text in texts:
-            places.setdefault(text, []).append(name)
-    warnings = [
-        f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()
-    ]
+    own = remarks.by_database(await each(target, lambda conn: _warnings(conn, spec)))
     seen = await preview()
-    warnings = seen["warnings"] + warnings
+    warnings = list(dict.fromkeys(seen["warnings"] + own))
     jobs = seen["total_matched"] - seen["noop"]
     return Check(
         seen, spec.command(jobs), spec.icon, warnings, wording.effects(spec, jobs), spec.undoable
@@ -192,7 +185,7 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
     warnings = []
     queue = getattr(spec, "queue", None)
     if queue is not None:
-        warnings += await _queue_warnings(conn, queue)
+        warnings += await remarks.about_target(conn, queue, needs_worker=True)
     hold = await batch_control.present_hold(conn)
     if hold["held"]:
         why = f" (“{hold['reason']}”)" if hold["reason"] else ""
@@ -205,20 +198,6 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
             "No maintenance leader is running, so the operation waits until you start a worker "
             "or awa maintenance run."
         )
-    return warnings
-
-
-async def _queue_warnings(conn: Connection, queue: str) -> list[str]:
-    found = await run.row(conn, "batch/target_queue", {"queue": queue})
-    assert found is not None
-    if not found["known"]:
-        return [f"The queue {queue} does not exist yet and has no worker. {_NO_WORKER}"]
-    warnings = []
-    if found["paused"]:
-        by = f" by {found['paused_by']}" if found["paused_by"] else ""
-        warnings.append(f"The queue {queue} is paused{by}. The jobs will wait until it is resumed.")
-    if not found["served"]:
-        warnings.append(f"The queue {queue} has no worker. {_NO_WORKER}")
     return warnings
 
 

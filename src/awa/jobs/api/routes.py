@@ -15,6 +15,7 @@ from awa.core.formatting import Count
 from awa.core.job import Job
 from awa.core.json import to_json
 from awa.core.masking import Mask
+from awa.core.query import remarks
 from awa.core.states import WAITING_STATES
 from awa.jobs import change as jobs_change
 from awa.jobs import fleet
@@ -107,9 +108,13 @@ async def list_jobs(
         page = await fleet.list_jobs(
             target, wanted, limit=limit, cursor=cursor, mask=_mask(request)
         )
-    return with_etag(
-        request, with_gaps(request, {"items": page.rows, "next_cursor": page.next_cursor})
-    )
+        warnings = (
+            []
+            if page.rows or cursor
+            else await remarks.about(target, wanted, without=unreachable(request))
+        )
+    found = {"items": page.rows, "next_cursor": page.next_cursor}
+    return with_etag(request, with_gaps(request, remarks.added(found, warnings)))
 
 
 @router.get(
@@ -224,16 +229,19 @@ async def change_job(
 ) -> Response:
     """Change the priority, queue or due time of a waiting job. Returns 409 if it doesn't wait."""
     job_id, actor, job = job_number(id), actor_of(request).name, None
+    warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
         if body.queue is not None:
-            job = await jobs_change.move_job(conn, job_id, body.queue, body.priority, actor=actor)
+            job = await jobs_change.move_job(
+                conn, job_id, body.queue, body.priority, actor=actor, warn=warnings.extend
+            )
         elif body.priority is not None:
             job = await jobs_change.set_job_priority(conn, job_id, body.priority, actor=actor)
         if body.run_at is not None:
             job = await jobs_change.reschedule_job(conn, job_id, body.run_at, actor=actor)
     if job is None:
         raise invalid_field("priority", "pass at least one of priority, queue and run_at")
-    return _versioned(request, _shown(request, job))
+    return _versioned(request, remarks.added(_shown(request, job), warnings))
 
 
 @asynccontextmanager

@@ -16,7 +16,7 @@ from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
-from awa.core.query import walk
+from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.jobs import change as jobs_change
@@ -135,17 +135,20 @@ def list_jobs(
         wanted = JobFilter.parse({name: one for name, one in given.items() if one is not None})
         async with session.client.connection() as conn, omitting_large(conn):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
-        _list(session.out, jobs, limit)
+            warnings = [] if jobs else await remarks.about(conn, wanted)
+        _list(session.out, jobs, limit, warnings)
 
     run(context, work, JobMethods)
 
 
-def _list(out: Output, jobs: Sequence[Job[Any]], limit: int) -> None:
+def _list(out: Output, jobs: Sequence[Job[Any]], limit: int, warnings: list[str]) -> None:
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:
-        out.json({"items": [job_document(job) for job in jobs], "next_before_id": more})
+        page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
+        out.json(remarks.added(page, warnings))
         return
     out.listing([job_line(job) for job in jobs], _COLUMNS, empty="No jobs found.")
+    out.warn(warnings)
     if more is not None:
         out.more("--before-id", more)
 
@@ -248,8 +251,11 @@ def move(
     """Move a waiting job to another queue."""
 
     async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.move_job(job_id, queue, priority=priority)
-        _changed(session.out, job, f"Job {job_id} is now in the queue {queue}.")
+        warnings: list[str] = []
+        async with session.client.connection() as conn:
+            job = await jobs_change.move_job(conn, job_id, queue, priority, warn=warnings.extend)
+        words = f"Job {job_id} is now in the queue {queue}."
+        session.out.result(remarks.added(job_document(job), warnings), words)
 
     run(context, work, JobMethods)
 

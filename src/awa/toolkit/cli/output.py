@@ -22,6 +22,7 @@ from rich.text import Text
 from awa.core import logs
 from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
+from awa.core.query import remarks
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.fleet import for_database
@@ -100,11 +101,19 @@ class Output:
             self.console.print(renderable)
 
     def result(self, document: Mapping[str, Any], words: str) -> None:
-        """Write the result: the document with --json, otherwise the sentence."""
+        """Write the result: the document with --json, otherwise the sentence and the
+        document's `warnings`.
+        """
         if self.as_json:
             self.json(document)
         else:
             self.say(words)
+            self.warn(document.get("warnings", ()))
+
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Write sentences that the reader shouldn't miss. Nothing with --json."""
+        for warning in warnings:
+            self.say(warning, style="yellow")
 
     def event(self, document: Mapping[str, Any], words: str) -> None:
         """Write that a long-running command has started or stopped.
@@ -144,12 +153,14 @@ class Output:
         *,
         empty: str,
         more: str | None,
+        warnings: Sequence[str] = (),
     ) -> None:
         """Write a page of a list, and how to get the next one, in the format of the HTTP API."""
         if self.as_json:
-            self.json({"items": list(rows), "next_cursor": more})
+            self.json(remarks.added({"items": list(rows), "next_cursor": more}, warnings))
             return
         self.listing(rows, columns, empty=empty)
+        self.warn(warnings)
         if more is not None:
             self.more("--cursor", more)
 

@@ -73,7 +73,7 @@ class PageRoute(APIRoute):
 
 
 def go(request: Request, path: str, *parts: object, notice: str = "", **query: object) -> Response:
-    """Redirect after a form, with a notice on the next page."""
+    """Redirect after a form, with a notice on the next page. Its later lines are warnings."""
     return go_to(request, url_for(request, path, *parts, **query), notice=notice)
 
 

@@ -1,0 +1,220 @@
+"""Point out queues, kinds and ids that don't exist, for every interface.
+
+A misspelt name is valid: as a filter it matches nothing, and as a target it creates a queue that no
+worker serves. So these functions return sentences and refuse nothing. Call them before the change,
+which may create the queue.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Literal, TypeAlias
+
+from awa.core.db import run
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection, Row
+from awa.core.errors import NotFound, TooSlow, nearest
+from awa.core.fleet.gather import Databases, gather
+from awa.core.logs import NAME, Log
+from awa.core.query.filter import JobFilter
+
+KNOWN_MAX_ROWS: Final = 5_000
+SHOWN_MAX_COUNT: Final = 10
+NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
+
+Noun: TypeAlias = Literal["queue", "kind"]
+
+
+@dataclass(frozen=True, slots=True)
+class _Unknown:
+    """The names or ids that a database doesn't have, and names to suggest instead."""
+
+    values: Collection[Any] = ()
+    known: Sequence[str] = ()
+    is_sure: bool = True
+    """False if the search ran out of time."""
+
+    def hint(self, name: str) -> str:
+        close = nearest(name, self.known)
+        return f" Did you mean {close!r}?" if close else ""
+
+
+@dataclass(frozen=True, slots=True)
+class _Findings:
+    queues: _Unknown
+    kinds: _Unknown
+    ids: _Unknown
+    of_target: list[str]
+
+
+async def about(
+    target: Connection | Databases,
+    filter: JobFilter | Mapping[str, Any] | None,
+    spec: Mapping[str, Any] | None = None,
+    *,
+    without: Collection[str] = (),
+) -> list[str]:
+    """Return remarks about the queues, kinds and ids of a filter, and the `queue` of a spec.
+
+    In a fleet, it is enough if one database knows a name of the filter. The target queue needs a
+    worker in each. `without` names databases that are known to be unreachable.
+    """
+    given, queue = JobFilter.parse(filter), (spec or {}).get("queue")
+    queues = [name for name in (given.queue, *(given.queues or ())) if name]
+    kinds = [name for name in (given.kind, *(given.kinds or ())) if name]
+    if not (queues or kinds or given.ids or queue):
+        return []
+
+    async def find(_: str, conn: Connection) -> _Findings:
+        return _Findings(
+            await _unknown_names(conn, "queue", queues),
+            await _unknown_names(conn, "kind", kinds),
+            await _unknown_ids(conn, given.ids or []),
+            await about_target(conn, queue) if queue else [],
+        )
+
+    if isinstance(target, Mapping):
+        asked = {name: borrow for name, borrow in target.items() if name not in without}
+        found = (await gather(asked, find)).results
+        where = f"{', '.join(found)}: " if len(found) < len(target) else ""
+    else:
+        found, where = {"": await find("", target)}, ""
+    parts = found.values()
+    of_filter = [
+        *_name_remarks("queue", _nowhere([part.queues for part in parts])),
+        *_name_remarks("kind", _nowhere([part.kinds for part in parts])),
+        *_id_remarks(_nowhere([part.ids for part in parts]), len(set(given.ids or ()))),
+    ]
+    of_target = by_database({name: part.of_target for name, part in found.items()})
+    return [*of_target, *(where + remark for remark in of_filter)]
+
+
+async def about_target(conn: Connection, queue: str, *, needs_worker: bool = False) -> list[str]:
+    """Return why jobs that are moved to a queue would wait there.
+
+    Without `needs_worker`, a missing worker is mentioned only if other queues have one.
+    """
+    unknown = await _unknown_names(conn, "queue", [queue])
+    if unknown.values:
+        hint = unknown.hint(queue)
+        return [f"The queue {queue} does not exist yet and has no worker.{hint} {NO_WORKER}"]
+    (found,) = await run.rows(conn, "query/target_queue", {"queue": queue})
+    remarks = []
+    if found["paused"]:
+        by = f" by {found['paused_by']}" if found["paused_by"] else ""
+        remarks.append(f"The queue {queue} is paused{by}. The jobs will wait until it is resumed.")
+    if found["served"] is False or (needs_worker and not found["served"]):
+        remarks.append(f"The queue {queue} has no worker. {NO_WORKER}")
+    return remarks
+
+
+async def about_setting(conn: Connection, queue: str) -> list[str]:
+    """Return a remark if changing a setting would create the queue."""
+    unknown = await _unknown_names(conn, "queue", [queue])
+    return [f"The queue {name} is new.{unknown.hint(name)}" for name in unknown.values]
+
+
+async def about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:
+    """Return remarks about the queues or kinds of new jobs. Each name is new once, so only those
+    that resemble an existing one are mentioned.
+    """
+    unknown = await _unknown_names(conn, noun, names)
+    hints = {name: unknown.hint(name) for name in unknown.values if unknown.is_sure}
+    return [f"The {noun} {name} is new.{hint}" for name, hint in hints.items() if hint]
+
+
+async def no_queue(conn: Connection, queue: str, hint: str | None = None) -> NotFound:
+    """Return the error for a queue that doesn't exist."""
+    rows = await run.rows(conn, "query/known_queues", {"max_rows": KNOWN_MAX_ROWS})
+    close = nearest(queue, (row["name"] for row in rows if row["name"] != queue))
+    meant = f"; did you mean {close!r}?" if close else ""
+    return NotFound(f"there is no queue {queue!r}{meant}", hint=hint)
+
+
+def added(row: Row, remarks: Sequence[str]) -> Row:
+    """Return a result with the remarks as `warnings`, if there are any."""
+    return row | {"warnings": list(remarks)} if remarks else row
+
+
+def log(remarks: Iterable[str]) -> None:
+    """Log remarks for a Python program, which may never look at the result."""
+    for remark in remarks:
+        Log(NAME).warning("%s", remark)
+
+
+def logged(row: Row) -> Row:
+    """Log the `warnings` of a result, and return it."""
+    log(row.get("warnings", ()))
+    return row
+
+
+def in_all(rows: Collection[Row]) -> list[str]:
+    """Return the `warnings` of a setting in a fleet. A queue is new if no database knew it."""
+    warnings: list[list[str]] = [row.get("warnings", []) for row in rows]
+    return max(warnings, key=lambda texts: len("".join(texts))) if all(warnings) else []
+
+
+def by_database(remarks: Mapping[str, Iterable[str]]) -> list[str]:
+    """Return each remark once, after the names of the databases that it applies to."""
+    places: dict[str, list[str]] = {}
+    for name, texts in remarks.items():
+        for text in texts:
+            places.setdefault(text, []).append(name)
+    return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()]
+
+
+async def _unknown_names(conn: Connection, noun: Noun, names: Collection[str]) -> _Unknown:
+    if not names:
+        return _Unknown()
+    rows = await run.rows(conn, f"query/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS})
+    known = [row["name"] for row in rows]
+    others = sorted(set(names).difference(known))
+    if not others:
+        return _Unknown()
+    found = await _if_quick(conn, f"query/unknown_{noun}s", {"names": others})
+    return _Unknown(others if found is None else found, known, is_sure=found is not None)
+
+
+async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
+    found = await _if_quick(conn, "query/unknown_ids", {"ids": ids}) if ids else []
+    return _Unknown(ids if found is None else found, is_sure=found is not None)
+
+
+async def _if_quick(conn: Connection, statement: str, params: Row) -> list[Any] | None:
+    """Return the only column of a statement, or None if it takes too long."""
+    try:
+        async with bounded(conn, "looking up the names", "try again"):
+            return [value for (value,) in await run.tuples(conn, statement, params)]
+    except TooSlow:
+        return None
+
+
+def _nowhere(parts: Sequence[_Unknown]) -> _Unknown:
+    """Return what none of the databases has."""
+    values = set.intersection(*(set(part.values) for part in parts)) if parts else set()
+    known = [name for part in parts for name in part.known]
+    return _Unknown(sorted(values), known, all(part.is_sure for part in parts))
+
+
+def _name_remarks(noun: Noun, unknown: _Unknown) -> list[str]:
+    names = list(unknown.values)
+    if noun == "queue":
+        start = "There is no queue"
+    else:
+        start = f"No {'job' if unknown.is_sure else 'recent job'} and no worker has the kind"
+    remarks = [f"{start} {name!r}.{unknown.hint(name)}" for name in names[:SHOWN_MAX_COUNT]]
+    if more := len(names) - len(remarks):
+        remarks.append(f"Unknown {noun}s that aren't listed here: {more:,}.")
+    return remarks
+
+
+def _id_remarks(unknown: _Unknown, given: int) -> list[str]:
+    ids = list(unknown.values)
+    if not ids:
+        return []
+    if not unknown.is_sure:
+        return [f"Checking that all {given:,} ids exist took too long. Compare the number of jobs."]
+    if len(ids) == 1:
+        return [f"There is no job with the id {ids[0]}."]
+    more = f" and {len(ids) - SHOWN_MAX_COUNT:,} more" if len(ids) > SHOWN_MAX_COUNT else ""
+    shown = ", ".join(map(str, ids[:SHOWN_MAX_COUNT]))
+    return [f"There is no job for {len(ids):,} of the {given:,} ids: {shown}{more}."]

@@ -1,0 +1,73 @@
+-- name: known_queues
+-- Returns the queues that have settings, jobs or a worker. Those with only settings come first.
+-- index: deferred_jobs (queue, job_id)
+-- bound: one probe per queue; returns max_rows
+-- params: max_rows
+WITH RECURSIVE deferred(name) AS (
+    SELECT min(d.queue) FROM awa.deferred_jobs d
+    UNION ALL
+    SELECT (SELECT min(d.queue) FROM awa.deferred_jobs d WHERE d.queue > p.name) FROM deferred p
+     WHERE p.name IS NOT NULL
+)
+SELECT n.name
+  FROM (SELECT m.queue AS name, false AS is_used FROM awa.queue_meta m
+        UNION ALL SELECT l.queue, true FROM awa.lanes l
+        UNION ALL SELECT d.name, true FROM deferred d WHERE d.name IS NOT NULL
+        UNION ALL SELECT jsonb_object_keys(r.queues), true FROM awa.runtimes r
+                   WHERE r.state = 'alive') n
+ GROUP BY n.name ORDER BY bool_or(n.is_used), n.name LIMIT %(max_rows)s
+
+
+-- name: unknown_queues
+-- Returns those of the names that no setting, job or worker has.
+-- index: queue_meta primary key; lanes, deferred_jobs and finished_jobs (queue, …)
+-- params: names
+SELECT n.name FROM unnest(%(names)s::text[]) n(name)
+ WHERE NOT (EXISTS (SELECT FROM awa.queue_meta WHERE queue = n.name)
+            OR EXISTS (SELECT FROM awa.lanes WHERE queue = n.name)
+            OR EXISTS (SELECT FROM awa.deferred_jobs WHERE queue = n.name)
+            OR EXISTS (SELECT FROM awa.finished_jobs WHERE queue = n.name)
+            OR EXISTS (SELECT FROM awa.runtimes WHERE state = 'alive' AND queues ? n.name))
+
+
+-- name: known_kinds
+-- Returns the kinds of the workers' tasks, of recently ended jobs, and of a sample of all jobs.
+-- bound: max_rows of each table
+-- params: max_rows
+SELECT unnest(r.kinds) AS name FROM awa.runtimes r WHERE r.state = 'alive'
+UNION (SELECT t.name FROM awa.activity_totals t WHERE t.scope = 'kind' LIMIT %(max_rows)s)
+UNION (SELECT e.kind FROM awa.ready_entries e ORDER BY e.job_id DESC LIMIT %(max_rows)s)
+UNION (SELECT d.kind FROM awa.deferred_jobs d ORDER BY d.job_id DESC LIMIT %(max_rows)s)
+UNION (SELECT f.kind FROM awa.finished_jobs f ORDER BY f.job_id DESC LIMIT %(max_rows)s)
+
+
+-- name: unknown_kinds
+-- Returns those of the names that no job has.
+-- bound: the whole store, because kinds have no index; the caller sets a time limit
+-- params: names
+SELECT unnest(%(names)s::text[]) AS name
+EXCEPT SELECT e.kind FROM awa.ready_entries e WHERE e.kind = ANY (%(names)s::text[])
+EXCEPT SELECT d.kind FROM awa.deferred_jobs d WHERE d.kind = ANY (%(names)s::text[])
+EXCEPT SELECT f.kind FROM awa.finished_jobs f WHERE f.kind = ANY (%(names)s::text[])
+
+
+-- name: unknown_ids
+-- Returns those of the ids that no job has.
+-- index: ready_entries (job_id), primary keys
+-- bound: one look-up per id
+-- params: ids
+SELECT unnest(%(ids)s::bigint[]) AS id
+EXCEPT SELECT j.id FROM awa.jobs j WHERE j.id = ANY (%(ids)s::bigint[])
+
+
+-- name: target_queue
+-- Returns whether a queue is paused, and whether it has a worker: null if no queue has one.
+-- index: queue_meta primary key
+-- params: queue
+SELECT coalesce(m.paused, false) AS paused, m.paused_by,
+       (SELECT bool_or(r.queues ? %(queue)s) FROM awa.runtimes r
+         WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
+           -- As in queues/servers: without a leader, nobody declares a silent worker dead.
+           AND (r.heartbeat_at > now() - interval '1 minute'
+                OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))) AS served
+  FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s

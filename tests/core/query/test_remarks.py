@@ -1,0 +1,121 @@
+"""Remarks about queues, kinds and ids that don't exist, in every interface."""
+
+import pytest
+
+import awa as package
+from awa.core.query import remarks
+from tests.fixtures.engine import World
+
+MEANT = "Did you mean 'mail'?"
+
+
+@pytest.fixture
+async def job(conn):
+    (job_id,) = await (await World.on(conn)).enqueue(1, "mail", kind="send")
+    await conn.execute("UPDATE awa.runtimes SET state = 'stopped'")
+    return job_id
+
+
+async def test_existing_names_get_no_remark(conn, job):
+    given = {"queue": "mail", "kinds": ["send"], "ids": [job, job]}
+    assert await remarks.about(conn, given, {"queue": "mail"}) == []
+
+
+async def test_each_unknown_name_and_id_is_named(conn, job):
+    given = {"queues": ["mail", "Mail"], "kind": "sned", "ids": [job, 777]}
+    target, queue, kind, ids = await remarks.about(conn, given, {"queue": "mial"})
+    assert ("mial" in target, MEANT in target) == (True, True)
+    assert ("'Mail'" in queue, MEANT in queue) == (True, True)
+    assert ("'sned'" in kind, "'send'" in kind) == (True, True)
+    assert ids.endswith(" 777.")
+
+
+async def test_many_unknown_ids_are_counted(conn, job):
+    (remark,) = await remarks.about(conn, {"ids": [job, *range(1_000, 3_000)]})
+    assert "2,000 of the 2,001 ids: 1000, 1001" in remark
+
+
+async def test_kind_outside_the_sample_is_found(conn, job, monkeypatch):
+    monkeypatch.setattr(remarks, "KNOWN_MAX_ROWS", 1)
+    await (await World.on(conn)).enqueue(1, "other", kind="newer")
+    assert (
+        await remarks.about(conn, {"kinds": ["send", "newer"], "queues": ["mail", "other"]}) == []
+    )
+
+
+async def test_target_without_a_worker_is_named_if_other_queues_have_one(conn, job):
+    await conn.execute("""UPDATE awa.runtimes SET state = 'alive', queues = '{"idle": {}}'""")
+    assert await remarks.about_target(conn, "idle") == []
+    (remark,) = await remarks.about_target(conn, "mail")
+    assert "has no worker" in remark
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "job move 1 mial",
+        "job list --queue mial",
+        "queue pause mial",
+        "queue limit mial --rate 10/min",
+        "dlq keep mial",
+        "dlq list --queue mial",
+        "dlq depth --queue mial",
+        "dlq purge --queue mial --yes",
+        "dlq retry --all --to-queue mial --yes",
+        'batch-ops preview --op-kind cancel --filter {"queue":"mial"}',
+        'batch-ops submit --op-kind move_queue --all --spec {"queue":"mial"} --yes',
+    ],
+)
+def test_command_suggests_the_queue(awa, command):
+    awa("enqueue", "--kind", "send", "--queue", "mail")
+    assert MEANT in awa(*command.split()).out
+    (warning,) = awa("--json", *command.replace("mial", "maill").split()).document["warnings"]
+    assert MEANT in warning
+
+
+def test_missing_queue_is_an_error_with_a_suggestion(awa):
+    awa("enqueue", "--kind", "send", "--queue", "mail")
+    for command in ("stats", "resume", "drain", "limit"):
+        ran = awa("queue", command, "mial")
+        assert (ran.code, "did you mean 'mail'?" in ran.err) == (3, True)
+
+
+async def test_api_suggests_the_queue(api, job):
+    move = {"op_kind": "move_queue", "all": True, "spec": {"queue": "mial"}}
+    for method, path, body in [
+        ("GET", "/api/jobs?queue=mial", None),
+        ("GET", "/api/dlq?queue=mial", None),
+        ("POST", "/api/batch-ops/preview", move),
+        ("POST", "/api/batch-ops", move),
+        ("POST", "/api/dlq/purge", {"queue": "mial"}),
+        ("PATCH", "/api/queues/MAIL", {"max_running": 1}),
+        ("POST", "/api/queues/Mail/pause", None),
+        ("PUT", "/api/dlq/queues/MAil", None),
+        ("PATCH", f"/api/jobs/{job}", {"queue": "mial"}),
+    ]:
+        (warning,) = (await api.request(method, path, json=body)).json()["warnings"]
+        assert MEANT in warning, path
+
+
+async def test_client_logs_the_suggestion(database_url, job, caplog):
+    async with package.AsyncClient(database_url) as client:
+        for call in [
+            lambda: client.move_queue("mial", filter={"kind": "send"}),
+            lambda: client.drain_queue("mial"),
+            lambda: client.purge_dlq(queue="mial"),
+            lambda: client.pause_queue("Mail"),
+            lambda: client.set_queue_limits("MAIL", max_running=1),
+            lambda: client.set_enqueue_shards("MAIl", 2),
+            lambda: client.set_dlq("MAil", True),
+            lambda: client.move_job(job, "mial"),
+        ]:
+            caplog.clear()
+            await call()
+            assert caplog.text.count(MEANT) == 1
+
+
+async def test_console_suggests_the_queue(console, job):
+    assert (await console.get("/jobs?q=queue:mial")).says(MEANT)
+    await console.send(await console.get(f"/jobs/{job}"), "/move", queue="mial")
+    moved = await console.get(f"/jobs/{job}")
+    assert MEANT in moved.one(class_="warn").text
