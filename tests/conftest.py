@@ -96,7 +96,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Deselect tests for the other storage engine."""
     (other,) = {"lanes", "canonical"} - {STORAGE}
     kept = [item for item in items if item.get_closest_marker(other) is None]
-    config.hook.pytest_deselected(items=[item for item in items if item not in kept])
+    config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker(other)])
     items[:] = kept
 
 
@@ -106,8 +106,10 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.fixture(autouse=True)
-def _long_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+def _long_time_limits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the time limits, so that results don't depend on the speed of the machine."""
+    if request.node.get_closest_marker("shipped_limits"):
+        return
     for name, patience in PATIENCE.items():
         monkeypatch.setattr(name, patience)
 
