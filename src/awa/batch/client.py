@@ -27,6 +27,7 @@ from awa.batch.submit import submit
 from awa.batch.undo import preview_undo, undo
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.options import UNCHANGED
+from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.waiting import Backoff
 from awa.toolkit.client import ClientBase
@@ -76,7 +77,7 @@ class BatchMethods(ClientBase):
         PlanDrifted if the number of jobs has changed, and PlanExpired.
         """
         async with self.connection() as conn:
-            return await submit(
+            row = await submit(
                 conn,
                 op_kind,
                 filter,
@@ -85,6 +86,7 @@ class BatchMethods(ClientBase):
                 plan_limits=self.settings.plan_limits,
                 **options,
             )
+        return remarks.logged(row)
 
     @property
     def bulk(self) -> Shorthands[Awaitable[Row]]:

@@ -31,6 +31,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, invalid_field
 from awa.core.options import check_run_at
+from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
@@ -64,8 +65,10 @@ async def submit(
         conn, op_kind, filter, spec, allow_all=allow_all, actor=actor, options=options
     )
     submission = submission.within(plan_limits, plan_max_ms)
+    warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
     submitted = await submission.record(conn, options.get("plan_token"))
-    return await read.get(conn, submitted or await existing(conn, submission.params))
+    row = await read.get(conn, submitted or await existing(conn, submission.params))
+    return remarks.added(row, warnings)
 
 
 async def submission_of(
