@@ -11,7 +11,7 @@ from importlib.metadata import version
 from typing import Final
 
 from awa.core.db import run
-from awa.core.db.migrate import is_newer, pending
+from awa.core.db.migrate import is_newer, pending, required
 from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
 from awa.core.formatting import format_span
@@ -61,7 +61,7 @@ async def examine(conn: Connection) -> list[Finding]:
     server = await run.row(conn, "monitoring/server")
     assert server is not None
     found = [*_server(server), *_session(server, is_slow=conn in run.needs_transaction)]
-    if missing := await pending(conn):
+    if missing := await required(conn):
         title = "The schema is not up to date"
         detail = f"Missing: {some(missing)}."
         step = "Apply the missing migrations."
@@ -69,15 +69,28 @@ async def examine(conn: Connection) -> list[Finding]:
     title = "The schema is up to date"
     if await is_newer(conn):
         title = "A newer version of Awa has migrated the schema, and this one can work with it"
-    found.append(Finding("schema", Severity.OK, title))
+    unfinished = await pending(conn)
+    found.append(_unfinished(unfinished) if unfinished else Finding("schema", Severity.OK, title))
     found += _open_schemas(await run.rows(conn, "monitoring/open_schemas"))
     found.append(_rights(await run.rows(conn, "monitoring/missing_rights")))
     if found[-1].code != UNREADABLE:
-        found += _drift(await run.rows(conn, "monitoring/schema_drift"))
+        if not unfinished:  # its indexes aren't recorded yet
+            found += _drift(await run.rows(conn, "monitoring/schema_drift"))
         # The check takes a transaction id, which a standby can't do.
         if not server["in_recovery"] and await run.value(conn, "awa.was_restored"):
             found.append(_RESTORED)
     return found
+
+
+def _unfinished(names: list[str]) -> Finding:
+    return Finding(
+        "migration_unfinished",
+        Severity.WARNING,
+        "A migration is still running or was interrupted",
+        f"Not finished: {some(names)}. Jobs run, but some queries may be slower.",
+        "Unless the command is still running, run it again.",
+        "awa migrate",
+    )
 
 
 def _server(server: Row) -> Iterator[Finding]:

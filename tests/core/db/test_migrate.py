@@ -42,9 +42,9 @@ async def test_migrations_work_in_separate_transactions(
     """
     known = catalog.migrations()
     async with await _open(empty_database_url) as conn:
-        for name, source in known[:-1]:
+        for name, source in known:
             await _apply_alone(conn, name, source)
-        assert await migrate(conn) == [known[-1][0], "definitions"]
+        assert await migrate(conn) == ["definitions"]
         await check_schema(conn)
 
 

@@ -109,7 +109,7 @@ def _on_database(options: Options, work: Callable[[Connection], Awaitable[list[s
         try:
             return asyncio.run(main(url))
         except KeyboardInterrupt:
-            raise Interrupted("Interrupted. The schema was not changed.") from None
+            raise Interrupted("Interrupted. Run the command again to continue.") from None
 
 
 app = typer.Typer(help="Show or convert the storage engine.", no_args_is_help=True)

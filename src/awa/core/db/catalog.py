@@ -85,6 +85,11 @@ def definitions(storage: Storage = LANES) -> tuple[tuple[str, str], ...]:
     )
 
 
+def upgrade(name: str) -> str:
+    """Return a script of the folder `upgrades`, which only older schemas need."""
+    return _read(_SCHEMA.joinpath("upgrades", f"{name}.sql"))
+
+
 def definitions_checksum(storage: Storage = LANES) -> str:
     """Return one checksum over all functions and views.
 
@@ -116,7 +121,9 @@ def _size_check(call: re.Match[str]) -> str:
 @cache
 def _calls() -> dict[str, str]:
     calls: dict[str, str] = {}
-    for _, source in definitions():
+    for file, source in definitions():
+        if file.endswith("_deprecated"):
+            continue  # other signatures of the same names
         for kind, name, declared in _ROUTINE.findall(source):
             parameters = [
                 parameter.split()[:2]

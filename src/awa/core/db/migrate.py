@@ -1,8 +1,9 @@
 """Migrate a database to the schema of this version.
 
 Migrations are applied once, in order, and never change after a release. Functions and views are
-applied again when one has changed. Everything happens in one transaction, which also repairs a
-database that was restored into another cluster. The storage is chosen with the first migration.
+applied again when one has changed. This happens in one transaction, which also repairs a database
+that was restored into another cluster. Concurrent migrations follow it, and programs don't wait for
+them. The storage is chosen with the first migration.
 
 During a deploy, old and new programs use the same schema. The schema records its version and the
 oldest program that can work with it. A program never changes a newer schema.
@@ -11,14 +12,15 @@ oldest program that can work with it. A program never changes a newer schema.
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from time import monotonic
 from typing import Final
 
-from psycopg.errors import DeadlockDetected
-
-from awa.core.db import catalog, run
+from awa.core.db import catalog, concurrently, formats, run, schema_locks
 from awa.core.db.catalog import CANONICAL, LANES, STORAGES, Storage
+from awa.core.db.concurrently import UNFINISHED, is_concurrent
 from awa.core.db.errors import mapped_errors
+from awa.core.db.formats import FORMAT_2, LAST_BLOCKING, POSTPONED
 from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, FieldProblem, SchemaNotMigrated, ValidationError
 from awa.core.logs import Log
@@ -32,7 +34,6 @@ OLDEST_PROGRAM: Final = 1
 
 DEFINITIONS = "definitions"
 MINIMUM_SERVER_VERSION = 150000
-DEADLOCK_RETRIES: Final = 5
 MIGRATION_WAIT_S: Final = 600.0
 MIGRATION_CHECK_S: Final = 1.0
 
@@ -47,37 +48,82 @@ async def migrate(conn: Connection, storage: Storage | None = None) -> list[str]
     and DatabaseError for a server older than PostgreSQL 15.
     """
     _check_server(conn)
-    for _ in range(DEADLOCK_RETRIES):
-        try:
-            return await _migrate(conn, storage)
-        except DatabaseError as error:
-            # Running programs lock the tables in a different order than a migration does.
-            if not isinstance(error.__cause__, DeadlockDetected):
-                raise
-            log.warning("the migration ran into a deadlock and starts again")
-    return await _migrate(conn, storage)
+    chosen, missing, left = await schema_locks.patiently(conn, partial(_migrate, conn, storage))
+    if left and (run.in_transaction(conn) or not conn.autocommit):
+        log.warning("%s can't be applied in a transaction; run `awa migrate`", ", ".join(left))
+        return [name for name in missing if name not in left]
+    for name in left:
+        await _apply_concurrently(conn, name, chosen)
+    return missing
 
 
-async def _migrate(conn: Connection, storage: Storage | None) -> list[str]:
+async def _migrate(
+    conn: Connection, storage: Storage | None, wait_ms: int
+) -> tuple[Storage, list[str], list[str]]:
+    """Run the transaction. Returns the storage, what was missing, and what still is."""
     async with conn.transaction():
         await _run_script(conn, catalog.text("db/migrations_table"))
-        chosen = _agreed(storage, await storage_of(conn))
+        found = await storage_of(conn)
+        chosen = _agreed(storage, found)
         missing = await _missing(conn, chosen)
-        for name in missing:
-            if name != DEFINITIONS:
-                await apply(conn, name, chosen)
-        if missing or (await run.value(conn, "db/is_exposed") and not await is_newer(conn)):
+        now = [name for name in missing if not _is_concurrent(name)]
+        left = [name for name in missing if name not in now]
+        if now or (await run.value(conn, "db/is_exposed") and not await is_newer(conn)):
+            scripts = _scripts(now, chosen, postpones=found is not None and LAST_BLOCKING in now)
+            if found:
+                changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
+                await schema_locks.lock(conn, None if POSTPONED in scripts else changing, wait_ms)
+            await _apply(conn, scripts, chosen)
             await define(conn, chosen)
+            if not found:  # the tables are empty
+                await _apply(conn, _concurrent(chosen), chosen)
+                left = []
             await run.count(conn, "db/note_objects")
         await run.value(conn, "awa.recover_after_restore")
-    return missing
+    return chosen, missing, left
+
+
+def _scripts(names: list[str], storage: Storage, *, postpones: bool) -> dict[str, str]:
+    """Return the SQL of the migrations of one transaction, in order."""
+    scripts = {name: source for name, source in catalog.migrations(storage) if name in names}
+    if not postpones:
+        return scripts
+    first = {FORMAT_2: catalog.upgrade(FORMAT_2)} if FORMAT_2 in names else {}
+    first[POSTPONED] = catalog.upgrade("postpone_indexes")
+    return first | {name: formats.without_blocking(name, one) for name, one in scripts.items()}
+
+
+async def _apply(conn: Connection, scripts: dict[str, str], storage: Storage) -> None:
+    """Run migrations and record them."""
+    checksums = _checksums(storage) | {POSTPONED: UNFINISHED}
+    for name, script in scripts.items():
+        await _run_script(conn, script)
+        for done in formats.baseline(storage) if name == FORMAT_2 else [name]:
+            await record(conn, done, checksums[done])
+
+
+async def _apply_concurrently(conn: Connection, name: str, storage: Storage) -> None:
+    source = formats.postponed(storage) if name == POSTPONED else _concurrent(storage)[name]
+    await concurrently.apply(conn, source, partial(record, conn, name))
+    async with conn.transaction():
+        await _run_script(conn, catalog.text("db/migrations_table"))
+        if name == POSTPONED:
+            await run.count(conn, "db/forget", {"name": name})
+        else:
+            await record(conn, name, catalog.checksum(source))
+        await run.count(conn, "db/note_objects")
 
 
 async def pending(conn: Connection, storage: Storage | None = None) -> list[str]:
     """Return what `migrate` would apply, without changing anything."""
     if not await run.value(conn, "db/schema_exists"):
-        return [name for name, _ in catalog.migrations(storage or LANES)] + [DEFINITIONS]
+        return _in_order(list(_checksums(storage or LANES)), storage or LANES)
     return await _missing(conn, _agreed(storage, await storage_of(conn)))
+
+
+async def required(conn: Connection) -> list[str]:
+    """Return the pending migrations without which this program can't work."""
+    return [name for name in await pending(conn) if not _is_concurrent(name)]
 
 
 async def storage_of(conn: Connection) -> Storage | None:
@@ -89,19 +135,14 @@ async def storage_of(conn: Connection) -> Storage | None:
     return None
 
 
-async def apply(conn: Connection, name: str, storage: Storage) -> None:
-    """Apply one migration and record it."""
-    source = dict(catalog.migrations(storage))[name]
-    await _run_script(conn, source)
-    await record(conn, name, catalog.checksum(source))
-
-
 async def check_schema(conn: Connection) -> None:
     """Raise SchemaNotMigrated unless this program can work with the schema."""
-    missing = await pending(conn)
+    missing = await required(conn)
     if not missing:
         return
-    if missing == [DEFINITIONS]:
+    if FORMAT_2 in missing:
+        found = "the database's schema has the format of an earlier release of Awa"
+    elif missing == [DEFINITIONS]:
         found = "the database's functions and views belong to another version of Awa"
     else:
         found = (
@@ -123,7 +164,7 @@ async def wait_for_migration(
     is_waiting = False
     while True:
         async with connect() as conn:
-            missing = await pending(conn)
+            missing = await required(conn)
             if not missing:
                 return
             if monotonic() > until_s or not await run.value(conn, "db/schema_exists"):
@@ -140,9 +181,11 @@ async def is_newer(conn: Connection) -> bool:
 
 
 def render_sql(storage: Storage = LANES) -> str:
-    """Return the whole schema as one SQL script."""
-    parts = [catalog.text("db/migrations_table") + ";", catalog.text("db/define_freely") + ";"]
-    for name, source in (*catalog.migrations(storage), *catalog.definitions(storage)):
+    """Return the whole schema as one SQL script, for an empty database."""
+    first = ("db/migrations_table", "db/require_empty", "db/define_freely")
+    parts = [catalog.text(name) + ";" for name in first]
+    plain = [one for one in catalog.migrations(storage) if not is_concurrent(one[1])]
+    for name, source in (*plain, *catalog.definitions(storage), *_concurrent(storage).items()):
         parts.append(f"-- {name}\n{source}")
     for name, checksum in _checksums(storage).items():
         statement = catalog.text("db/record") + ";"
@@ -160,6 +203,11 @@ async def _missing(conn: Connection, storage: Storage) -> list[str]:
         return []
     applied = {row["name"]: row["checksum"] for row in rows}
     ours = _checksums(storage)
+    if formats.is_format_1(applied, storage):
+        done = formats.baseline(storage)
+        return [FORMAT_2, *_in_order([name for name in ours if name not in done], storage, True)]
+    postpones = POSTPONED in applied or (bool(applied) and LAST_BLOCKING not in applied)
+    applied = {name: one for name, one in applied.items() if not one.startswith(UNFINISHED)}
     unknown = sorted(set(applied) - set(ours))
     if unknown:
         raise SchemaNotMigrated(
@@ -174,7 +222,21 @@ async def _missing(conn: Connection, storage: Storage) -> list[str]:
             hint="the schema may come from a development version; create it again, or restore the "
             "original",
         )
-    return [name for name, checksum in ours.items() if applied.get(name) != checksum]
+    return _in_order([name for name in ours if applied.get(name) != ours[name]], storage, postpones)
+
+
+def _in_order(names: list[str], storage: Storage, postpones: bool = False) -> list[str]:
+    """Put the concurrent migrations last."""
+    last = [name for name in names if name in _concurrent(storage)]
+    return [name for name in names if name not in last] + [POSTPONED] * postpones + last
+
+
+def _concurrent(storage: Storage) -> dict[str, str]:
+    return {name: source for name, source in catalog.migrations(storage) if is_concurrent(source)}
+
+
+def _is_concurrent(name: str) -> bool:
+    return name == POSTPONED or any(name in _concurrent(storage) for storage in STORAGES)
 
 
 def _version_of(applied: list[Row]) -> int:

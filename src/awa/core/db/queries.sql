@@ -122,7 +122,10 @@ ALTER SCHEMA awa RENAME TO awa_canonical
 
 -- name: applied
 -- Returns the applied migrations. The name `definitions` means all functions and views together.
-SELECT name, checksum, applied_at, version, oldest_program FROM awa.schema_migrations ORDER BY name
+-- Format 1 lacks the last two columns.
+SELECT m.name, m.checksum, m.applied_at, coalesce((to_jsonb(m) ->> 'version')::int, 0) AS version,
+       coalesce((to_jsonb(m) ->> 'oldest_program')::int, 0) AS oldest_program
+  FROM awa.schema_migrations m ORDER BY m.name
 
 
 -- name: define_freely

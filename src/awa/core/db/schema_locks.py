@@ -1,0 +1,90 @@
+"""Take the locks of a migration without holding up producers and workers.
+
+A session that waits for an exclusive lock makes all later ones wait behind it. So a migration waits
+only briefly. Then it rolls back, lets the transactions in its way end, and starts again.
+"""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Iterable
+from time import monotonic
+from typing import Final, TypeVar
+
+from psycopg.errors import DeadlockDetected, LockNotAvailable
+
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import DatabaseError
+from awa.core.logs import Log
+
+T = TypeVar("T")
+
+LOCK_WAIT_FIRST_MS: Final = 200
+LOCK_WAIT_MAX_MS: Final = 5_000
+# Autovacuum gives way to a session that has waited for deadlock_timeout, usually one second.
+VACUUM_WAIT_MS: Final = 1_500
+HOLDERS_CHECK_S: Final = 0.2
+GIVE_UP_S: Final = 600.0
+NAMED_MAX_SESSIONS: Final = 5
+
+_ALTERED = re.compile(r"\b(?:TABLE|EXISTS|ONLY|ON|REFERENCES)\s+awa\.(\w+)")
+
+log = Log("awa")
+
+
+async def patiently(conn: Connection, attempt: Callable[[int], Awaitable[T]]) -> T:
+    """Repeat a transaction until it gets its locks. It receives its lock timeout in milliseconds.
+
+    The timeout grows only while the transactions in the way are short. Raises DatabaseError after
+    `GIVE_UP_S`.
+    """
+    until_s = monotonic() + GIVE_UP_S
+    wait_ms, reported = LOCK_WAIT_FIRST_MS, ""
+    while True:
+        try:
+            return await attempt(wait_ms)
+        except DatabaseError as error:
+            cause = error.__cause__
+            if not isinstance(cause, DeadlockDetected | LockNotAvailable):
+                raise
+            holders = await _outlast(conn, cause.diag.table_name, wait_ms)
+            names = ", ".join(row["session"] for row in holders[:NAMED_MAX_SESSIONS])
+            if monotonic() > until_s:
+                raise DatabaseError(
+                    f"the migration didn't get its locks within {GIVE_UP_S:g} seconds, because of "
+                    f"the transactions of {names or 'other sessions'}",
+                    hint="end them or wait for them, and run `awa migrate` again",
+                ) from cause
+        if names and names != reported:
+            log.warning("the migration waits for the open transactions of %s", names)
+            reported = names
+        wait_ms = LOCK_WAIT_FIRST_MS if holders else min(2 * wait_ms, LOCK_WAIT_MAX_MS)
+
+
+async def lock(conn: Connection, scripts: Iterable[str] | None, wait_ms: int) -> None:
+    """Lock all views, and the tables that these scripts change (None: all tables).
+
+    Taken one by one during the migration, these locks would deadlock with every busy worker.
+    """
+    tables = None if scripts is None else _ALTERED.findall(re.sub("--.*", "", "\n".join(scripts)))
+    await limit_waits(conn, wait_ms)
+    await run.value(conn, "db/choose_locks", {"tables": tables})
+    await run.script(conn, "db/take_locks")
+
+
+async def limit_waits(conn: Connection, wait_ms: int) -> None:
+    """Set the lock timeout of this transaction."""
+    await run.value(conn, "db/limit_waits", {"wait_ms": wait_ms})
+
+
+async def _outlast(conn: Connection, relation: str | None, waited_ms: int) -> list[Row]:
+    """Wait for the transactions that hold locks now, and return those that take too long."""
+    until_s = monotonic() + min(LOCK_WAIT_MAX_MS / 1000, GIVE_UP_S)
+    params = {"relation": relation, "vacuum": waited_ms >= VACUUM_WAIT_MS, "among": None}
+    holders = await run.rows(conn, "db/lock_holders", params)
+    await asyncio.sleep(waited_ms / 1000)  # those that were held up catch up
+    while holders and monotonic() < until_s:
+        await asyncio.sleep(HOLDERS_CHECK_S)
+        among = [row["transaction"] for row in holders]
+        holders = await run.rows(conn, "db/lock_holders", params | {"among": among})
+    return holders
