@@ -10,6 +10,7 @@ await client.start([("email", 50)])
 """
 
 from awa import bridge
+from awa import events as events
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import FunctionTask
@@ -18,6 +19,7 @@ from awa.apps.node import Node
 from awa.batch.drift import PlanDrifted
 from awa.batch.operation import OperationState
 from awa.batch.plan import PlanExpired
+from awa.core import deprecated as _deprecated
 from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
 from awa.core.errors import (
     AwaError,
@@ -47,6 +49,7 @@ from awa.core.task import CallNext, JobEvent, TaskOptions
 from awa.jobs.client import Transaction
 
 FollowUp = Draft
+_deprecated.add_draft_fields(Draft)
 
 __all__ = [
     "AsyncClient",

@@ -17,6 +17,8 @@ from opentelemetry import metrics as otel
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
+from awa.core.deprecated import FORMER_METRICS
+
 registry = prometheus_client.CollectorRegistry(auto_describe=True)
 _meter = otel.get_meter("awa")
 
@@ -100,10 +102,13 @@ MEMBER_GAUGES: ContextVar[tuple[str, dict[str, dict[str, float]]]] = ContextVar(
 class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
-    __slots__ = ("_child", "_labels", "_otel", "_prometheus", "name")
+    __slots__ = ("_child", "_former", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
         self.name, self._labels = name, tuple(labels)
+        self._former: Counter | None = None
+        if former := FORMER_METRICS.get(name):
+            self._former = Counter(former[0], f"Deprecated: use {name}", former[1])
         self._prometheus = prometheus_client.Counter(name, about, labels, registry=registry)
         self._child = cache(self._prometheus.labels)
         self._otel = _meter.create_counter(name.removesuffix("_total"), description=about)
@@ -114,10 +119,14 @@ class Counter:
             return
         (self._child(*values) if values else self._prometheus).inc(amount)
         self._otel.add(amount, dict(zip(self._labels, values, strict=True)))
+        if self._former:
+            self._former.add(amount, *values)
 
     def begin(self, *values: str) -> None:
         """Report these labels with 0. Prometheus can't see an increase from nothing to 1."""
         self._prometheus.labels(*values)
+        if self._former:
+            self._former.begin(*values)
 
 
 class Gauge:
@@ -127,19 +136,24 @@ class Gauge:
     the value describes the database, so that one process is enough.
     """
 
-    __slots__ = ("_about", "_labels", "_otel", "_prometheus", "name")
+    __slots__ = ("_about", "_former", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(
         self, name: str, about: str, labels: Sequence[str] = (), *, across: Across = "sum"
     ) -> None:
         self.name, self._labels = name, tuple(labels)
         self._about = about
+        self._former: Gauge | None = None
+        if former := FORMER_METRICS.get(name):
+            self._former = Gauge(former[0], f"Deprecated: use {name}", former[1], across=across)
         _across[name] = across
         self._prometheus = prometheus_client.Gauge(name, about, labels, registry=registry)
         self._otel = _meter.create_gauge(name, description=about)
 
     def set(self, value: float, *values: str) -> None:
         """Set the value, with a value for each label in order."""
+        if self._former:
+            self._former.set(value, *values)
         if captured := _captured.get():
             families, database = captured
             labels = dict(zip(self._labels, values, strict=True), database=database)

@@ -8,11 +8,14 @@ The versions for blocking tests end with `_sync`. For test databases, use `pytes
 ["awa.testing.fixtures"]`.
 """
 
+from awa.core import deprecated as _deprecated
 from awa.testing.blocking import assert_enqueued_sync, drain_sync, run_job_sync, use_database_sync
 from awa.testing.databases import copy_client, use_database
 from awa.testing.draining import DrainedTooMany, drain
 from awa.testing.enqueued import assert_enqueued
 from awa.testing.running import Following, Ran, run_job
+
+twin = _deprecated.renamed("awa.testing.twin", copy_client)
 
 __all__ = [
     "DrainedTooMany",
@@ -25,6 +28,7 @@ __all__ = [
     "drain_sync",
     "run_job",
     "run_job_sync",
+    "twin",
     "use_database",
     "use_database_sync",
 ]
