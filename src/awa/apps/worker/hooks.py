@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from awa.apps.worker.exceptions import only_exceptions
+from awa.apps.worker.isolation import ReusedTask
 from awa.apps.worker.job import RunningJob
 from awa.core.engine import metrics
 from awa.core.logs import Log
@@ -44,6 +46,7 @@ class Hooks:
     def __init__(self, hooks: Mapping[Event, Sequence[Hook]]) -> None:
         self._hooks = hooks
         self._waiting: asyncio.Queue[JobEvent | None] = asyncio.Queue(WAITING_MAX_EVENTS)
+        self._calls: deque[tuple[Hook, JobEvent]] = deque()  # the rest of the current event
         self._closing = False
 
     def wants_start(self) -> bool:
@@ -71,18 +74,39 @@ class Hooks:
 
     async def run(self) -> None:
         """Call hooks until `close` was called and all events are processed."""
-        loop = asyncio.get_running_loop()
-        while (event := await self._next()) is not None:
-            for hook in tuple(self._hooks.get(event.event, ())):
-                warning = loop.call_later(SLOW_HOOK_S, _warn_about_slow, hook, event)
-                try:
-                    await _call(hook, event)
-                except asyncio.CancelledError:
+        me = asyncio.current_task()
+        assert me is not None
+        more = True
+        while more:
+            try:
+                more = await asyncio.create_task(self._serve(), name="awa hook calls")
+            except asyncio.CancelledError:
+                if me.cancelling():  # otherwise a hook has cancelled its own task
+                    raise
+
+    async def _serve(self) -> bool:
+        """Call hooks. Returns True if one has left something behind in this task."""
+        loop, reused = asyncio.get_running_loop(), ReusedTask()
+        while reused.is_untouched():
+            if not self._calls:
+                if (event := await self._next()) is None:
+                    return False
+                self._calls.extend((hook, event) for hook in self._hooks.get(event.event, ()))
+                continue
+            hook, event = self._calls.popleft()
+            warning = loop.call_later(SLOW_HOOK_S, _warn_about_slow, hook, event)
+            try:
+                await _call(hook, event)
+            except asyncio.CancelledError:
+                if self._closing:
                     message = "the worker stopped during the hook %s; later events dropped: %d"
                     log.error(message, _name_of(hook), self._waiting.qsize())
-                    raise
-                finally:
-                    warning.cancel()
+                else:
+                    log.error("the hook %s was cancelled on job %d", _name_of(hook), event.job.id)
+                raise
+            finally:
+                warning.cancel()
+        return True
 
     def close(self) -> None:
         """Accept no more events."""

@@ -1,8 +1,8 @@
 """Runners: asyncio tasks that run the handlers of a queue, one job after the other.
 
 One asyncio task per job would cost more than the rest of a small job. So a runner continues with
-the next job. It ends and is replaced if a handler changed context variables or the task was
-cancelled, so that no handler is affected by another.
+the next job. It ends and is replaced if a handler has left anything behind (see `isolation`), so
+that no handler is affected by another.
 
 There are up to `size` runners. Each one that starts a job wakes the next if there are more jobs.
 Handlers that never wait are therefore all run by one runner.
@@ -11,15 +11,15 @@ Handlers that never wait are therefore all run by one runner.
 from __future__ import annotations
 
 import asyncio
-import contextvars
 from collections import deque
 from collections.abc import Callable, Collection
 from time import monotonic
 from typing import Final, TypeAlias
 
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult
-from awa.apps.worker.execution import run_attempt
+from awa.apps.worker.execution import decide, run_attempt
 from awa.apps.worker.hooks import Hooks
+from awa.apps.worker.isolation import ReusedTask
 from awa.apps.worker.threads import Threads
 from awa.core.logs import Log
 from awa.core.task import Tasks
@@ -61,6 +61,10 @@ class Runners:
         """Claimed attempts that haven't started. The caller must end those that it removes."""
         return self._buffer
 
+    def held(self) -> list[Attempt]:
+        """Return the attempts that run or wait for a runner."""
+        return [*{*self.running, *self._buffer, *self.buffered}]
+
     def close(self) -> None:
         """Accept no more attempts. Runners end after their current job."""
         self._closed = True
@@ -78,10 +82,12 @@ class Runners:
         """Start or wake one more runner, unless one is already starting."""
         if self._waking or not self._buffer:
             return
-        if self._parked:
-            self._waking = True
-            self._parked.pop().set_result(None)
-        elif len(self._alive) < self._size:
+        while self._parked:
+            if not (parked := self._parked.pop()).cancelled():
+                self._waking = True
+                parked.set_result(None)
+                return
+        if len(self._alive) < self._size:
             self._waking = True
             task = asyncio.create_task(self._serve(), name="awa-runner")
             self._alive.add(task)
@@ -89,21 +95,26 @@ class Runners:
 
     def _retired(self, task: asyncio.Task[None]) -> None:
         self._alive.discard(task)
-        if not task.cancelled() and (problem := task.exception()) is not None:
+        if task.cancelled():
+            self._waking = False  # it may not have started
+        elif (problem := task.exception()) is not None:
             log.error("a runner failed and is replaced", exc_info=problem)
         if not self._closed:
             self._wake_one()
 
     async def _serve(self) -> None:
         """Run attempts until the runner has to be replaced."""
-        me = asyncio.current_task()
-        assert me is not None
-        untouched = contextvars.copy_context()
+        reused = ReusedTask()
+        me = reused.task
         rested_s = monotonic()
         self._waking = False
-        while not self._closed or self._buffer:
+        while (not self._closed or self._buffer) and reused.is_untouched():
             if not self._buffer:
                 await self._park()
+                rested_s = monotonic()
+                continue
+            if monotonic() - rested_s > YIELD_AFTER_S:
+                await asyncio.sleep(0)
                 rested_s = monotonic()
                 continue
             attempt = self._buffer.popleft()
@@ -119,18 +130,14 @@ class Runners:
                 )
                 if attempt.ledger.thread_calls:
                     await _wait_for_threads(attempt)
+            except (Exception, asyncio.CancelledError) as problem:
+                if not attempt.ended:
+                    log.exception("running job %d failed unexpectedly", attempt.row.job_id)
+                ending, busy_s = decide(problem), 0.0
             finally:
                 del self.running[attempt]
             self._on_end(attempt, ending, busy_s)
             del attempt, ending  # so that a sleeping runner doesn't keep the last job in memory
-            try:
-                if me.cancelling() or untouched != contextvars.copy_context():
-                    return
-            except Exception:  # a handler stored values that can't be compared
-                return
-            if monotonic() - rested_s > YIELD_AFTER_S:
-                await asyncio.sleep(0)
-                rested_s = monotonic()
 
     async def _park(self) -> None:
         """Sleep until there are attempts, or until `close`."""
