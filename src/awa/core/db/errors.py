@@ -29,6 +29,22 @@ TRANSIENT = (
     pg.LockNotAvailable,
     pg.QueryCanceled,
 )
+TRY_AGAIN_STATES: Final = frozenset({"40001", "40P01", "55P03", "57014"})
+# Data, constraints, cardinality, external routines, triggers, limits and raised errors.
+BAD_ROW_CLASSES: Final = frozenset({"21", "22", "23", "27", "38", "39", "44", "54", "P0"})
+# Syntax, missing objects or rights, unsupported features: the filter or spec doesn't fit this
+# database.
+PERMANENT_CLASSES: Final = frozenset({"0A", "42"})
+# Classes of SQLSTATE that only the statement itself raises, so its transaction was rolled back.
+# Poolers and proxies also use the others (08, 53, 57, 58, XX) when they lose their server.
+_ROLLED_BACK_CLASSES: Final = (
+    BAD_ROW_CLASSES | PERMANENT_CLASSES | {"25", "26", "28", "3D", "3F", "40", "55", "AW"}
+)
+# The driver's errors for an open connection. They have no SQLSTATE, like those of connecting.
+_BROKEN: Final = re.compile(r"consuming input|sending |flushing|connection (socket closed|is lost)")
+UNKNOWN_OUTCOME_HINT: Final = (
+    "if this call was a change, it may have been committed; check before you repeat it"
+)
 _MIGRATE_HINT = "run: awa migrate"
 _HINTS: Final[dict[type[Exception], str]] = {
     pg.ReadOnlySqlTransaction: "connect to the primary server; awa doctor shows the cause",
@@ -58,14 +74,30 @@ def is_transient(error: BaseException) -> bool:
 
 
 def is_lost_connection(error: BaseException) -> bool:
-    """Return whether the connection is lost."""
+    """Return whether the connection is lost, to the server or between a pooler and the server."""
     cause = error if isinstance(error, psycopg.Error) else error.__cause__
-    return isinstance(
-        cause, (pg.AdminShutdown, pg.CrashShutdown, pg.CannotConnectNow, PoolTimeout)
-    ) or (
-        isinstance(cause, (psycopg.OperationalError, psycopg.InterfaceError))
-        and cause.sqlstate is None
-    )
+    if not isinstance(cause, psycopg.Error):
+        return False
+    if cause.sqlstate is None:
+        return isinstance(cause, psycopg.OperationalError | psycopg.InterfaceError)
+    if cause.diag.severity_nonlocalized in {"FATAL", "PANIC"} or cause.diag.severity == "FATAL":
+        return not _login_failed(cause)
+    if isinstance(cause, pg.ProtocolViolation):
+        # PgBouncer has no other code. The server, which names its source file, reports a wrong
+        # number of parameters with it.
+        return cause.diag.source_file is None
+    return cause.sqlstate.startswith(("08", "57P"))
+
+
+def may_have_committed(error: BaseException) -> bool:
+    """Return whether a call that was sent and raised this error may still have taken effect.
+
+    Only an error that proves a rollback rules this out.
+    """
+    state = sqlstate(error)
+    if state is None or state == pg.StatementCompletionUnknown.sqlstate:
+        return True
+    return state[:2] not in _ROLLED_BACK_CLASSES or is_lost_connection(error)
 
 
 def is_read_only(error: BaseException) -> bool:
@@ -117,6 +149,9 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
             return RuntimeGone(_first_line(error))
         case psycopg.Error() if _login_failed(error):
             return _refused_login()
+        case psycopg.Error() if _was_cut_off(error):
+            cause = _without_secrets(_first_line(error))
+            return unknown_outcome(f"lost the connection to the database: {cause}")
         case psycopg.OperationalError() if error.sqlstate is None:
             return DatabaseError(
                 f"can't connect to the database: {_without_secrets(_first_line(error))}",
@@ -124,6 +159,23 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
             )
         case _:
             return DatabaseError(_without_secrets(_first_line(error)), hint=_server_hint(error))
+
+
+def _was_cut_off(error: psycopg.Error) -> bool:
+    """Return whether a call was sent, and its result never arrived."""
+    if error.sqlstate is None and error.pgresult is None:
+        return is_lost_connection(error) and _BROKEN.search(_first_line(error)[:40]) is not None
+    is_from_proxy = error.pgresult is not None and error.diag.source_file is None
+    return (
+        is_lost_connection(error)
+        or isinstance(error, pg.StatementCompletionUnknown)
+        or (is_from_proxy and may_have_committed(error))
+    )
+
+
+def unknown_outcome(message: str) -> DatabaseError:
+    """Return the error for a call that may have been committed."""
+    return DatabaseError(message, hint=UNKNOWN_OUTCOME_HINT, details={"outcome_unknown": True})
 
 
 def _busy(error: psycopg.Error) -> DatabaseError:
@@ -176,14 +228,6 @@ class Failure(Enum):
     BAD_ROW = "a row is invalid: halve the chunk until that row is found"
     PERMANENT = "no chunk can succeed: fail the operation"
     NO_DATABASE = "the database or the connection failed: retry without changes"
-
-
-TRY_AGAIN_STATES: Final = frozenset({"40001", "40P01", "55P03", "57014"})
-# Data, constraints, cardinality, external routines, triggers, limits and raised errors.
-BAD_ROW_CLASSES: Final = frozenset({"21", "22", "23", "27", "38", "39", "44", "54", "P0"})
-# Syntax, missing objects or rights, unsupported features: the filter or spec doesn't fit this
-# database.
-PERMANENT_CLASSES: Final = frozenset({"0A", "42"})
 
 
 def sqlstate(error: BaseException) -> str | None:

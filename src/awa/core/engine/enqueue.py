@@ -11,8 +11,9 @@ from typing import Any, NamedTuple, TypeVar
 from awa.core import json
 from awa.core.db import run
 from awa.core.db.arrays import json_array
+from awa.core.db.errors import may_have_committed, sqlstate, unknown_outcome
 from awa.core.db.run import Connection
-from awa.core.errors import UniqueConflict, ValidationError
+from awa.core.errors import DatabaseError, UniqueConflict, ValidationError
 from awa.core.options import Options
 from awa.core.prepare import DEPENDENT, NewJob
 
@@ -55,7 +56,11 @@ async def enqueue_one(conn: Connection, job: NewJob, *, alone: bool = False) -> 
         return inserted
     if alone and len(job.args_json) <= SMALL_JOB_BYTES and conn not in run.needs_transaction:
         params = {"args": json_array([job.args_json]), "options": json.dumps(job.options).decode()}
-        ((ids, state, at),) = await run.frequent_tuples(conn, "engine/enqueue_alone", params)
+        try:
+            ((ids, state, at),) = await run.frequent_tuples(conn, "engine/enqueue_alone", params)
+        except DatabaseError as error:
+            _raise_if_unknown(error)
+            raise
     else:
         ((ids, state, at),) = await enqueue_alike(conn, job.options, [job.args_json], alone=alone)
     return Inserted(ids[0], state, at)
@@ -109,9 +114,22 @@ async def enqueue_alike(
     inserted: list[InsertedAlike] = []
     for chunk in _chunks(args_json, len):
         params = {"args": json_array(chunk), "options": json.dumps(options).decode()}
-        rows = await run.tuples(conn, statement, params, binary=True)
+        try:
+            rows = await run.tuples(conn, statement, params, binary=True)
+        except DatabaseError as error:
+            if alone:
+                _raise_if_unknown(error)
+            raise
         inserted += [InsertedAlike(*row) for row in rows]
     return inserted
+
+
+def _raise_if_unknown(error: DatabaseError) -> None:
+    """Report an error of engine/enqueue_alone that may have come after its commit, such as a
+    statement timeout that expired while the commit waited for the disk.
+    """
+    if sqlstate(error) is not None and may_have_committed(error):
+        raise unknown_outcome(error.message) from error.__cause__
 
 
 def fits_one_statement(sizes: Iterable[int], jobs: int) -> bool:

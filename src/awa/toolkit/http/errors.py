@@ -18,7 +18,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
 
-from awa.core.db.errors import Failure, classify
+from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, Failure, classify
 from awa.core.errors import AwaError, DatabaseError, FieldProblem, invalid_fields
 from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
@@ -145,6 +145,8 @@ def of_awa_error(error: AwaError) -> Response:
             _KEPT_TO_THE_LOG[error.code],
             f"see the server's log, reference {reference}",
         )
+        if (error.details or {}).get("outcome_unknown"):
+            hint = f"{UNKNOWN_OUTCOME_HINT}; {hint}"
     return problem(
         status,
         error.code,

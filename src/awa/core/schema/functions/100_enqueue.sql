@@ -146,7 +146,7 @@ BEGIN
         unused := set_config('synchronous_commit', 'off', true);
         unused := awa.notify_if_idle(p_queue);
     END IF;
-EXCEPTION WHEN OTHERS THEN
+EXCEPTION WHEN OTHERS OR query_canceled THEN
     RAISE LOG 'could not wake the workers of queue %: %', p_queue, SQLERRM;
 END $$;
 
