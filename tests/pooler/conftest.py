@@ -4,8 +4,8 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import psycopg
 import pytest
@@ -34,6 +34,13 @@ pidfile = {folder}/pgbouncer.pid
 @pytest.fixture
 def pooled_url(database_url: str) -> Iterator[str]:
     """The URL of this test's database through PgBouncer with few server connections."""
+    with pooler(database_url) as url:
+        yield url
+
+
+@contextmanager
+def pooler(database_url: str) -> Iterator[str]:
+    """Start PgBouncer in front of this database, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
         pytest.skip("PgBouncer is not installed")
@@ -71,7 +78,8 @@ def start(program: str, folder: Path, database_url: str) -> subprocess.Popen[byt
 
 
 def database_url_through(folder: Path, database_url: str) -> str:
-    return f"postgresql://{urlsplit(database_url).path}?host={folder}&port={PORT}&user=postgres"
+    name = conninfo_to_dict(database_url)["dbname"]
+    return f"postgresql:///{name}?host={folder}&port={PORT}&user=postgres"
 
 
 def accepts_connections(url: str, process: subprocess.Popen[bytes]) -> bool:

@@ -80,6 +80,15 @@ def test_claim_with_a_lost_result_counts_until_it_is_settled(ledger: HeldAttempt
     assert ledger.beat_begins([]) == at(30)
 
 
+def test_claim_that_hangs_is_given_up(ledger: HeldAttempts) -> None:
+    hangs = ledger.claim_begins()
+    ledger.claim_unanswered(ledger.claim_begins())
+    ledger.db_now = at(100)
+    recent = ledger.claim_begins()
+    assert ledger.beat_begins([]) == at(40)
+    assert (ledger.claim_ends(hangs, []), ledger.claim_ends(recent, [])) == (False, True)
+
+
 def test_closing_the_first_attempt_keeps_the_second_one_of_the_same_job(
     ledger: HeldAttempts,
 ) -> None:

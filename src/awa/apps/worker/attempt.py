@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
-from datetime import datetime
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Iterator, Mapping
+from datetime import datetime, timedelta
 from enum import StrEnum
 from itertools import count
 from time import monotonic
@@ -28,6 +28,8 @@ T = TypeVar("T")
 PROGRESS_KEY: Final = "_awa_progress"
 # How long a cancelled handler may take to end.
 UNWIND_S: Final = 1.0
+# A claim without a response is given up after this time. The leader then rescues its jobs.
+CLAIM_MAX_S: Final = 60.0
 
 
 class StopReason(StrEnum):
@@ -197,6 +199,7 @@ class HeldAttempts:
     __slots__ = (
         "_began_since_beat",
         "_calls",
+        "_given_up",
         "_numbers",
         "_unanswered",
         "callbacks",
@@ -204,6 +207,7 @@ class HeldAttempts:
         "db_now",
         "dead",
         "flush_progress",
+        "forgotten",
         "kinds",
         "on_failed",
         "open",
@@ -237,6 +241,9 @@ class HeldAttempts:
         self.open: dict[int, Attempt] = {}
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.
         self.thread_calls: dict[int, Attempt] = {}
+        # Positions of attempts that this process has lost track of. Their handlers may have run.
+        self.forgotten: set[int] = set()
+        self._given_up: set[int] = set()
         self._numbers = count()
         self._calls: dict[int, datetime] = {}
         self._began_since_beat: datetime | None = None
@@ -250,17 +257,17 @@ class HeldAttempts:
             self._began_since_beat = self.db_now
         return number
 
-    def claim_ends(self, number: int, attempts: Iterable[Attempt]) -> None:
-        """Record the attempts that a claim returned."""
+    def claim_ends(self, number: int, attempts: Iterable[Attempt]) -> bool:
+        """Record the attempts that a claim returned. Returns False if they must not start, because
+        a heartbeat has given up the claim.
+        """
         for attempt in attempts:
             self.open[attempt.row.lane_seq] = attempt
         del self._calls[number]
+        return number not in self._given_up
 
     def claim_unanswered(self, number: int) -> None:
-        """Record that the connection broke.
-
-        The claim may have been committed, with unknown jobs.
-        """
+        """Record that a claim failed, but may have been committed, with unknown jobs."""
         self._unanswered.append(self._calls.pop(number))
 
     @property
@@ -282,6 +289,13 @@ class HeldAttempts:
             if self.open.get(seq := attempt.row.lane_seq) is attempt:
                 del self.open[seq]
 
+    def keep_only(self, held: Container[Attempt]) -> list[Attempt]:
+        """Forget the open attempts that no part of this process holds, and return them."""
+        strays = [attempt for attempt in self.open.values() if attempt not in held]
+        self.close(*strays)
+        self.forgotten.update(attempt.row.lane_seq for attempt in strays)
+        return strays
+
     def beat_begins(self, recorded: Iterable[Attempt]) -> datetime:
         """Return the `open_since` to send. `recorded` are the attempts that have a row in
         awa.attempts.
@@ -290,6 +304,11 @@ class HeldAttempts:
         marks = [self.db_now, *self._calls.values(), *self._unanswered]
         if self._began_since_beat is not None:
             marks.append(self._began_since_beat)
+        # A claim that hangs must not keep the leader from finding stranded attempts.
+        earliest = self.db_now - timedelta(seconds=CLAIM_MAX_S)
+        self._given_up = {number for number in self._given_up if number in self._calls}
+        self._given_up.update(number for number, at in self._calls.items() if at < earliest)
+        marks = [max(min(marks), earliest)]
         marks.extend(a.row.claimed_at for seq, a in self.open.items() if seq not in known)
         self._began_since_beat = min(self._calls.values(), default=None)
         return min(marks)

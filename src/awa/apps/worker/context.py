@@ -33,6 +33,10 @@ class WorkerContext(Protocol):
         """Return the attempts whose handlers are running. May be called from any thread."""
         ...
 
+    def held(self) -> set[Attempt]:
+        """Return the attempts that wait for a runner, run, or wait for their end to be stored."""
+        ...
+
     def watch_closely(self) -> None:
         """Watch for a blocked event loop, because handlers are about to run."""
 

@@ -3,7 +3,8 @@
 While one call runs, the next batch collects. So a single attempt is reported at once, and batches
 grow under load. Reporting an attempt twice changes nothing, so a call without a response is
 repeated until the database is back. If the database rejects a batch, it is halved to find the
-invalid attempt, which then ends without the data that it reported.
+invalid attempt, which then ends without the data that it reported. An unexpected error is handled
+in the same way, after a few more tries.
 """
 
 from __future__ import annotations
@@ -11,27 +12,36 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect
 from collections import defaultdict, deque
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import nullcontext
-from dataclasses import dataclass
 from itertools import accumulate, groupby, islice
 from operator import attrgetter
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
-from awa.apps.worker.execution import is_final
-from awa.apps.worker.failures import Failure, FailureLog
+from awa.apps.worker.endings import (
+    UNSTORABLE,
+    Ended,
+    as_ascii,
+    ending_of,
+    failures_of,
+    is_plain,
+    queue_and_final_outcome,
+    split_into_calls,
+    without_followers,
+)
+from awa.apps.worker.failures import FailureLog
 from awa.apps.worker.follow_ups import insert_follow_ups
 from awa.apps.worker.hooks import Hooks
 from awa.apps.worker.pacing import Retry
 from awa.callbacks.service import keep_follow_ups
-from awa.core.db.errors import is_lost_connection, is_unstorable
+from awa.core.db.errors import is_unstorable, may_have_committed
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
 from awa.core.engine import metrics
-from awa.core.engine.finish import Ending, complete, finish
+from awa.core.engine.finish import complete, finish
 from awa.core.engine.results import store_results
 from awa.core.errors import AwaError
 from awa.core.formatting import quantity
@@ -44,17 +54,11 @@ WAITING_MAX_ENDINGS: Final = 10_000
 BATCH_MAX_BYTES: Final = 16 * 1024 * 1024
 WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
 LOGGED_MAX_IDS: Final = 20
+# How often a single attempt is sent if the worker's own code raises an error: for about 8 seconds.
+UNEXPECTED_MAX_TRIES: Final = 8
 _QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
-_UNSTORABLE: Final = "Unstorable"
 
 log = Log("awa.worker")
-
-
-@dataclass(slots=True)
-class _Ended:
-    attempt: Attempt
-    ending: AttemptResult
-    busy_s: float
 
 
 class Finisher:
@@ -75,8 +79,8 @@ class Finisher:
         self._hooks = hooks if hooks is not None and hooks.wants_ends() else None
         self._on_not_owned = on_not_owned
         self._on_ended = on_ended
-        self._waiting: deque[_Ended] = deque()
-        self._batch: list[_Ended] = []  # being sent
+        self._waiting: deque[Ended] = deque()
+        self._batch: list[Ended] = []  # being sent
         self._waiting_bytes = 0
         self._something = asyncio.Event()
         self._stopping = False
@@ -95,11 +99,21 @@ class Finisher:
             self._waiting_bytes += len(ending.value)
         if not self._waiting:
             self._something.set()
-        self._waiting.append(_Ended(attempt, ending, busy_s))
+        self._waiting.append(Ended(attempt, ending, busy_s))
+
+    def held(self) -> list[Attempt]:
+        """Return the attempts whose end is being sent, or waits for that."""
+        return [ended.attempt for ended in (*self._batch, *self._waiting)]
 
     async def run(self) -> None:
-        """Report attempts until `stop` was called and everything is sent."""
+        """Report attempts until `stop` was called and everything is sent.
+
+        After an error, the next call continues with the rest of the batch.
+        """
         try:
+            self._batch = [ended for ended in self._batch if ended.attempt.is_open()]
+            if self._batch:
+                await self._send_calls()
             while self._waiting or not self._stopping:
                 if not self._waiting:
                     self._something.clear()
@@ -107,14 +121,18 @@ class Finisher:
                     continue
                 await self._send_batch()
                 self._has_room.set()
+        except asyncio.CancelledError:
+            if self._stopping:
+                self._log_unrecorded(
+                    [e for e in (*self._batch, *self._waiting) if e.attempt.is_open()],
+                    "the database didn't respond before the worker stopped",
+                )
+            raise
         finally:
-            self._log_unrecorded(
-                [e for e in (*self._batch, *self._waiting) if e.attempt.is_open()],
-                "the database didn't respond before the worker stopped",
-            )
+            self._has_room.set()
             self._failures.close()
 
-    def _log_unrecorded(self, endings: list[_Ended], reason: str) -> None:
+    def _log_unrecorded(self, endings: list[Ended], reason: str) -> None:
         """Log results that will never be stored, including the errors of handlers."""
         if endings:
             self.returned -= sum(one.ending is RETURNED for one in endings)
@@ -125,7 +143,7 @@ class Finisher:
                 reason,
                 f"{ids} and more" if len(endings) > LOGGED_MAX_IDS else ids,
             )
-            self._failures.add_unrecorded(_failures(endings, (), {}))
+            self._failures.add_unrecorded(failures_of(endings, (), {}))
 
     async def _send_batch(self) -> None:
         """Report the next batch."""
@@ -136,7 +154,10 @@ class Finisher:
             self._waiting_bytes -= sizes[some - 1]
         take = self._waiting.popleft
         self._batch = [take() for _ in range(some)]
-        for endings in _split_into_calls(self._batch):
+        await self._send_calls()
+
+    async def _send_calls(self) -> None:
+        for endings in split_into_calls(self._batch):
             await self._send(endings)
         self._batch = []
 
@@ -154,32 +175,45 @@ class Finisher:
         self._something.set()
         self._has_room.set()
 
-    async def _send(self, endings: list[_Ended]) -> None:
-        """Send a batch, and repeat the call until the database responds."""
+    async def _send(self, endings: list[Ended], *, sent_before: bool = False) -> None:
+        """Send a batch, and repeat the call until the database responds.
+
+        `sent_before` means that an earlier call may have ended these attempts.
+        """
         ledger = endings[0].attempt.ledger
         retry = Retry("ending attempts")
-        sent_before = False
+        unexpected = 0
         while not ledger.dead:
-            began_s = monotonic()
+            began_s, sent = monotonic(), False
             try:
                 async with connection(self._pool) as conn:
+                    sent = True
                     lost, states = await _send_with_results(conn, ledger, endings)
             except AwaError as problem:
                 if is_unstorable(problem):
-                    await self._halve(endings, problem)
+                    await self._halve(endings, problem, sent_before=sent_before)
                     return
-                sent_before = sent_before or is_lost_connection(problem)
+                sent_before = sent_before or (sent and may_have_committed(problem))
+                await retry.after(problem)
+                continue
+            except Exception as problem:
+                sent_before, unexpected = sent_before or sent, unexpected + 1
+                if unexpected == 1:
+                    log.exception("ending attempts failed unexpectedly and is repeated")
+                if len(endings) > 1 or unexpected == UNEXPECTED_MAX_TRIES:
+                    await self._halve(endings, problem, sent_before=sent_before)
+                    return
                 await retry.after(problem)
                 continue
             retry.succeeded()
             metrics.finish_took(monotonic() - began_s)
             self._sent(ledger, endings, lost, sent_before=sent_before)
-            if not _is_plain(endings[0]):
+            if not is_plain(endings[0]):
                 if lost and not sent_before:
                     late = [e for e in endings if e.attempt.row.lane_seq in lost]
-                    self._failures.add_unrecorded(_failures(late, (), {}))
+                    self._failures.add_unrecorded(failures_of(late, (), {}))
                 await self._failures.add(
-                    _failures(endings, lost if not sent_before else (), states)
+                    failures_of(endings, lost if not sent_before else (), states)
                 )
             if self._hooks is not None:
                 for one in endings:
@@ -191,7 +225,7 @@ class Finisher:
         self._log_unrecorded(endings, "this worker was declared dead")
 
     def _sent(
-        self, ledger: HeldAttempts, endings: list[_Ended], lost: set[int], *, sent_before: bool
+        self, ledger: HeldAttempts, endings: list[Ended], lost: set[int], *, sent_before: bool
     ) -> None:
         """Process the response. `lost` are the positions that no longer belonged to this
         runtime.
@@ -200,7 +234,7 @@ class Finisher:
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
-        key = _QUEUE_AND_OUTCOME if _is_plain(endings[0]) else _queue_and_final_outcome
+        key = _QUEUE_AND_OUTCOME if is_plain(endings[0]) else queue_and_final_outcome
         for (queue, outcome), group in groupby(endings, key):
             alike = list(group)
             busy_s[queue] += sum([ended.busy_s for ended in alike])
@@ -215,99 +249,40 @@ class Finisher:
         if not_owned:
             self._on_not_owned()
 
-    async def _halve(self, endings: list[_Ended], problem: AwaError) -> None:
+    async def _halve(self, endings: list[Ended], problem: Exception, *, sent_before: bool) -> None:
         """Send the batch in two halves, to find the attempt that can't be stored."""
         if len(endings) > 1:
             middle = len(endings) // 2
-            await self._send(endings[:middle])
-            await self._send(endings[middle:])
+            await self._send(endings[:middle], sent_before=sent_before)
+            await self._send(endings[middle:], sent_before=sent_before)
             return
         attempt, ending = endings[0].attempt, endings[0].ending
         error = ending.error
-        if error is not None and (escaped := _as_ascii(error)) != error:
+        if error is not None and (escaped := as_ascii(error)) != error:
             # The encoding of the database may lack a character of the message.
-            await self._send([_Ended(attempt, ending._replace(error=escaped), endings[0].busy_s)])
+            await self._send([Ended(attempt, ending._replace(error=escaped), endings[0].busy_s)])
             return
         message = "job %d reported a result, progress or metadata that could not be stored: %s"
         log.error(message, attempt.row.job_id, problem)
         if attempt.followers is not None or attempt.if_failed is not None:
-            ending, error = _without_followers(attempt, ending, problem), None
+            ending, error = without_followers(attempt, ending, problem), None
         elif ending.value is not None and attempt.changes is None:
             sentence = f"the result could not be stored: {problem}"
-            ending = AttemptResult("failed", error={"error": sentence, "kind": _UNSTORABLE})
+            ending = AttemptResult("failed", error={"error": sentence, "kind": UNSTORABLE})
         elif attempt.carried(ending.outcome) is None and (
-            error is None or error["kind"] == _UNSTORABLE
+            error is None or error["kind"] == UNSTORABLE
         ):
-            return  # nothing can be left out: a rescue ends it when this process ends
+            return  # nothing can be left out: the leader rescues it as stranded
         attempt.changes, attempt.unsaved = None, False
         if error is not None:
-            self._failures.add_unrecorded(_failures(endings, (), {}))
+            self._failures.add_unrecorded(failures_of(endings, (), {}))
             sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
-            ending = ending._replace(error={"error": sentence, "kind": _UNSTORABLE})
-        await self._send([_Ended(attempt, ending, endings[0].busy_s)])
-
-
-def _queue_and_final_outcome(ended: _Ended) -> tuple[str, str]:
-    is_failed = is_final(ended.attempt, ended.ending)
-    return ended.attempt.row.queue, "failed" if is_failed else ended.ending.outcome
-
-
-def _failures(
-    endings: Iterable[_Ended], lost: Container[int], states: Mapping[int, str]
-) -> Iterator[Failure]:
-    """Yield the failed attempts. The job's state is unknown if an earlier call recorded the failure
-    but its response was lost.
-    """
-    for ended in endings:
-        attempt, ending = ended.attempt, ended.ending
-        seq = attempt.row.lane_seq
-        if seq in lost or (ending.error is None and ending.outcome != "waiting"):
-            continue
-        expected = "failed" if is_final(attempt, ending) else "retryable"
-        state = states.get(seq, expected)
-        if state in {"retryable", "failed"}:
-            yield Failure(attempt, ending, state)
-
-
-def _as_ascii(error: dict[str, Any]) -> dict[str, Any]:
-    return {
-        name: value.encode("ascii", "backslashreplace").decode() if type(value) is str else value
-        for name, value in error.items()
-    }
-
-
-def _without_followers(attempt: Attempt, ending: AttemptResult, problem: AwaError) -> AttemptResult:
-    """Return a retry instead of the completion, because the follow-ups can't be stored."""
-    attempt.followers = attempt.if_failed = None
-    if ending.outcome not in {"completed", "waiting"}:
-        return ending
-    sentence = f"the follow-ups could not be stored: {problem}"
-    return AttemptResult("retried", error={"error": sentence, "kind": _UNSTORABLE})
-
-
-def _split_into_calls(batch: list[_Ended]) -> list[list[_Ended]]:
-    """Split a batch into one call per runtime id. Plain completions get their own, faster call."""
-    ledger = batch[0].attempt.ledger
-    plain = [ended for ended in batch if ended.attempt.ledger is ledger and _is_plain(ended)]
-    if len(plain) == len(batch):
-        return [batch]
-    sets: dict[tuple[int, bool], list[_Ended]] = {}
-    for ended in batch:
-        sets.setdefault((id(ended.attempt.ledger), _is_plain(ended)), []).append(ended)
-    return list(sets.values())
-
-
-def _is_plain(ended: _Ended) -> bool:
-    attempt = ended.attempt
-    return (
-        ended.ending.outcome == "completed"
-        and attempt.changes is None
-        and attempt.followers is None
-    )
+            ending = ending._replace(error={"error": sentence, "kind": UNSTORABLE})
+        await self._send([Ended(attempt, ending, endings[0].busy_s)])
 
 
 async def _send_with_results(
-    conn: Connection, ledger: HeldAttempts, endings: list[_Ended]
+    conn: Connection, ledger: HeldAttempts, endings: list[Ended]
 ) -> tuple[set[int], dict[int, str]]:
     """As `_send_endings`, and store the results of the attempts that were still ours."""
     results = [(e.attempt.row, e.ending.value) for e in endings if e.ending.value]
@@ -321,14 +296,14 @@ async def _send_with_results(
 
 
 async def _send_endings(
-    conn: Connection, ledger: HeldAttempts, endings: list[_Ended]
+    conn: Connection, ledger: HeldAttempts, endings: list[Ended]
 ) -> tuple[set[int], dict[int, str]]:
     """Report one call. Returns the positions that this runtime no longer owned, and the others'
     states.
 
     Plain completions have no states.
     """
-    if not _is_plain(endings[0]):
+    if not is_plain(endings[0]):
         owned = await _finish(conn, ledger, endings)
         return {ended.attempt.row.lane_seq for ended in endings} - owned.keys(), owned
     rows = [ended.attempt.row for ended in endings]
@@ -342,12 +317,12 @@ async def _send_endings(
     return lost, {}
 
 
-async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[_Ended]) -> dict[int, str]:
+async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Ended]) -> dict[int, str]:
     """End attempts and insert their follow-ups.
 
     Returns the state of each position that was ours.
     """
-    results = [_ending_of(ended) for ended in endings]
+    results = [ending_of(ended) for ended in endings]
     if not any(ended.attempt.followers or ended.attempt.if_failed for ended in endings):
         return await finish(conn, ledger.runtime_id, results)
     # No savepoint within the transaction of the results.
@@ -370,18 +345,3 @@ async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[_Ended])
         if kept:
             await keep_follow_ups(conn, kept)
     return owned
-
-
-def _ending_of(ended: _Ended) -> Ending:
-    attempt, ending = ended.attempt, ended.ending
-    row = attempt.row
-    return Ending(
-        row.lane_id,
-        row.claim_no,
-        row.lane_seq,
-        ending.outcome,
-        ending.delay_s,
-        ending.error,
-        attempt.carried(ending.outcome),
-        ending.callback_id,
-    )

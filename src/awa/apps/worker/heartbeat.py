@@ -2,7 +2,8 @@
 lost.
 
 Attempts older than a few seconds get a row in awa.attempts, so that `open_since` can advance. If
-the database declared this runtime dead, its attempts belong to others.
+the database declared this runtime dead, its attempts belong to others. Older attempts that a
+heartbeat leaves out are stranded, and the leader rescues them.
 """
 
 from __future__ import annotations
@@ -28,12 +29,14 @@ from awa.core.engine import metrics
 from awa.core.engine.finish import Ending, finish
 from awa.core.engine.runtimes import HeartbeatResult, Trouble, heartbeat, report_trouble
 from awa.core.errors import AwaError
+from awa.core.formatting import quantity
 from awa.core.logs import Log
 from awa.core.waiting import wait
 
 log = Log("awa.worker")
 
 RECORD_AFTER_S: Final = 5.0
+LOGGED_MAX_IDS: Final = 20
 # How long after a lost response a claim may still be committed.
 UNANSWERED_WATCH_S: Final = 30.0
 
@@ -83,6 +86,7 @@ class Heartbeat:
         """Send one heartbeat. Raises AwaError if the database can't be reached."""
         self._worker.report_held()
         ledger = self._worker.ledger
+        self._forget_strays(ledger)
         latest_s = monotonic() - self._record_after_s
         to_verify, self._to_verify = self._to_verify, set()
         older = [
@@ -114,12 +118,22 @@ class Heartbeat:
             return
         await self._answered(ledger, older, reports, response)
         if response.alive and (since := ledger.unanswered_since) is not None:
-            await self._settle_unanswered(ledger)
+            await self.settle_unanswered(ledger)
             if (response.db_now - since).total_seconds() > UNANSWERED_WATCH_S:
                 ledger.unanswered_settled(since)
         # Without notifications, requests are found as soon as an attempt has run for a while.
         if older or self._stacks_wanted:
             await self._report_stacks(ledger.runtime_id)
+
+    def _forget_strays(self, ledger: HeldAttempts) -> None:
+        """Stop reporting attempts that only the ledger still knows, so that they are rescued."""
+        if strays := ledger.keep_only(self._worker.held()):
+            drop(strays, StopReason.LOST, self._worker.settings.cancel_grace_s)
+            log.error(
+                "this worker has lost track of %s, which the maintenance leader will rescue: %s",
+                quantity(len(strays), "job"),
+                ", ".join(str(attempt.row.job_id) for attempt in strays[:LOGGED_MAX_IDS]),
+            )
 
     async def _report_stacks(self, runtime_id: UUID) -> None:
         """Store the requested stacks. A job whose handler isn't running gets an empty one."""
@@ -177,7 +191,7 @@ class Heartbeat:
         gone = [held for held in lost if held is not None and not held.ended]
         drop(gone, StopReason.CANCELLED, self._worker.settings.cancel_grace_s)
 
-    async def _settle_unanswered(self, ledger: HeldAttempts) -> None:
+    async def settle_unanswered(self, ledger: HeldAttempts) -> None:
         """Hand back jobs of claims whose response was lost. No claim may run meanwhile."""
         async with self._worker.gate.emptied() as quiet:
             since = ledger.unanswered_since
@@ -190,10 +204,11 @@ class Heartbeat:
                 unknown = [
                     Ending(lane_id, claim_no, lane_seq, "returned", None, None, None)
                     for lane_id, claim_no, lane_seq in held
-                    if lane_seq not in ledger.open
+                    if lane_seq not in ledger.open and lane_seq not in ledger.forgotten
                 ]
-                if unknown:
-                    await finish(conn, ledger.runtime_id, unknown)
+                if returned := await finish(conn, ledger.runtime_id, unknown):
+                    jobs = quantity(len(returned), "job")
+                    log.warning("handed back %s, because the response to a claim was lost", jobs)
 
 
 class _Reports(NamedTuple):
@@ -226,4 +241,5 @@ async def _send_reports(
         reports.places,
         progress=reports.progress,
         metadata=reports.metadata,
+        holds_no_others=True,
     )

@@ -18,7 +18,7 @@ from awa.apps.worker.slots import SharedSlots, Slots
 from awa.apps.worker.status import QueueStatus
 from awa.apps.worker.unknown_kinds import UnknownKinds, is_missing
 from awa.core.checks import QUEUE_DEFAULT
-from awa.core.db.errors import RuntimeGone, is_lost_connection
+from awa.core.db.errors import RuntimeGone, may_have_committed
 from awa.core.db.pool import connection
 from awa.core.engine import metrics
 from awa.core.engine.claim import Claimed, claim
@@ -32,6 +32,8 @@ CLAIMED_AHEAD_MAX_S: Final = 2.0
 # How long to wait while another queue's claim has reserved the rest of this process's job limit.
 RESERVED_WAIT_S: Final = 0.02
 STUCK_CLAIM_S: Final = 15.0
+# The same as CLAIMED_AHEAD_MAX_S, for when the loop itself doesn't get to it.
+BUFFERED_MAX_S: Final = 60.0
 RHYTHM: Final = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
 
 
@@ -134,6 +136,14 @@ class QueueLoop:
             returned += 1
         return returned
 
+    def recount(self) -> list[Attempt]:
+        """Return the attempts that run or wait for a runner, and free the slots of all others."""
+        self.hand_back(BUFFERED_MAX_S)
+        held = self.runners.held()
+        if (leaked := self.slots.held - len(held)) > 0:
+            self.slots.free(leaked)
+        return held
+
     def status(self, cancel_grace_s: float) -> QueueStatus:
         """Return how many slots are busy and lost. May be called from any thread."""
         running = tuple(self.runners.running)
@@ -200,10 +210,14 @@ class QueueLoop:
 
     def _take(self, attempts: list[Attempt], ledger: HeldAttempts, number: int) -> None:
         """Record the attempts and start them, unless the runtime was declared dead meanwhile."""
-        ledger.claim_ends(number, attempts)
+        in_time = ledger.claim_ends(number, attempts)
         if ledger.dead:
             return
         self.slots.take(len(attempts))
+        if not in_time:  # the leader may be rescuing them
+            for attempt in attempts:
+                self._ended(attempt, RETURNED, 0.0)
+            return
         if self._rate is not None:
             self._rate.took(len(attempts))
         known = self._known(attempts)
@@ -235,8 +249,9 @@ class QueueLoop:
             return True
 
     def _failed(self, problem: AwaError, ledger: HeldAttempts, number: int, *, sent: bool) -> None:
-        if sent and is_lost_connection(problem):
+        if sent and may_have_committed(problem):
             ledger.claim_unanswered(number)
+            self._worker.beat_soon()
         else:
             ledger.claim_ends(number, ())
         if isinstance(problem, RuntimeGone):

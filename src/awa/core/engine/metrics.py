@@ -174,6 +174,7 @@ def started(runtime_id: UUID, roles: Iterable[str], queues: Collection[str]) -> 
         for outcome in ("completed", "failed", "retried"):
             _ended.begin(queue, outcome)
     _rescued.begin("runtime")
+    _rescued.begin("stranded")
     named = ", ".join(queues) or "none"
     message = "%sruntime %s started: roles %s, queues %s"
     log.info(message, _database(), runtime_id, ", ".join(roles), named)
@@ -244,7 +245,9 @@ def duty_failed(duty: str, problem: BaseException) -> None:
 
 _dead = Counter("awa_runtimes_declared_dead_total", "Runtimes declared dead")
 _rescued = Counter(
-    "awa_attempts_rescued_total", "Rescued attempts, by cause (runtime, deadline)", ["cause"]
+    "awa_attempts_rescued_total",
+    "Rescued attempts, by cause (runtime, deadline, stranded)",
+    ["cause"],
 )
 _ring = Counter(
     "awa_ring_rotation_checks_total", "Checks whether the ring can rotate, by result", ["result"]
@@ -291,6 +294,13 @@ def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
         log.warning("ended %s past the deadline", quantity(deadlines, "attempt"))
 
 
+def rescued_stranded(attempts: int) -> None:
+    """A rescue ended attempts that no worker held."""
+    _rescued.add(attempts, "stranded")
+    if attempts:
+        log.error("ended %s that no worker held", quantity(attempts, "stranded attempt"))
+
+
 def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[str, Any]]) -> None:
     """Jobs were rescued. No worker logs or counts their failure.
 
@@ -303,10 +313,11 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
     for job in named:
         unnamed[job["queue"], job["state"]] -= 1
         fails = job["state"] == "failed"
+        where = "" if job["host"] is None else " (host %(host)s, process %(pid)d)"
         log.log(
             logging.ERROR if fails else logging.WARNING,
             "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempt)d of "
-            "%(max_attempts)d %(result)s: %(error)s (host %(host)s, process %(pid)d)",
+            "%(max_attempts)d %(result)s: %(error)s" + where,
             {**job, "result": "for good" if fails else "and runs again later"},
             extra=dict(job),
         )

@@ -151,13 +151,15 @@ async def heartbeat(
     *,
     progress: Sequence[dict[str, Any] | None] | None = None,
     metadata: Sequence[dict[str, Any] | None] | None = None,
+    holds_no_others: bool = False,
 ) -> HeartbeatResult:
     """Record that a runtime is alive. `attempts` are (lane_id, claim_no, lane_seq) of its older
     open attempts.
 
     Everything that the runtime claimed before `open_since` must be closed, or be among the attempts
     given now or before. None keeps the old value. `progress` and changes of `metadata`, one per
-    attempt, are stored with the jobs, however the attempts end.
+    attempt, are stored with the jobs, however the attempts end. With `holds_no_others`, attempts
+    that were only given before count as stranded.
     """
     found = await run.row(
         conn,
@@ -170,6 +172,7 @@ async def heartbeat(
             "seqs": [a[2] for a in attempts],
             "progress": documents(progress or ()),
             "metadata": documents(metadata or ()),
+            "holds_no_others": holds_no_others,
         },
     )
     assert found is not None

@@ -1,16 +1,20 @@
+DROP FUNCTION IF EXISTS awa.heartbeat(uuid, timestamptz, int[], bigint[], bigint[], jsonb[],
+                                      jsonb[]);
+
 -- Records a runtime's heartbeat and returns what it has lost.
 -- index: runtimes primary key, lane_claims (lane_id, claim_no), attempt_closures (lane_id,
 --        claim_no)
 -- bound: the given attempts, which are older than a few seconds
 -- params: runtime; open_since (everything claimed before is closed, or among the attempts given now
 --         or earlier); arrays of older open attempts: lane, claim_no, lane_seq, progress (a JSON
---         object, or null if unchanged) and changes of the job's metadata (a JSON object, or null).
+--         object, or null if unchanged) and changes of the job's metadata (a JSON object, or null);
+--         holds_no_others (attempts from before open_since that aren't given now are stranded).
 --         Returns alive (false: the runtime was declared dead and must drop everything), the
 --         database's time, and the positions that it no longer owns.
 CREATE OR REPLACE FUNCTION awa.heartbeat(
     p_runtime uuid, p_open_since timestamptz, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
-    p_progress jsonb[] DEFAULT NULL, p_metadata jsonb[] DEFAULT NULL, OUT alive boolean,
-    OUT db_now timestamptz, OUT lost bigint[])
+    p_progress jsonb[] DEFAULT NULL, p_metadata jsonb[] DEFAULT NULL,
+    p_holds_no_others boolean DEFAULT false, OUT alive boolean, OUT db_now timestamptz, OUT lost bigint[])
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     -- One set for all look-ups, because comparing each claim with each attempt is quadratic
@@ -20,7 +24,10 @@ BEGIN
     db_now := clock_timestamp();
     lost := '{}';
     UPDATE awa.runtimes r SET heartbeat_at = db_now,
-        open_since = coalesce(p_open_since, r.open_since)
+        open_since = coalesce(p_open_since, r.open_since),
+        -- An unchanged list isn't written again, because it may be large.
+        held = CASE WHEN p_open_since IS NULL OR r.held = p_seqs AND p_holds_no_others THEN r.held
+                    WHEN p_holds_no_others THEN coalesce(p_seqs, '{}') END
      WHERE r.id = p_runtime AND r.state = 'alive';
     alive := FOUND;
     IF NOT alive OR coalesce(cardinality(p_seqs), 0) = 0 THEN RETURN; END IF;
