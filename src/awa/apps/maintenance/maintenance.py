@@ -18,7 +18,7 @@ from awa.batch.runner.runner import Runner
 from awa.callbacks import service as callbacks
 from awa.core.db.pool import Pool, pool_like
 from awa.core.engine import duties as engine
-from awa.core.engine import metrics, results, statistics_duty
+from awa.core.engine import metrics, results, statistics_duty, stranded
 from awa.core.engine.clock import DatabaseClock
 from awa.core.engine.idle import Sleeper
 from awa.core.engine.leases import Duty, LeaseLost
@@ -62,6 +62,7 @@ def duties(settings: Settings) -> tuple[Duty, ...]:
         Duty("cron", 0.5, cron.BOUND_SCHEDULES, cron.fire),
         Duty("cron-retirement", 10.0, ONCE, cron.retire),
         Duty("rescue", 1.0, engine.BOUND_ATTEMPTS, engine.rescue_duty(settings, clock)),
+        stranded.duty(settings),
         Duty("callback-time-outs", 1.0, callbacks.BOUND_TIME_OUTS, callbacks.time_out_due),
         Duty("ageing", 5.0, ONCE, engine.ageing_duty(settings)),
         Duty("cursors", 1.0, engine.BOUND_LANES, engine.advance_some_cursors),
