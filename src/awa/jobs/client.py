@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import AsyncIterator, Mapping, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack
 
 import psycopg
-from psycopg.raw_cursor import AsyncRawCursor
-from psycopg.rows import dict_row
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db import run
@@ -26,12 +24,10 @@ from awa.core.query import walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.task import Tasks
-from awa.jobs import change
+from awa.jobs import change, placeholders
 from awa.toolkit.client import ClientBase
 
 A = TypeVar("A")
-
-_NUMBERED: Final = re.compile(r"\$\d")
 
 
 class Transaction:
@@ -40,6 +36,7 @@ class Transaction:
     def __init__(self, connection: psycopg.AsyncConnection[Any], tasks: Tasks) -> None:
         self._connection: psycopg.AsyncConnection[Any] | None = connection
         self._tasks = tasks
+        self._turn = asyncio.Lock()  # keeps other calls out of the savepoint of a statement
 
     @property
     def connection(self) -> psycopg.AsyncConnection[Any]:
@@ -52,6 +49,7 @@ class Transaction:
         """Run a statement. Returns how many rows it changed.
 
         Placeholders are psycopg's (`%s`, or `%(name)s` with one mapping) or `$1`, `$2`, ….
+        A list is an array for `$1`, unless the statement needs its items as separate values.
         """
         async with await self._run(query, params) as cursor:
             return max(cursor.rowcount, 0)
@@ -68,28 +66,20 @@ class Transaction:
 
     async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Insert a job, which workers see after the commit. As `AsyncClient.insert`."""
-        return await insert_job(self.connection, args, check_options(options), self._tasks)
+        async with self._turn:
+            return await insert_job(self.connection, args, check_options(options), self._tasks)
 
     async def insert_many(
         self, jobs: Sequence[Any], **options: Unpack[JobOptions]
     ) -> list[Job[Any]]:
         """Insert several jobs. As `AsyncClient.insert_many`."""
-        return await insert_jobs(self.connection, jobs, check_options(options), self._tasks)
+        async with self._turn:
+            return await insert_jobs(self.connection, jobs, check_options(options), self._tasks)
 
-    async def _run(
-        self, query: str, params: tuple[Any, ...]
-    ) -> psycopg.AsyncCursor[dict[str, Any]]:
-        given: Any = params or None
-        if len(params) == 1 and isinstance(params[0], Mapping | list | tuple):
-            given = params[0]
-        numbered = bool(params) and "%" not in query and _NUMBERED.search(query)
-        cursor: psycopg.AsyncCursor[dict[str, Any]] = (
-            AsyncRawCursor(self.connection, row_factory=dict_row)
-            if numbered
-            else self.connection.cursor(row_factory=dict_row)
-        )
-        with mapped_errors():
-            return await cursor.execute(query.encode(), given)
+    async def _run(self, query: str, params: tuple[Any, ...]) -> placeholders.Cursor:
+        async with self._turn:
+            with mapped_errors():
+                return await placeholders.execute(self.connection, query, params)
 
 
 class JobMethods(ClientBase):
