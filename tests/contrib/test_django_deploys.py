@@ -49,6 +49,8 @@ def test_failing_receiver_of_task_finished_does_not_repeat_the_task(jobs: Any, w
 
 
 def test_task_whose_result_is_not_json_fails_without_a_retry(jobs: Any, work: Work) -> None:
-    jobs.odd.enqueue()
+    result = jobs.odd.enqueue()
     (ran,) = work()
     assert (ran.job.state, ran.job.attempt) == ("failed", 1)
+    result.refresh()
+    assert result.errors[0].exception_class is TypeError

@@ -122,6 +122,13 @@ def _async_handler(task: Any) -> Callable[[Job[Any]], Any]:
     return handler
 
 
+def _final(kind: type[Exception], message: str) -> Exception:
+    """Return a TerminalError that is recorded as an error of this class, which Django expects."""
+    names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    final: type[Exception] = type(kind.__name__, (TerminalError,), names)
+    return final(message)
+
+
 class _Call:
     """An attempt of a task, with the TaskResult for signals and the task's context."""
 
@@ -142,8 +149,9 @@ class _Call:
             return value
         try:
             kept = normalize_json(value)
-        except (TypeError, ValueError) as problem:  # a retry would repeat the finished work
-            raise TerminalError(f"the task's result isn't JSON: {problem}") from problem
+        except (TypeError, ValueError, RecursionError) as problem:
+            # A retry would repeat the finished work.
+            raise _final(type(problem), f"the task's result isn't JSON: {problem}") from problem
         encode_result(kept)  # raises here, so that the signal reports the failure
         self._ended(TaskResultStatus.SUCCESSFUL)
         object.__setattr__(self.result, "_return_value", kept)
