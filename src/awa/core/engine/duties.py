@@ -272,16 +272,18 @@ DAY_S = 86_400
 
 
 def job_retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that deletes ended jobs."""
+    """Return the duty that deletes ended jobs, and the unique keys that have outlived theirs."""
 
     async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        return await retain_finished(
+        deleted = await retain_finished(
             conn,
             keep_s=settings.failed_retention_hours * HOUR_S,
             completed_keep_s=settings.completed_retention_hours * HOUR_S,
             max_rows=BOUND_JOBS,
             now=now,
         )
+        params = {"max_rows": BOUND_JOBS, "now": now}
+        return max(deleted, await run.count(conn, "engine/release_kept_keys", params))
 
     return run_once
 

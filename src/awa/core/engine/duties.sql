@@ -69,6 +69,21 @@ SELECT nullif(current_setting('awa.rescued_jobs', true), '')::jsonb AS named,
        nullif(current_setting('awa.rescued_counts', true), '')::jsonb AS counts
 
 
+-- name: release_kept_keys
+-- Releases the unique keys of deleted jobs whose period has ended.
+-- index: kept_unique_keys (kept_until), unique_keys primary key
+-- bound: max_rows
+-- params: max_rows, now (null: the database's clock)
+WITH ended AS (
+    DELETE FROM awa.kept_unique_keys p
+     WHERE p.job_id = ANY (ARRAY(SELECT o.job_id FROM awa.kept_unique_keys o
+                                  WHERE o.kept_until <= coalesce(%(now)s::timestamptz, now())
+                                  ORDER BY o.kept_until LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED))
+    RETURNING p.key, p.job_id
+)
+DELETE FROM awa.unique_keys k USING ended e WHERE k.key = e.key AND k.job_id = e.job_id
+
+
 -- name: retain_finished
 -- Deletes ended jobs after their retention. Dead letters have a retention of their own.
 -- moves: failed | cancelled | completed -> gone

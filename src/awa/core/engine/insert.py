@@ -112,23 +112,30 @@ async def _insert_alike(
     return result
 
 
-async def _holders(conn: psycopg.AsyncConnection[Any], ids: set[int]) -> dict[int, Job[Any]]:
-    """Return the jobs that hold the unique keys, as they are now. A producer role gets none."""
+async def _holders(conn: psycopg.AsyncConnection[Any], ids: set[int]) -> dict[int, Job[Any] | str]:
+    """Return the jobs that hold the unique keys, as they are now. A producer role gets none.
+
+    Of a job that was deleted before the end of its period, only the state is known.
+    """
     rows = await unique.holders(conn, sorted(ids))
     if rows is None:
         return {}
-    if ids - rows.keys():
+    missing = ids - rows.keys()
+    states = await unique.deleted_holders(conn, sorted(missing)) if missing else {}
+    if missing - states.keys():
         raise Conflict(
-            f"job {min(ids - rows.keys())} held the unique key and has just been deleted",
+            f"job {min(missing - states.keys())} held the unique key and has just been deleted",
             hint="insert the job again",
         )
-    return {job_id: job_from_row(row) for job_id, row in rows.items()}
+    return {**states, **{job_id: job_from_row(row) for job_id, row in rows.items()}}
 
 
-def _held(args: Any, options: Options, holder: Job[Any] | None, one: Inserted) -> Job[Any]:
+def _held(args: Any, options: Options, holder: Job[Any] | str | None, one: Inserted) -> Job[Any]:
     """Return the holder, if possible with arguments of the type that the caller used."""
     if holder is None:
         return _job(args, options, one)
+    if isinstance(holder, str):
+        return replace(_job(args, options, one), state=JobState(holder))
     own = arguments_of(args)
     found = holder.args
     if holder.kind == options["kind"] and not isinstance(own, Mapping):

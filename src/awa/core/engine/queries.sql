@@ -172,6 +172,13 @@ SELECT job_id, outcome, detail, before, holder
                            %(slots)s::smallint[], %(run_at)s::timestamptz, NULL)
 
 
+-- name: kept_keys
+-- Returns the last state of deleted jobs that still hold their unique key.
+-- index: kept_unique_keys primary key
+-- params: ids
+SELECT p.job_id, p.state FROM awa.kept_unique_keys p WHERE p.job_id = ANY (%(ids)s::bigint[])
+
+
 -- name: register_runtime
 -- Registers a runtime.
 -- params: id, host, pid, version, roles; queues, a JSON object with the maximum number of running

@@ -30,6 +30,11 @@ async def holders(conn: Connection, ids: Sequence[int]) -> dict[int, Row] | None
     return {row["id"]: row for row in found if row["id"] is not None}
 
 
+async def deleted_holders(conn: Connection, ids: Sequence[int]) -> dict[int, str]:
+    """Return the last state of those jobs that were deleted, but hold their key for its period."""
+    return dict(await run.tuples(conn, "engine/kept_keys", {"ids": list(ids)}))
+
+
 async def of_job(conn: Connection, job_id: int, queue: str, state: str) -> Row | None:
     """Return what a job's key consists of and who holds it, or None for a job that isn't unique."""
     return await run.row(conn, "awa.unique_of", {"id": job_id, "queue": queue, "state": str(state)})

@@ -1,6 +1,7 @@
 -- Functions for the recipes of unique jobs. A recipe is the column unique_key of a job: one byte
--- with a bit for each state in which the job holds its key, one byte of flags, and a digest. The
--- key is computed from the recipe and the job's queue, so moving a job changes only its row.
+-- with a bit for each state in which the job holds its key, one byte of flags, a digest of 32 bytes
+-- and, with by_period, the end of the period. The key is computed from the recipe and the job's
+-- queue, so moving a job changes only its row.
 
 -- Returns the bit of a state, or 0 for anything that isn't a job state.
 CREATE OR REPLACE FUNCTION awa.state_bit(p_state text) RETURNS int
@@ -20,8 +21,14 @@ LANGUAGE sql IMMUTABLE
 CREATE OR REPLACE FUNCTION awa.held_key(p_recipe bytea, p_queue text) RETURNS bytea
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN get_byte(p_recipe, 1) & 1 = 1
-           THEN sha256(substr(p_recipe, 3) || convert_to(p_queue, 'UTF8'))
-                ELSE substr(p_recipe, 3) END;
+           THEN sha256(substr(p_recipe, 3, 32) || convert_to(p_queue, 'UTF8'))
+                ELSE substr(p_recipe, 3, 32) END;
+
+-- Returns the end of the period that a job is unique in. Null if the recipe doesn't have one.
+CREATE OR REPLACE FUNCTION awa.period_end(p_recipe bytea) RETURNS timestamptz
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN length(p_recipe) = 42 THEN
+        to_timestamp(('x' || encode(substr(p_recipe, 35), 'hex'))::bit(64)::bigint) END;
 
 -- Computes the recipe of a job from its unique options (see awa.check_unique_opts).
 -- params: kind, args, options, the time that decides the period (run_at of a new job, or now)
@@ -37,9 +44,9 @@ DECLARE
         p_opts -> 'by_states',
         '["scheduled", "available", "running", "retryable", "waiting_external"]'
         || CASE WHEN period_s IS NULL THEN '[]'::jsonb ELSE '["completed"]' END);
+    period_no constant numeric := floor(extract(epoch FROM p_at) / period_s);
     parts jsonb := jsonb_build_array(CASE WHEN NOT p_opts ? 'key' THEN p_kind END, p_opts -> 'key',
-                                     period_s,
-                                     floor(extract(epoch FROM p_at) / period_s));
+                                     period_s, period_no);
     mask int;
     flags int;
 BEGIN
@@ -52,7 +59,9 @@ BEGIN
     IF by_args <> 'false' THEN parts := parts
         || jsonb_build_array(awa.unique_args(p_args, by_args)); END IF;
     RETURN set_byte(set_byte(decode('0000', 'hex'), 0, mask), 1, flags)
-        || sha256(convert_to(parts::text, 'UTF8'));
+        || sha256(convert_to(parts::text, 'UTF8'))
+        || CASE WHEN isfinite(p_at) AND period_s IS NOT NULL
+                THEN int8send(((period_no + 1) * period_s)::bigint) ELSE '' END;
 END $$;
 
 -- Returns the arguments that the key depends on. Raises an error for a named field that they lack:

@@ -3,11 +3,11 @@
 
 -- Updates the keys of jobs that change their state. A job releases its key if the new state doesn't
 -- hold it, and takes it if only the new state does. If another job holds the key, the job continues
--- without it.
+-- without it. The key of a deleted job stays until the end of its period.
 -- index: unique_keys primary key
 -- bound: the given rows
 -- params: arrays of equal length: job, recipe, queue, old state, new state ('gone': the job is
---         deleted)
+--         deleted; 'moved': it leaves or enters the queue)
 CREATE OR REPLACE FUNCTION awa.follow_keys(
     p_ids bigint[], p_recipes bytea[], p_queues text[], p_from text[], p_to text[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
@@ -15,10 +15,19 @@ SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SE
 DECLARE
     wanted record;
 BEGIN
+    IF 'gone' = ANY (p_to) THEN
+        INSERT INTO awa.kept_unique_keys (job_id, key, state, kept_until)
+        SELECT u.id, k.key, u.left_, awa.period_end(u.recipe)
+          FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, left_, entered)
+          JOIN awa.unique_keys k ON k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
+         WHERE u.entered = 'gone' AND awa.period_end(u.recipe) > now()
+        ON CONFLICT DO NOTHING;
+    END IF;
     DELETE FROM awa.unique_keys k
      USING unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, left_, entered)
      WHERE awa.holds_key_in(u.recipe, u.left_) AND NOT awa.holds_key_in(u.recipe, u.entered)
-       AND k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id;
+       AND k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
+       AND (u.entered = 'gone' AND awa.period_end(u.recipe) > now()) IS NOT TRUE;
     SELECT array_agg(w.key ORDER BY w.key, w.id) AS keys,
            array_agg(w.id ORDER BY w.key, w.id) AS ids INTO wanted
       FROM (SELECT awa.held_key(u.recipe, u.queue) AS key, u.id

@@ -186,8 +186,8 @@ BEGIN
           FROM new n
          -- If the key includes the queue, the job leaves one key and enters another.
          CROSS JOIN LATERAL (VALUES (true, n.queue, n.state, n.new_state),
-                                    (false, n.queue, n.state, 'gone'),
-                                    (false, n.new_queue, 'gone', n.new_state))
+                                    (false, n.queue, n.state, 'moved'),
+                                    (false, n.new_queue, 'moved', n.new_state))
                             v(same, queue, left_, entered)
          WHERE n.unique_key IS NOT NULL AND v.same = (awa.held_key(n.unique_key, n.queue)
                                                       = awa.held_key(n.unique_key, n.new_queue))
