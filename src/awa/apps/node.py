@@ -14,11 +14,11 @@ from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import RESTART_S, Worker, end_tasks
 from awa.core.db.migrate import check_schema
-from awa.core.errors import invalid_field, nearest
+from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.task import Tasks
 from awa.core.waiting import wait
-from awa.cron import service as cron
+from awa.cron import declarations
 
 log = Log("awa.node")
 
@@ -45,6 +45,7 @@ class Node:
         _warn_about_unused(options, client.tasks)
         self._sleeper = leader_sleeper()
         self._runner = runner_sleeper()
+        self._declared: list[str] = []  # filled in before the worker registers
         self.worker = new_worker(
             client.pool,
             client.tasks,
@@ -56,7 +57,7 @@ class Node:
             app=client.app,
             hooks=client.hooks,
             # A process with maintenance only doesn't know which schedules the program declares.
-            schedules=sorted(client.schedules) if "worker" in self.roles else None,
+            schedules=self._declared if "worker" in self.roles else None,
             sleepers=[self._sleeper, self._runner] if "maintenance" in self.roles else [],
         )
         self._stop_maintenance = asyncio.Event()
@@ -67,8 +68,11 @@ class Node:
         async with self._client.connection() as conn:
             await check_schema(conn)
             if "worker" in self.roles:
-                await cron.declare(conn, self._client.app, self._client.schedules.values())
+                app, schedules = self._client.app, self._client.schedules.values()
+                self._declared[:] = await declarations.declare(conn, app, schedules)
         await self.worker.start()
+        if self._declared:
+            await self._use_schedules()
         if "maintenance" in self.roles:
             self._maintenance = asyncio.create_task(self._maintain(), name="awa maintenance")
 
@@ -83,6 +87,16 @@ class Node:
     def hurry(self) -> None:
         """End the time that a shutdown gives to running handlers."""
         self.worker.hurry()
+
+    async def _use_schedules(self) -> None:
+        try:
+            async with self._client.connection() as conn:
+                await declarations.joined(conn, self._declared)
+        except AwaError as problem:
+            log.warning("changed schedules take effect at the leader's next check: %s", problem)
+        except BaseException:  # a start that is cancelled must leave no worker behind
+            await self.worker.shutdown(0.0)
+            raise
 
     def _identity(self) -> UUID:
         return self.worker.runtime_id

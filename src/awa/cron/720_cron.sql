@@ -15,6 +15,8 @@ DECLARE
     ids bigint[] := '{}';
     tick timestamptz;
     came record;
+    every interval;
+    epoch constant timestamptz := to_timestamp(0);
 BEGIN
     PERFORM awa.require_read_committed();
     SELECT * INTO schedule FROM awa.cron_jobs c
@@ -22,12 +24,22 @@ BEGIN
        AND c.retired_at IS NULL FOR UPDATE;
     IF NOT FOUND THEN RETURN '{}'; END IF;
     PERFORM awa.pause_point('cron.after_lock');
+    -- Both corrections are for a leader of an older release. In a repeated hour, its next tick may
+    -- be in the past, and it takes an interval for a schedule that runs every second.
+    IF p_next <= p_seen THEN RETURN '{}'; END IF;
+    every := make_interval(secs => schedule.every_s);
+    IF p_next <> date_bin(every, p_next, epoch) THEN
+        p_next := date_bin(every, p_next, epoch) + every;
+        p_ticks := ARRAY(SELECT DISTINCT date_bin(every, t, epoch) FROM unnest(p_ticks) t
+                          WHERE date_bin(every, t, epoch) >= p_seen ORDER BY 1);
+    END IF;
     FOREACH tick IN ARRAY p_ticks LOOP
         SELECT e.job_id, e.outcome INTO came FROM awa.enqueue_scheduled(schedule, tick) e;
         IF came.outcome IN ('inserted', 'replaced') THEN ids := ids || came.job_id; END IF;
     END LOOP;
     UPDATE awa.cron_jobs c
-       SET next_fire_at = p_next, last_tick_at = p_ticks[cardinality(p_ticks)], last_error = NULL,
+       SET next_fire_at = p_next, last_error = NULL,
+           last_tick_at = coalesce(p_ticks[cardinality(p_ticks)], c.last_tick_at),
            fired_at = CASE WHEN ids <> '{}' THEN clock_timestamp() ELSE c.fired_at END,
            last_job_id = CASE WHEN ids <> '{}' THEN ids[cardinality(ids)] ELSE c.last_job_id END,
            fired_count = c.fired_count + cardinality(ids),

@@ -111,6 +111,8 @@ def resume(context: typer.Context, name: ScheduleName) -> None:
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the row of a table."""
     state = "" if row["state"] == "active" else row["state"]
+    if row["versions"] > 1:
+        state = f"workers declare {row['versions']} versions"
     if row["paused_by"]:
         state = f"paused by {row['paused_by']}"
     if row["last_error"]:

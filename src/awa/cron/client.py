@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import sys
+import warnings
+from datetime import timedelta
 from functools import cached_property
 from typing import Any, Unpack
 
+from awa.core.checks import APP_DEFAULT
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions
 from awa.cron import service
+from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import Missed, Schedule, make_schedule
 from awa.toolkit.client import ClientBase
 
@@ -26,7 +32,7 @@ class CronMethods(ClientBase):
     def periodic(
         self,
         name: str,
-        cron_expr: str,
+        cron_expr: str | timedelta,
         args_type: Any,
         args: Any = _LEFT_OUT,
         *,
@@ -38,9 +44,12 @@ class CronMethods(ClientBase):
         timezone="Europe/Berlin")`.
 
         The expression has five fields (minute, hour, day, month, weekday), or six with seconds
-        first. The arguments may be preceded by their type. If runs are missed because there
-        is no maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one
-        for each ("catch_up"). The options are those of `insert`, without `run_at`.
+        first. It may also be a shorthand such as `@daily`, or a timedelta for an interval. One that
+        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning.
+
+        The arguments may be preceded by their type. If runs are missed because there is no
+        maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one for
+        each ("catch_up"). The options are those of `insert`, without `run_at`.
 
         Schedules are stored when a worker of this client starts, and retired when no running worker
         of this `app` declares them. Programs that share a database need different `app` names.
@@ -60,6 +69,9 @@ class CronMethods(ClientBase):
             raise Conflict(
                 f"there is a schedule {name!r} already", hint="give one of them another name"
             )
+        for pitfall in pitfalls(schedule.cron_expr):
+            message = f"the schedule {name!r} ({cron_expr}): {pitfall}"
+            warnings.warn(message, stacklevel=_level_of_caller())
         self.schedules[name] = schedule
 
     async def list_cron_jobs(
@@ -79,17 +91,17 @@ class CronMethods(ClientBase):
     async def get_cron_job(self, name: str) -> dict[str, Any]:
         """Return a schedule. Raises NotFound."""
         async with self.connection() as conn:
-            return await service.get(conn, name)
+            return await service.get(conn, await self._stored_name(conn, name))
 
     async def pause_cron_job(self, name: str, paused_by: str | None = None) -> dict[str, Any]:
         """Pause a schedule. Raises NotFound."""
         async with self.connection() as conn:
-            return await service.pause(conn, name, paused_by)
+            return await service.pause(conn, await self._stored_name(conn, name), paused_by)
 
     async def resume_cron_job(self, name: str) -> dict[str, Any]:
         """Resume a schedule from its next due time. Raises NotFound."""
         async with self.connection() as conn:
-            return await service.resume(conn, name)
+            return await service.resume(conn, await self._stored_name(conn, name))
 
     async def trigger_cron_job(self, name: str) -> Job[Any]:
         """Enqueue a schedule's job now, even while it is paused.
@@ -97,4 +109,18 @@ class CronMethods(ClientBase):
         Raises NotFound, UniqueConflict.
         """
         async with self.connection() as conn:
-            return await service.trigger(conn, name)
+            return await service.trigger(conn, await self._stored_name(conn, name))
+
+    async def _stored_name(self, conn: Connection, name: str) -> str:
+        """Prefer this application's schedule to another one's of the same name."""
+        if self.app == APP_DEFAULT and name not in self.schedules:
+            return name  # a tool such as the command line, which means the names that are listed
+        return await service.own_name(conn, name, self.app)
+
+
+def _level_of_caller() -> int:
+    """Return the `stacklevel` of the first caller outside of Awa."""
+    level, frame = 1, sys._getframe(1)
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("awa."):
+        level, frame = level + 1, frame.f_back
+    return level

@@ -3,7 +3,7 @@
 -- index: seq scan of cron_jobs, a small table
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
-SELECT k.* FROM (SELECT c.name, c.cron_expr, c.timezone, c.next_fire_at,
+SELECT k.* FROM (SELECT c.name, c.cron_expr, c.every_s, c.timezone, c.next_fire_at,
                         greatest(c.last_tick_at, c.declared_at) AS latest_at,
                         coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
                    FROM awa.cron_jobs c WHERE c.paused_at IS NULL AND c.retired_at IS NULL) k
@@ -16,31 +16,12 @@ SELECT k.* FROM (SELECT c.name, c.cron_expr, c.timezone, c.next_fire_at,
 SELECT clock_timestamp() AS now
 
 
--- name: declare
--- Stores a schedule as its program declares it.
--- params: the columns of cron_jobs; next_fire_at: the first tick from now on
--- A schedule with unchanged times keeps its next tick, its pause and its history. After a
--- retirement it starts again, without the missed ticks.
-INSERT INTO awa.cron_jobs AS c (name, app, cron_expr, timezone, missed, args, options, next_fire_at)
-VALUES (%(name)s, %(app)s, %(cron_expr)s, %(timezone)s, %(missed)s, %(args)s::json, %(options)s,
-        %(next_fire_at)s)
-ON CONFLICT (name) DO UPDATE
-   SET app = excluded.app, cron_expr = excluded.cron_expr, timezone = excluded.timezone,
-       missed = excluded.missed,
-       args = excluded.args, options = excluded.options,
-       declared_at = clock_timestamp(), last_error = NULL,
-       next_fire_at = CASE WHEN (c.cron_expr, c.timezone) = (excluded.cron_expr, excluded.timezone)
-           AND c.retired_at IS NULL
-                                AND c.next_fire_at IS NOT NULL
-                           THEN c.next_fire_at ELSE excluded.next_fire_at END
-
-
 -- name: due
 -- Returns schedules that are due.
 -- index: cron_jobs (next_fire_at), partial
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
-SELECT c.name, c.cron_expr, c.timezone, c.missed, c.next_fire_at,
+SELECT c.name, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at,
        coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
   FROM awa.cron_jobs c
  WHERE c.paused_at IS NULL AND c.retired_at IS NULL
@@ -62,23 +43,65 @@ UPDATE awa.cron_jobs c SET next_fire_at = %(next)s WHERE c.name = %(name)s
     AND c.next_fire_at = %(seen)s
 
 
+-- name: forget_declarations
+-- Deletes old declarations that no runtime lists.
+-- index: seq scan of cron_declarations and runtimes, small tables
+-- bound: max_rows
+-- params: keep_s, max_rows
+-- Ended runtimes count too, because a worker that was declared dead may register again.
+DELETE FROM awa.cron_declarations gone
+ WHERE (gone.name, gone.app, gone.version) IN (
+       SELECT d.name, d.app, d.version FROM awa.cron_declarations d
+        WHERE d.last_declared_at < now() - make_interval(secs => %(keep_s)s)
+          AND (d.app, rtrim(d.name || E'\t' || d.version, E'\t')) NOT IN (
+              SELECT p.app, unnest(p.schedules)
+                FROM (SELECT DISTINCT r.app, r.schedules FROM awa.runtimes r
+                       WHERE r.app IS NOT NULL) p)
+        LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED)
+
+
 -- name: list
 -- Returns a page of schedules by name, with the state of their last job.
 -- index: cron_jobs primary key; one look-up per job
 -- bound: max_rows
 -- params: name (null: all), after (null: from the first), retired (also those that no program
 --         declares any more), max_rows
-SELECT c.name, c.app, c.cron_expr, c.timezone, c.missed, c.args, c.options, c.next_fire_at,
-       c.last_tick_at, c.fired_at,
+SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.options,
+       coalesce(d.versions, 1) AS versions, c.next_fire_at, c.last_tick_at, c.fired_at,
        c.fired_count, c.skipped_count, c.last_job_id, j.state AS last_job_state,
        c.last_error, c.paused_at, c.paused_by, c.retired_at, c.declared_at, c.created_at,
        clock_timestamp() AS now
   FROM awa.cron_jobs c
+  LEFT JOIN awa.disputed_schedules() d ON d.name = c.name
   LEFT JOIN LATERAL (SELECT f.state FROM awa.find_job(c.last_job_id) f) j ON true
  WHERE (%(name)s::text IS NULL OR c.name = %(name)s)
    AND (%(after)s::text IS NULL OR c.name > %(after)s)
    AND (%(retired)s OR c.retired_at IS NULL)
  ORDER BY c.name LIMIT %(max_rows)s
+
+
+-- name: outdated
+-- Returns the declarations that should be in force and aren't, or whose schedule is retired.
+-- index: seq scan of cron_jobs, cron_declarations and runtimes, small tables
+-- bound: max_rows
+-- params: max_rows
+-- Among those of live workers, the version that appeared last wins. What a worker of an older
+-- release has written (version '') stays until it stops or a worker of this release disagrees.
+WITH live AS MATERIALIZED (SELECT * FROM awa.live_schedules())
+SELECT w.*, c.version AS seen, clock_timestamp() AS now
+  FROM (SELECT DISTINCT ON (d.name) d.name, d.app, d.version, d.cron_expr, d.every_s, d.timezone
+          FROM awa.cron_declarations d JOIN live USING (name, app, version)
+         ORDER BY d.name, d.version = '', d.first_declared_at DESC) w
+  JOIN awa.cron_jobs c ON c.name = w.name
+ WHERE ((c.app, c.version) <> (w.app, w.version) OR c.retired_at IS NOT NULL)
+   AND NOT (w.version = '' AND c.version = '' AND (c.name, c.app, '') IN (SELECT * FROM live))
+ ORDER BY w.name LIMIT %(max_rows)s
+
+
+-- name: owned
+-- Returns a row if an application has a schedule of this name.
+-- params: name, app
+SELECT c.name FROM awa.cron_jobs c WHERE c.name = %(name)s AND c.app = %(app)s
 
 
 -- name: pause
@@ -107,15 +130,24 @@ RETURNING c.name
 -- index: seq scan of cron_jobs and runtimes, small tables
 -- params: now (null: the clock)
 -- While no program of the app runs, its schedules stay, so that outages and deployments retire
--- nothing.
-WITH declared AS (
-    SELECT r.app, array_agg(DISTINCT s.name) FILTER (WHERE s.name IS NOT NULL) AS names
-      FROM awa.runtimes r LEFT JOIN LATERAL unnest(r.schedules) s(name) ON true
-     WHERE r.state = 'alive' AND r.schedules IS NOT NULL GROUP BY r.app
+-- nothing. The exception is a renamed app: another one declares the same name, kind and queue.
+WITH live AS MATERIALIZED (
+    SELECT DISTINCT l.name FROM awa.live_schedules() l
+), changed AS (
+    SELECT c.name FROM awa.cron_jobs c
+     WHERE CASE WHEN c.name IN (SELECT * FROM live) THEN c.retired_at IS NOT NULL
+                WHEN c.retired_at IS NOT NULL THEN false
+                WHEN c.app IN (SELECT r.app FROM awa.runtimes r
+                                WHERE r.state = 'alive' AND r.schedules IS NOT NULL) THEN true
+                ELSE EXISTS (SELECT FROM awa.cron_jobs o JOIN live USING (name)
+                              WHERE o.name = c.name || '@' || o.app
+                                AND o.created_at > c.declared_at
+                                AND o.options -> 'kind' = c.options -> 'kind'
+                                AND o.options -> 'queue' = c.options -> 'queue') END
+       FOR UPDATE OF c SKIP LOCKED
 )
 UPDATE awa.cron_jobs c
-   SET retired_at = CASE WHEN c.name = ANY (coalesce(d.names, '{}')) THEN NULL
-       ELSE coalesce(%(now)s::timestamptz, clock_timestamp()) END
-  FROM declared d
- WHERE d.app = c.app AND (c.retired_at IS NULL) <> (c.name = ANY (coalesce(d.names, '{}')))
+   SET retired_at = CASE WHEN c.retired_at IS NULL
+                         THEN coalesce(%(now)s::timestamptz, clock_timestamp()) END
+  FROM changed WHERE changed.name = c.name
 RETURNING c.name, c.retired_at

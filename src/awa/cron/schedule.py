@@ -1,35 +1,38 @@
-"""Schedules and cron expressions.
-
-Expressions have five fields (minute, hour, day, month, weekday), or six with seconds first, and a
-time zone. Daylight saving time is handled like in Debian's cron. If the clock skips a fixed time,
-such as 2:30, the job runs right after the skipped hour. If a fixed time occurs twice, the job runs
-once. Schedules with a wildcard, such as `*/30`, run at every matching time.
-"""
+"""Schedules, and the checks of their parts."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from enum import StrEnum
-from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, cast
-from zoneinfo import ZoneInfo
+from typing import TYPE_CHECKING, Any, cast
 
 from cronsim import CronSim, CronSimError
 
 from awa.core.checks import check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
+from awa.core.formatting import quantity
 from awa.core.options import check_options
 from awa.core.prepare import NewJob, prepare
 from awa.core.task import Tasks
+from awa.cron.expression import interval_parts, interval_s, is_timezone, read_expression
+from awa.cron.ticks import latest_tick, next_tick, next_ticks
 
 if TYPE_CHECKING:
     from awa.core.options import JobOptions
 
-
-EXPRESSION_MAX_CHARS: Final = 200
+__all__ = [
+    "Missed",
+    "Schedule",
+    "check_schedule_name",
+    "check_timezone",
+    "explain",
+    "latest_tick",
+    "make_schedule",
+    "next_tick",
+    "next_ticks",
+]
 
 
 class Missed(StrEnum):
@@ -67,7 +70,7 @@ def make_schedule(
     for check in (
         lambda: check_schedule_name(name),
         lambda: check_timezone(timezone),
-        lambda: check_expression(cron_expr),
+        lambda: read_expression(cron_expr),
         lambda: _check_missed(missed),
         lambda: _refuse_per_job(options),
     ):
@@ -77,12 +80,13 @@ def make_schedule(
             problems.extend(problem.fields)
     if problems:
         raise invalid_fields("schedule", problems)
+    expression, zone = _times(cron_expr, check_timezone(timezone))
     job = prepare(args, check_options(cast("JobOptions", options)), tasks)
     _refuse_per_job(job.options)  # those of a draft
     return Schedule(
         name=check_schedule_name(name),
-        cron_expr=check_expression(cron_expr),
-        timezone=check_timezone(timezone),
+        cron_expr=expression,
+        timezone=zone,
         missed=_check_missed(missed),
         job=job,
     )
@@ -93,88 +97,44 @@ def check_schedule_name(name: object, *, field: str = "name") -> str:
     return check_queue(name, field=field)
 
 
-def check_expression(expression: object, *, field: str = "cron_expr") -> str:
-    """Check an expression with five or six fields that matches some time in the next decades."""
-    if not isinstance(expression, str):
-        raise invalid_field(field, f"expected a string such as '0 9 * * 1-5', got {expression!r}")
-    text = " ".join(expression.split())
-    if len(text) > EXPRESSION_MAX_CHARS:
-        raise invalid_field(field, f"at most {EXPRESSION_MAX_CHARS} characters, got {len(text)}")
-    fields = len(text.split())
-    if fields not in (5, 6):
+def _times(cron_expr: object, timezone: str) -> tuple[str, str]:
+    """Return the standard form of an expression that has ticks, and its time zone."""
+    text, own_zone = read_expression(cron_expr)
+    if own_zone is not None and timezone not in ("UTC", own_zone):
         raise invalid_field(
-            field,
-            "expected five fields (minute hour day month weekday) or six with seconds first, got "
-            f"{fields} in {text!r}",
+            "timezone",
+            f"is {timezone!r}, but the expression names {own_zone!r}; leave out one of them",
         )
-    try:
-        next(CronSim(text, datetime.now(UTC)))
-    except CronSimError as problem:
-        raise invalid_field(field, f"{str(problem).lower()} in {text!r}") from None
-    except StopIteration:
-        raise invalid_field(field, f"{text!r} matches no time") from None
-    return text
+    zone = timezone if own_zone is None else check_timezone(own_zone)
+    if next_tick(text, zone, datetime.now(UTC)) is None:
+        raise invalid_field("cron_expr", f"{text!r} matches no time in {zone}")
+    return text, zone
 
 
 def check_timezone(name: object, *, field: str = "timezone") -> str:
     """Check the name of an IANA time zone, such as Europe/Berlin."""
     if not isinstance(name, str):
         raise invalid_field(field, f"expected a name such as 'Europe/Berlin', got {name!r}")
-    try:
-        ZoneInfo(name)
-    except (ValueError, OSError, LookupError):
+    if not is_timezone(name):
         raise invalid_field(
             field,
             f"there is no time zone {name!r}",
             hint="use a name such as Europe/Berlin, or UTC",
-        ) from None
+        )
     return name
-
-
-def next_ticks(cron_expr: str, timezone: str, after: datetime, limit: int) -> list[datetime]:
-    """Return the next `limit` times after `after`, in UTC. Fewer if the expression ends."""
-    return list(islice(_ticks(cron_expr, timezone, after), limit))
-
-
-def next_tick(cron_expr: str, timezone: str, after: datetime) -> datetime | None:
-    """Return the next time after `after`, in UTC."""
-    return next(_ticks(cron_expr, timezone, after), None)
-
-
-def latest_tick(cron_expr: str, timezone: str, until: datetime) -> datetime | None:
-    """Return the last time until `until`, in UTC."""
-    # cronsim returns times strictly before the given one.
-    just_after = (until + timedelta(microseconds=1)).astimezone(ZoneInfo(timezone))
-    with _errors_as_validation():
-        found = next(CronSim(cron_expr, just_after, reverse=True), None)
-    return None if found is None else found.astimezone(UTC)
 
 
 def explain(cron_expr: str) -> str:
     """Describe an expression: "At 09:00 on Monday through Friday". Returns an invalid one
     unchanged.
     """
+    if (every_s := interval_s(cron_expr)) is not None:
+        words = " ".join(quantity(count, unit) for count, unit in interval_parts(every_s))
+        return f"Every {words.removeprefix('1 ') if words.count(' ') == 1 else words}"
     try:
         return CronSim(cron_expr, datetime.now(UTC)).explain()
     except CronSimError:
         return cron_expr
-
-
-def _ticks(cron_expr: str, timezone: str, after: datetime) -> Iterator[datetime]:
-    with _errors_as_validation():
-        for tick in CronSim(cron_expr, after.astimezone(ZoneInfo(timezone))):
-            yield tick.astimezone(UTC)
-
-
-@contextmanager
-def _errors_as_validation() -> Iterator[None]:
-    """An expression that was edited in the table may be invalid."""
-    try:
-        yield
-    except CronSimError as problem:
-        raise invalid_field("cron_expr", str(problem).lower()) from None
-    except (ValueError, OSError, LookupError) as problem:
-        raise invalid_field("timezone", str(problem)) from None
 
 
 def _check_missed(missed: object) -> Missed:

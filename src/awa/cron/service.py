@@ -1,4 +1,4 @@
-"""Store schedules, run them when they are due, and retire unused ones.
+"""Run schedules when they are due, and list, pause, resume and trigger them.
 
 There may be more than one leader for a moment. A schedule is advanced in the transaction that
 enqueues its jobs, so only one of them can run it.
@@ -6,12 +6,10 @@ enqueues its jobs, so only one of them can run it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
-
-from psycopg.types.json import Jsonb
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page
 from awa.core.db import run
@@ -24,17 +22,14 @@ from awa.core.logs import Log
 from awa.core.metrics import Counter
 from awa.core.options import DEFAULTS
 from awa.core.paging import BY_NAME
-from awa.cron.schedule import (
-    Missed,
-    Schedule,
-    check_schedule_name,
-    explain,
-    latest_tick,
-    next_tick,
-    next_ticks,
-)
+from awa.cron import declarations
+from awa.cron.declarations import expression_of
+from awa.cron.schedule import Missed, check_schedule_name, explain
+from awa.cron.ticks import latest_tick, next_tick, next_ticks
 
 log = Log("awa")
+
+declare = declarations.declare
 
 _fired = Counter("awa_cron_fires_total", "Jobs that schedules enqueued", ["name"])
 _failures = Counter("awa_cron_failures_total", "Schedules that could not run", ["name"])
@@ -56,42 +51,7 @@ def failed(name: str, problem: Exception) -> None:
     log.error("the schedule %s is stopped because of an error: %s", name, problem)
 
 
-def retired(name: str, *, back: bool) -> None:
-    """A schedule was retired, or is declared again."""
-    if back:
-        log.info("the schedule %s is active again", name)
-    else:
-        log.warning("the schedule %s is retired: no running program declares it", name)
-
-
 SCHEDULE_OPTIONS: Final = {name: DEFAULTS[name] for name in DEFAULTS if name != "run_at"}
-
-
-async def clock(conn: Connection) -> datetime:
-    """Return the database's time."""
-    now = await run.value(conn, "cron/clock")
-    assert isinstance(now, datetime)
-    return now
-
-
-async def write_schedule(
-    conn: Connection, app: str, schedule: Schedule, next_fire_at: datetime | None
-) -> None:
-    """Store a schedule, keeping its paused state and its history."""
-    await run.rows(
-        conn,
-        "cron/declare",
-        {
-            "app": app,
-            "name": schedule.name,
-            "cron_expr": schedule.cron_expr,
-            "timezone": schedule.timezone,
-            "missed": schedule.missed.value,
-            "args": schedule.job.args_json.decode(),
-            "options": Jsonb(schedule.job.options),
-            "next_fire_at": next_fire_at,
-        },
-    )
 
 
 async def read_due(conn: Connection, *, max_rows: int, now: datetime | None = None) -> list[Row]:
@@ -155,26 +115,9 @@ async def read_schedules(
     ]
 
 
-async def retire_undeclared(conn: Connection, *, now: datetime | None = None) -> list[Row]:
-    """Retire schedules that no program declares, and restore others. Returns rows of name and
-    retired_at.
-    """
-    return await run.rows(conn, "cron/retire", {"now": now})
-
-
 DUE_MAX_SCHEDULES: Final = 50
 CATCH_UP_MAX_TICKS: Final = 100
 NEXT_FIRES: Final = 5
-
-
-async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> None:
-    """Store the schedules of a program."""
-    async with conn.transaction():
-        now = await clock(conn)
-        # Sorted, so that programs that start at the same time can't deadlock.
-        for schedule in sorted(schedules, key=lambda one: one.name):
-            following = next_tick(schedule.cron_expr, schedule.timezone, now)
-            await write_schedule(conn, app, schedule, following)
 
 
 async def fire_due(conn: Connection, now: datetime | None = None) -> int:
@@ -182,6 +125,9 @@ async def fire_due(conn: Connection, now: datetime | None = None) -> int:
     more.
     """
     due = await read_due(conn, max_rows=DUE_MAX_SCHEDULES, now=now)
+    # A schedule must not run as a worker declared it that has stopped since the last check.
+    if due and await declarations.follow_workers(conn, now):
+        due = await read_due(conn, max_rows=DUE_MAX_SCHEDULES, now=now)
     left = False
     for row in due:
         left = await _fire(conn, row) or left
@@ -190,9 +136,12 @@ async def fire_due(conn: Connection, now: datetime | None = None) -> int:
 
 def _ticks_of(row: Row) -> tuple[list[datetime], datetime | None]:
     """Return the ticks to run now, and the next one."""
-    when = row["cron_expr"], row["timezone"]
+    when = expression_of(row), row["timezone"]
     first, now = row["next_fire_at"], row["now"]
     if row["missed"] == Missed.COALESCE:
+        following = next_tick(*when, first)
+        if following is None or following > now:
+            return [first], following
         return [latest_tick(*when, now) or first], next_tick(*when, now)
     later = next_ticks(*when, first, CATCH_UP_MAX_TICKS)
     ticks = [first, *(tick for tick in later if tick <= now)][:CATCH_UP_MAX_TICKS]
@@ -223,11 +172,9 @@ async def _fire(conn: Connection, row: Row) -> bool:
 
 
 async def retire_unused(conn: Connection, now: datetime | None = None) -> int:
-    """Retire schedules that no program declares, and restore others. Returns how many changed."""
-    changed = await retire_undeclared(conn, now=now)
-    for row in changed:
-        retired(row["name"], back=row["retired_at"] is None)
-    return len(changed)
+    """Make the schedules follow the live workers, and tidy up. Returns how many changed."""
+    await declarations.forget_unused(conn)
+    return await declarations.follow_workers(conn, now)
 
 
 async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
@@ -237,7 +184,7 @@ async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
     """
     changed = 0
     for row in await run.rows(conn, "cron/ahead", {"now": now, "max_rows": DUE_MAX_SCHEDULES}):
-        following = next_tick(row["cron_expr"], row["timezone"], row["now"])
+        following = next_tick(expression_of(row), row["timezone"], row["now"])
         if following is not None and following < row["next_fire_at"]:
             tick = {"name": row["name"], "seen": row["next_fire_at"], "next": following}
             changed += await run.count(conn, "cron/follow_clock", tick)
@@ -268,6 +215,12 @@ async def get(conn: Connection, name: str) -> Row:
     if not rows:
         raise _no_such(name)
     return _document(rows[0])
+
+
+async def own_name(conn: Connection, name: str, app: str) -> str:
+    """Return the name that the schedule of an application has in the database."""
+    params = {"name": declarations.name_with_app(check_schedule_name(name), app), "app": app}
+    return str(params["name"]) if await run.rows(conn, "cron/owned", params) else name
 
 
 async def pause(conn: Connection, name: str, paused_by: str | None = None) -> Row:
@@ -302,6 +255,7 @@ async def trigger(conn: Connection, name: str) -> Job[Any]:
 
 def _document(row: Row) -> Row:
     """Add the state, the next runs and the expression in words."""
+    row["cron_expr"] = expression_of(row)
     fires = row["paused_at"] is None and row["retired_at"] is None
     upcoming: list[datetime] = []
     if fires and row["next_fire_at"] is not None:
@@ -324,6 +278,6 @@ async def fire(conn: Connection, now: datetime | None = None) -> int:
 
 
 async def retire(conn: Connection, now: datetime | None = None) -> int:
-    """Retire and restore schedules, and correct them after the clock was set back."""
+    """Change, retire and restore schedules, and correct them after the clock was set back."""
     await follow_clock(conn, now)
     return await retire_unused(conn, now)

@@ -14,7 +14,7 @@ from awa.core.db.reading import Query, bounded, clock_query, first, only, run_qu
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, statistics
 from awa.core.formatting import format_span, quantity, total
-from awa.monitoring import queue_findings
+from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
@@ -95,6 +95,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             {"longer_than_s": queue_findings.LONG_WAIT_S, "max_rows": RUNNING_MAX_ROWS},
             lambda rows: {row["queue"]: row for row in rows},
         ),
+        "schedules": schedule_findings.query(),
         "locks": Query("engine/lock_holders", {}, list),
         "ring": Query("monitoring/ring", {}, only),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
@@ -119,6 +120,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_webhook(facts["notice"]),
             *_throttled(facts["throttled"]),
             *_follow_ups(facts["follow_ups"]),
+            *schedule_findings.about_schedules(facts["schedules"]),
             *_transaction(facts["transaction"]),
             *_ring(facts["ring"]),
         ]

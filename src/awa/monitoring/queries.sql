@@ -1,3 +1,15 @@
+-- name: troubled_schedules
+-- Returns schedules that an error has stopped, or that workers have long declared differently.
+-- index: seq scan of cron_jobs, a small table
+-- bound: max_rows
+-- params: disputed_s, max_rows
+SELECT c.name, c.last_error
+  FROM awa.cron_jobs c LEFT JOIN awa.disputed_schedules() d ON d.name = c.name
+ WHERE c.retired_at IS NULL AND c.paused_at IS NULL
+   AND (c.last_error IS NOT NULL OR d.since < now() - make_interval(secs => %(disputed_s)s))
+ ORDER BY c.name LIMIT %(max_rows)s
+
+
 -- name: storage
 -- Returns the storage of the schema and estimates of its size. rows_about is null without an
 -- estimate.

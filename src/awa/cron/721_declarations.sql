@@ -1,0 +1,107 @@
+-- Returns the schedules that live workers declare.
+-- index: seq scan of runtimes, a small table
+-- A runtime lists the name of each schedule, and also the name and version with a tab between them.
+-- Workers of older releases list only names, and have the version ''.
+CREATE OR REPLACE FUNCTION awa.live_schedules() RETURNS TABLE (name text, app text, version text)
+LANGUAGE sql STABLE AS $$
+    SELECT DISTINCT split_part(entry, E'\t', 1), p.app, max(split_part(entry, E'\t', 2))
+      FROM (SELECT DISTINCT r.app, r.schedules FROM awa.runtimes r WHERE r.state = 'alive') p,
+           unnest(p.schedules) entry
+     GROUP BY p.app, p.schedules, 1;
+$$;
+
+-- Returns the schedules that live workers declare in different ways, and since when.
+-- index: seq scan of cron_declarations, a small table
+CREATE OR REPLACE FUNCTION awa.disputed_schedules()
+RETURNS TABLE (name text, versions int, since timestamptz)
+LANGUAGE sql STABLE AS $$
+    SELECT k.name, count(*)::int, max(k.since)
+      FROM (SELECT d.name, min(d.first_declared_at) AS since
+              FROM awa.cron_declarations d JOIN awa.live_schedules() l USING (name, app, version)
+             GROUP BY d.name, d.cron_expr, d.every_s, d.timezone, d.missed, d.args::text,
+                      d.options) k
+     GROUP BY k.name HAVING count(*) > 1;
+$$;
+
+-- Stores a worker's declaration of a schedule, and returns the name that the schedule has in the
+-- database: p_name, or p_own_name if another application has a schedule of that name with another
+-- job. Null if both are taken.
+-- index: cron_jobs and cron_declarations primary keys
+-- params: the two names; the columns of cron_declarations; the first tick from now on
+-- The declaration is in force at once, unless a live worker declares the schedule differently.
+CREATE OR REPLACE FUNCTION awa.declare_schedule(
+    p_name text, p_own_name text, p_app text, p_version text, p_cron_expr text, p_every_s int,
+    p_timezone text, p_missed text, p_args json, p_options jsonb, p_next timestamptz) RETURNS text
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    candidate text;
+    schedule awa.cron_jobs;
+BEGIN
+    PERFORM awa.require_read_committed();
+    FOREACH candidate IN ARRAY ARRAY[p_name, p_own_name] LOOP
+        CONTINUE WHEN candidate IS NULL OR candidate <> p_own_name AND EXISTS (
+            SELECT FROM awa.cron_jobs c WHERE c.name = p_own_name AND c.app = p_app);
+        INSERT INTO awa.cron_jobs (name, app, version, cron_expr, every_s, timezone, missed, args,
+                                   options, next_fire_at)
+        VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,
+                p_options, p_next)
+        ON CONFLICT (name) DO NOTHING;
+        SELECT * INTO schedule FROM awa.cron_jobs c WHERE c.name = candidate FOR UPDATE;
+        CONTINUE WHEN schedule.app <> p_app
+            AND (schedule.options -> 'kind', schedule.options -> 'queue', schedule.args::text)
+                IS DISTINCT FROM (p_options -> 'kind', p_options -> 'queue', p_args::text);
+        INSERT INTO awa.cron_declarations (name, app, version, cron_expr, every_s, timezone, missed,
+                                           args, options)
+        VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,
+                p_options)
+        ON CONFLICT (name, app, version) DO UPDATE SET last_declared_at = clock_timestamp();
+        IF (schedule.app, schedule.version) = (p_app, p_version) OR NOT EXISTS (
+               SELECT FROM awa.live_schedules() l WHERE l.name = candidate) THEN
+            PERFORM awa.use_declaration(candidate, schedule.version, p_app, p_version, p_next);
+        END IF;
+        RETURN candidate;
+    END LOOP;
+    RETURN NULL;
+END $$;
+
+-- Puts a declaration in force. Returns false if the schedule's version is no longer p_seen.
+-- index: cron_jobs and cron_declarations primary keys
+-- bound: waits up to 1 s for the schedule's row
+-- params: name; its version as the caller read it; app and version of the declaration; its first
+--         tick from now on
+-- The schedule keeps its pause and its history, and its next tick if the times are unchanged. After
+-- a retirement it starts again, without the missed ticks.
+CREATE OR REPLACE FUNCTION awa.use_declaration(p_name text, p_seen text, p_app text, p_version text,
+                                               p_next timestamptz) RETURNS boolean
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '1s' AS $$
+DECLARE
+    chosen awa.cron_declarations;
+BEGIN
+    PERFORM awa.require_read_committed();
+    PERFORM FROM awa.cron_jobs c WHERE c.name = p_name AND c.version = p_seen FOR UPDATE;
+    IF NOT FOUND THEN RETURN false; END IF;
+    -- Workers of older releases store no declaration. Theirs is needed again after a rollback.
+    INSERT INTO awa.cron_declarations AS d (name, app, version, cron_expr, timezone, missed, args,
+                                            options, first_declared_at)
+    SELECT c.name, c.app, '', c.cron_expr, c.timezone, c.missed, c.args, c.options, c.declared_at
+      FROM awa.cron_jobs c WHERE c.name = p_name AND c.version = ''
+    ON CONFLICT (name, app, version) DO UPDATE
+       SET cron_expr = excluded.cron_expr, timezone = excluded.timezone, missed = excluded.missed,
+           args = excluded.args, options = excluded.options, last_declared_at = clock_timestamp();
+    SELECT * INTO chosen FROM awa.cron_declarations d
+     WHERE (d.name, d.app, d.version) = (p_name, p_app, p_version);
+    IF NOT FOUND THEN RETURN false; END IF;
+    UPDATE awa.cron_jobs c
+       SET cron_expr = chosen.cron_expr, timezone = chosen.timezone, missed = chosen.missed,
+           app = chosen.app, args = chosen.args, options = chosen.options,
+           declared_at = clock_timestamp(), last_error = NULL,
+           next_fire_at = CASE WHEN (c.cron_expr, c.every_s, c.timezone) IS NOT DISTINCT FROM
+                                    (chosen.cron_expr, chosen.every_s, chosen.timezone)
+                                AND c.retired_at IS NULL
+                               THEN coalesce(c.next_fire_at, p_next) ELSE p_next END
+     WHERE c.name = p_name;
+    -- A second statement, because the trigger forget_version has just cleared these columns.
+    UPDATE awa.cron_jobs c SET version = chosen.version, every_s = chosen.every_s
+     WHERE c.name = p_name;
+    RETURN true;
+END $$;

@@ -1,0 +1,138 @@
+"""Store what workers declare, and keep the declarations of live workers in force.
+
+See docs/adr/0048-schedules-follow-live-workers.md.
+"""
+
+from collections.abc import Iterable
+from datetime import datetime
+from hashlib import sha256
+from json import dumps
+from typing import Any, Final
+
+from psycopg.types.json import Jsonb
+
+from awa.core.checks import QUEUE_NAME_MAX_CHARS
+from awa.core.db import run
+from awa.core.db.errors import Failure, classify
+from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError, Conflict, ValidationError
+from awa.core.logs import Log
+from awa.cron.expression import interval_s, interval_text
+from awa.cron.schedule import Schedule
+from awa.cron.ticks import next_tick
+
+log = Log("awa")
+
+CHANGES_MAX_SCHEDULES: Final = 1_000
+DECLARATION_KEEP_S: Final = 24 * 3600
+# The cron_expr of an interval. awa.fire_cron picks its ticks from these for an older leader.
+EVERY_SECOND: Final = "* * * * * *"
+
+
+def expression_of(row: Row) -> str:
+    """Return the standard form of a stored schedule's times."""
+    return interval_text(row["every_s"]) if row["every_s"] else str(row["cron_expr"])
+
+
+def name_with_app(name: str, app: str) -> str | None:
+    """Return a schedule's name if another application has the plain one. None if it is too long."""
+    return own if len(own := f"{name}@{app}") <= QUEUE_NAME_MAX_CHARS else None
+
+
+async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> list[str]:
+    """Store the schedules of a program. Returns the entries for its row in awa.runtimes."""
+    entries: list[str] = []
+    async with conn.transaction():
+        now = await run.value(conn, "cron/clock")
+        # Sorted, so that programs that start at the same time can't deadlock.
+        for schedule in sorted(schedules, key=lambda one: one.name):
+            params = _declaration(schedule, app, now)
+            name = await run.value(conn, "awa.declare_schedule", params)
+            if name is None:
+                raise Conflict(
+                    f"another application has a schedule {schedule.name!r} already",
+                    hint="give one of them another name",
+                )
+            if name != schedule.name:
+                log.warning(
+                    "another application has a schedule %s, so that of %s is listed as %s",
+                    schedule.name,
+                    app,
+                    name,
+                )
+            entries += [name, f"{name}\t{params['version']}"]
+    return entries
+
+
+def _declaration(schedule: Schedule, app: str, now: datetime) -> dict[str, Any]:
+    every_s = interval_s(schedule.cron_expr)
+    columns = {
+        "cron_expr": EVERY_SECOND if every_s else schedule.cron_expr,
+        "every_s": every_s,
+        "timezone": schedule.timezone,
+        "missed": schedule.missed.value,
+        "args": schedule.job.args_json.decode(),
+    }
+    digest = sha256(dumps([columns, schedule.job.options], sort_keys=True, default=str).encode())
+    return columns | {
+        "name": schedule.name,
+        "own_name": name_with_app(schedule.name, app),
+        "app": app,
+        "version": digest.hexdigest()[:16],
+        "options": Jsonb(schedule.job.options),
+        "next": next_tick(schedule.cron_expr, schedule.timezone, now),
+    }
+
+
+async def follow_workers(conn: Connection, now: datetime | None = None) -> int:
+    """Change, retire and restore schedules as live workers declare them. Returns how many."""
+    changed = set()
+    for row in await run.rows(conn, "cron/outdated", {"max_rows": CHANGES_MAX_SCHEDULES}):
+        if await _use(conn, row, now or row["now"]):
+            changed.add(row["name"])
+    for row in await run.rows(conn, "cron/retire", {"now": now}):
+        changed.add(row["name"])
+        if row["retired_at"] is None:
+            log.info("the schedule %s is active again", row["name"])
+        else:
+            log.warning("the schedule %s is retired: no running program declares it", row["name"])
+    return len(changed)
+
+
+async def _use(conn: Connection, row: Row, now: datetime) -> bool:
+    try:
+        following = next_tick(expression_of(row), row["timezone"], now)
+    except ValidationError:  # for example, this host lacks the time zone
+        following = now  # the leader records the error when it tries to run the schedule
+    params = {key: row[key] for key in ("name", "seen", "app", "version")} | {"next": following}
+    try:
+        async with conn.transaction():
+            used: bool = await run.value(conn, "awa.use_declaration", params)
+    except AwaError as problem:
+        if classify(problem) is not Failure.TRY_AGAIN:
+            raise
+        log.info("the schedule %s will be updated later: %s", row["name"], problem)
+        return False
+    if used:
+        log.info("the schedule %s is now as workers of %s declare it", row["name"], row["app"])
+    return used
+
+
+async def joined(conn: Connection, entries: list[str]) -> None:
+    """Put the schedules of a worker that has registered in force, and report disagreements."""
+    await follow_workers(conn)
+    for row in await run.rows(conn, "awa.disputed_schedules"):
+        if row["name"] in entries:
+            log.warning(
+                "running workers declare the schedule %s in %d different ways, and only the newest "
+                "is in force; unless this is a deploy, give each application its own `app`, and "
+                "each schedule its own name",
+                row["name"],
+                row["versions"],
+            )
+
+
+async def forget_unused(conn: Connection) -> int:
+    """Delete declarations that no worker has had for a day."""
+    params = {"keep_s": DECLARATION_KEEP_S, "max_rows": CHANGES_MAX_SCHEDULES}
+    return await run.count(conn, "cron/forget_declarations", params)

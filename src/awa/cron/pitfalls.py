@@ -1,0 +1,60 @@
+"""Find valid expressions that don't mean what they seem to say."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from awa.cron.expression import Field, fields_of, interval_s
+
+_STEP: Final = re.compile(r"(\*|\w+)(?:-(\w+))?/([0-9]+)")
+_WEEKS: Final = ("1-7", "8-14", "15-21", "22-28")
+# A step that doesn't divide its field leaves one shorter gap in each round. That hardly matters if
+# it fits more often than this, as */7 does in an hour.
+UNEVEN_MAX_STEPS: Final = 4
+
+
+def pitfalls(expression: str) -> Iterator[str]:
+    """Yield a sentence with the remedy for each pitfall of an expression in the standard form."""
+    if interval_s(expression) is not None:
+        return
+    fields = fields_of(expression)
+    parts = [part for _, part in fields]
+    if len(parts) == 6 and parts[-1].startswith(("*/", "0/")) and parts[-1] != "*/1":
+        moved = " ".join([parts[-1], *parts[:-1]])
+        yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
+        return
+    for field, part in fields:
+        for term in part.split(","):
+            if (step := _STEP.fullmatch(term)) and (sentence := _about_step(field, step)):
+                yield sentence
+    day, weekday = parts[-3], parts[-1]
+    if day in _WEEKS and weekday.isalnum() and not weekday.upper().endswith("L"):
+        yield (
+            f"it runs on the days {day} and also on every {weekday}; for one day of the month, "
+            f"write * as the day and {weekday}#{_WEEKS.index(day) + 1} as the weekday"
+        )
+
+
+def _about_step(field: Field, term: re.Match[str]) -> str | None:
+    step, last = int(term[3]), field.first + field.size - 1
+    start = field.first if term[1] == "*" else field.number(term[1])
+    end = field.number(term[2]) if term[2] else last
+    if start is None or end is None or (step == field.size and field.unit != "day"):
+        return None
+    values = range(start, end + 1, step)
+    too_large = step >= field.size or (term[2] and start < end and len(values) == 1)
+    uneven = (
+        field.unit != "weekday"
+        and start - field.first < step
+        and end == last
+        and field.size % step
+        and step * UNEVEN_MAX_STEPS > field.size
+    )
+    if not (too_large or uneven):
+        return None
+    unit = "day" if field.unit == "weekday" else field.unit
+    remedy = "list the months" if unit == "month" else f"pass timedelta({unit}s={step})"
+    return (
+        f"{term[0]} doesn't mean every {step} {unit}s, but only {field.unit} "
+        f"{', '.join(map(str, values or [start]))}; for even gaps, {remedy} instead"
+    )

@@ -1,0 +1,145 @@
+"""Expressions as people write them: shorthands, zones, intervals, and warnings."""
+
+import random
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+import awa
+from awa.cron import service as cron
+from awa.cron.pitfalls import pitfalls
+from awa.cron.schedule import explain, make_schedule
+
+URL = "postgresql://localhost/unused"
+
+
+def declared(expression, **more):
+    client = awa.AsyncClient(URL)
+    client.periodic("s", expression, {}, kind="k", **more)
+    return client.schedules["s"]
+
+
+@pytest.mark.parametrize(
+    ("written", "stored", "zone"),
+    [
+        ("@daily", "0 0 * * *", "UTC"),
+        (" @Weekly\r\n", "0 0 * * 0", "UTC"),
+        ("0 0 * * SAT-SUN", "0 0 * * 6,0", "UTC"),
+        ("0 0 * * mon-sun", "0 0 * * 1,2,3,4,5,6,0", "UTC"),
+        ("0 22-2/2 * NOV-FEB 3,5-1", "0 22,0,2 * 11,12,1,2 3,5,6,0,1", "UTC"),
+        ("CRON_TZ=Asia/Tokyo 45 9 * * 1-5", "45 9 * * 1-5", "Asia/Tokyo"),
+        ('TZ="Asia/Tokyo"\n@hourly', "0 * * * *", "Asia/Tokyo"),
+        ("0 18 * * * America/New_York", "0 18 * * *", "America/New_York"),
+        (timedelta(minutes=90), "@every 1h30m", "UTC"),
+        ("@every 36h", "@every 1d12h", "UTC"),
+        *((same, same, "UTC") for same in ("*/60 */24 * */12 *", "*/7 */5 */2 * *")),
+        *((same, same, "UTC") for same in ("*/15 * * * * *", "5-59/30 9-17/4 L * 1-5/2")),
+    ],
+)
+def test_usual_forms_are_accepted_without_a_warning(written, stored, zone):
+    schedule = declared(written)
+    assert (schedule.cron_expr, schedule.timezone) == (stored, zone)
+
+
+@pytest.mark.parametrize(
+    ("expression", "remedy"),
+    [
+        ("*/90 * * * *", "timedelta(minutes=90)"),
+        ("0/360 * * * *", "timedelta(minutes=360)"),
+        ("*/45 * * * *", "minute 0, 45"),
+        ("0 */48 * * *", "timedelta(hours=48)"),
+        ("0 9-17/12 * * *", "only hour 9"),
+        ("0 0 */30 * *", "timedelta(days=30)"),
+        ("0 0 1 */18 *", "list the months"),
+        ("0 0 * * */14", "timedelta(days=14)"),
+        ("*/120 * * * * *", "timedelta(seconds=120)"),
+        ("* * * * * */15", "'*/15 * * * * *'"),
+        ("* * * * * */5", "'*/5 * * * * *'"),
+        ("0 9 8-14 * MON", "MON#2"),
+    ],
+)
+def test_misleading_expression_causes_a_warning_with_the_remedy(expression, remedy):
+    with pytest.warns(UserWarning, match="the schedule 's'") as warned:
+        assert declared(expression).cron_expr == expression
+    assert remedy in str(warned[0].message)
+    assert warned[0].filename == __file__
+
+
+@pytest.mark.parametrize(
+    ("expression", "remedy"),
+    [
+        ("@reboot", "when your program starts"),
+        ("@dayly", "@daily"),
+        ("@every 1.5h", "1h30m"),
+        (timedelta(0), "from 1 second"),
+        (timedelta(seconds=1.5), "whole number"),
+        (timedelta.max, "3650 days"),
+        (90, "timedelta"),
+        ("0 0 12 * * ?", "* instead of ?"),
+        ("0 0 12 * * * 2030", "year"),
+        ("0 0 * * * /usr/bin/backup", "command"),
+        ("* * * * * 30", "seconds"),
+        ("0 9 * * Monday", "three letters"),
+        ("0 18 * * * America/New_Yrok", "timezone="),
+        ("CRON_TZ=Mars/Olympus 0 9 * * *", "no time zone 'Mars/Olympus'"),
+        ("CRON_TZ=Europe/Berlin * 2 * 3 0L", "matches no time"),
+    ],
+)
+def test_refused_expression_names_the_remedy(expression, remedy):
+    with pytest.raises(awa.ValidationError) as refusal:
+        declared(expression)
+    assert remedy in str(refusal.value)
+
+
+def test_two_different_time_zones_are_refused():
+    with pytest.raises(awa.ValidationError, match="leave out one"):
+        declared("CRON_TZ=Asia/Tokyo @daily", timezone="Europe/Berlin")
+
+
+def test_random_expressions_are_refused_or_can_be_described():
+    rng, accepted = random.Random(1), 0
+    terms = ["*", "1", "7", "0", "L", "LW", "5L", "SAT", "MON#2", "DEC", "31", "²", ""]
+    for _ in range(3000):
+        odd = rng.choice(terms) + "".join(
+            rng.choice("-/,") + rng.choice(terms) for _ in range(rng.randrange(3))
+        )
+        parts = ["*"] * rng.choice((4, 5))
+        parts.insert(rng.randrange(len(parts) + 1), odd)
+        with suppress(awa.ValidationError):
+            text = make_schedule("s", " ".join(parts), {}, options={"kind": "k"}).cron_expr
+            assert explain(text)
+            assert all(pitfalls(text))
+            accepted += 1
+    assert accepted > 100
+
+
+NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
+GAP = timedelta(minutes=90)
+
+
+async def interval_due_at_noon(conn, **more):
+    await cron.declare(conn, "shop", [declared(GAP, **more)])
+    await conn.execute("UPDATE awa.cron_jobs SET next_fire_at = %s", [NOON])
+
+
+@pytest.mark.parametrize(("missed", "jobs"), [("coalesce", 1), ("catch_up", 3)])
+async def test_interval_is_fired_and_listed(conn, missed, jobs):
+    await interval_due_at_noon(conn, missed=missed)
+    await cron.fire_due(conn, NOON + 2.5 * GAP)
+    row = await cron.get(conn, "s")
+    assert (row["fired_count"], row["last_tick_at"]) == (jobs, NOON + 2 * GAP)
+    assert row["next_fires"] == [NOON + n * GAP for n in range(3, 8)]
+    assert (row["cron_expr"], row["every_s"]) == ("@every 1h30m", 5400)
+    assert row["description"] == "Every 1 hour 30 minutes"
+    await cron.pause(conn, "s")
+    assert (await cron.resume(conn, "s"))["next_fire_at"].timestamp() % 5400 == 0
+
+
+async def test_older_leader_fires_an_interval_at_its_ticks(conn):
+    """It reads the interval as every second."""
+    await interval_due_at_noon(conn)
+    *ticks, following = (NOON + timedelta(seconds=n) for n in range(4))
+    assert len(await cron.enqueue_ticks(conn, "s", NOON, ticks, following)) == 1
+    row = await cron.get(conn, "s")
+    assert (row["last_tick_at"], row["next_fire_at"]) == (NOON, NOON + GAP)
