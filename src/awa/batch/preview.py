@@ -148,7 +148,7 @@ async def preview(
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": unknown + operation.spec.warnings() + operation.filter.warnings() + order,
+        "warnings": unknown + operation.spec.warnings() + order,
     }
 
 

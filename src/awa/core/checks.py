@@ -2,7 +2,7 @@
 ValidationError.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from awa.core.errors import ValidationError, invalid_field
@@ -53,10 +53,12 @@ def check_tag(tag: object, *, field: str = "tags") -> str:
     return _check_name(tag, field, TAG_MAX_CHARS)
 
 
-def check_tags(tags: Iterable[object], *, field: str = "tags") -> list[str]:
+def check_tags(tags: object, *, field: str = "tags") -> list[str]:
     """Return the tags of a job in order, without duplicates."""
     if isinstance(tags, str):
         raise invalid_field(field, f"expected a list of strings, got the string {tags!r}")
+    if isinstance(tags, Mapping) or not isinstance(tags, Iterable):
+        raise _wrong_type(field, "a list of strings", tags)
     checked = list(dict.fromkeys(check_tag(tag, field=field) for tag in tags))
     if len(checked) > TAGS_MAX_COUNT:
         raise invalid_field(field, f"at most {TAGS_MAX_COUNT} tags, got {len(checked)}")

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import dataclasses
 import json
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import datetime
+from decimal import Decimal
 from math import isfinite
-from typing import Any
+from typing import Any, Final, NoReturn
 from uuid import UUID
 
 import orjson
@@ -73,37 +76,57 @@ def loads(text: bytes | str) -> Any:
         return known
 
 
-def loads_strictly(text: bytes | str) -> Any:
-    """Parse JSON from a client. Raises ValueError.
+def loads_strictly(text: str) -> Any:
+    """Parse JSON that a person or a client has written. Raises ValueError.
 
     Duplicate keys are errors, because one of two conditions of a filter would be ignored. So are
-    NaN, lone surrogates and very deep nesting.
+    numbers that would be rounded, NaN, lone surrogates and very deep nesting.
     """
-    value = orjson.loads(text)
-    refuse_duplicates(text)
+    try:
+        value = STRICT.decode(text)
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    if "\\ud" in text or "\\uD" in text or not text.isascii():
+        orjson.loads(text)  # refuses lone surrogates
     return value
 
 
-def refuse_duplicates(text: bytes | str) -> None:
-    """Raise ValueError if an object in the JSON text has two values for one key."""
-    try:
-        json.loads(text, object_pairs_hook=without_duplicates)
-    except RecursionError:
-        raise ValueError("it is nested too deeply") from None
+class Unfaithful(ValueError):
+    """A JSON text can't be read without changing or dropping one of its values."""
 
 
-def without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Build an object for the `json` module. Raises `DuplicateKey`."""
-    found = {}
-    for key, value in pairs:
-        if key in found:
-            raise DuplicateKey(f"duplicate key {key[:100]!r}")
-        found[key] = value
+def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        raise Unfaithful(f"duplicate key {key[:100]!r}; use each key only once")
     return found
 
 
-class DuplicateKey(ValueError):
-    """A JSON object has two values for one key."""
+def _exact_float(text: str) -> float:
+    """Return the number, unless a float lacks some of its digits."""
+    number = float(text)
+    if (len(text) <= 15 and 1e-300 < abs(number) < 1e300) or repr(number) == text:
+        return number
+    with suppress(ArithmeticError):  # the exponent is too large even for a Decimal
+        written = Decimal(text)
+        # C and jq print more digits than Python needs: 0.10000000000000001 is the float 0.1.
+        as_long = f"{number:.{len(written.as_tuple().digits) - 1}e}"
+        if written in (Decimal(repr(number)), Decimal(as_long)):
+            return number
+    raise Unfaithful(
+        f"number with too many digits: {text[:40]} would become {number}; put it in quotes"
+    )
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise Unfaithful(f"value that is not JSON: {name}")
+
+
+STRICT: Final = json.JSONDecoder(
+    object_pairs_hook=_without_duplicates, parse_float=_exact_float, parse_constant=_refuse_constant
+)
+"""The decoder of `loads_strictly`, for a value that is part of a longer text."""
 
 
 def dumps(value: object, default: Callable[[Any], Any] | None = None) -> bytes:

@@ -60,7 +60,7 @@ def enable_loggers() -> None:
 
 def warn_if_exposed(path: Path, content: str) -> None:
     """Log a warning if other users can read or change a file with secrets."""
-    mode = path.stat().st_mode
+    mode = path.stat().st_mode if path.exists() else 0  # - is standard input
     if stat.S_ISREG(mode) and mode & 0o066:
         access = "readable" if mode & 0o044 else "writable"
         Log(NAME).warning(

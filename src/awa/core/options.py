@@ -34,6 +34,7 @@ from awa.core.checks import (
 )
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields, suggestion
 from awa.core.states import JobState
+from awa.core.times import InvalidTime, read_time
 
 OnConflict: TypeAlias = Literal["reject", "replace", "ignore"]
 Options: TypeAlias = dict[str, Any]
@@ -181,24 +182,16 @@ def _checked(
 
 def check_run_at(run_at: object, *, field: str = "run_at") -> datetime:
     """Return the time in UTC. Accepts an aware datetime and ISO 8601 text."""
-    expected = "expected a datetime such as 2026-06-01T12:00:00Z"
-    if isinstance(run_at, str):
-        try:
-            run_at = datetime.fromisoformat(run_at)
-        except ValueError:
-            raise invalid_field(field, f"{expected}, got {run_at!r}") from None
-    if not isinstance(run_at, datetime):
-        raise invalid_field(field, f"{expected}, got {type(run_at).__name__} {run_at!r}")
-    if run_at.utcoffset() is None:
-        raise invalid_field(
-            field,
-            f"{run_at.isoformat()} has no UTC offset; for UTC, write {run_at.isoformat()}Z",
-            hint="in Python, use an aware datetime, such as datetime.now(timezone.utc)",
-        )
-    if not RUN_AT_FIRST <= run_at <= RUN_AT_LAST:
-        raise invalid_field(field, f"must lie within the years 1 to 9999, got {run_at.isoformat()}")
+    try:
+        moment = read_time(run_at)
+    except InvalidTime as error:
+        hint = "in Python, use an aware datetime, such as datetime.now(timezone.utc)"
+        is_naive = isinstance(run_at, datetime)
+        raise invalid_field(field, str(error), hint=hint if is_naive else None) from None
+    if not RUN_AT_FIRST <= moment <= RUN_AT_LAST:
+        raise invalid_field(field, f"must lie within the years 1 to 9999, got {moment.isoformat()}")
     # Without its zone: JSON rounds the historical offsets that have seconds.
-    return run_at.astimezone(UTC)
+    return moment.astimezone(UTC)
 
 
 def check_metadata(metadata: object) -> dict[str, Any]:
@@ -270,7 +263,7 @@ def _check_states(value: object) -> list[str]:
     if not states or isinstance(value, str):
         raise invalid_field("by_states", f"expected a list of states, got {value!r}")
     for state in states:
-        if state not in set(JobState):
+        if state not in list(JobState):
             raise invalid_field(
                 "by_states", f"unknown state {state!r}; {suggestion(state, JobState)}"
             )

@@ -16,6 +16,7 @@ from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.client import DeadLetterMethods
 from awa.dead_letters.service import DeadLetterFilter
+from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session, run
@@ -78,7 +79,7 @@ def list_letters(
     cursor: Annotated[str | None, typer.Option(help="The cursor of the next page.")] = None,
 ) -> None:
     """List dead letters, newest first."""
-    chosen = _chosen(queue, kind, fingerprint, reason, before)
+    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
@@ -159,7 +160,7 @@ def retry(
 ) -> None:
     """Retry one dead letter, or all that match, with all their attempts."""
     way: _Way = {"queue": to_queue, "priority": priority, "run_at": aware_time(run_at, "--run-at")}
-    chosen = _chosen(queue, kind, fingerprint, reason, before)
+    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
     if job_id is not None and (everything or chosen != DeadLetterFilter()):
         raise wrong(
             "ID",
@@ -211,7 +212,7 @@ def purge(
     yes: Yes = False,
 ) -> None:
     """Delete dead letters permanently."""
-    chosen = _chosen(queue, kind, fingerprint, reason, before)
+    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
         _refuse_everything(chosen, everything, "purge")
@@ -258,13 +259,15 @@ async def _go_on(
         return await change(batch.Bulk(client.pool, client.settings, on_progress=bar.at), seen)
 
 
-def _chosen(
+def _chosen(  # noqa: PLR0917 -- each is an option
+    context: typer.Context,
     queue: str | None,
     kind: str | None,
     fingerprint: str | None,
     reason: str | None,
     before: str | None,
 ) -> DeadLetterFilter:
+    refuse_repeated(context, "--queue", "--kind", "--fingerprint", "--reason", "--before")
     moment = None if before is None else time_or_date(before, "--before")
     return service.which(
         queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=moment

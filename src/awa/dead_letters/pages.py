@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request, Response
 
 from awa.core import formatting
 from awa.core.checks import check_queue
-from awa.core.errors import invalid_field
+from awa.core.options import check_run_at
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
@@ -167,9 +167,4 @@ def _chosen(given: dict[str, str]) -> DeadLetterFilter:
 
 def _moment(text: str | None) -> datetime | None:
     """Return the time from the form. Raises ValidationError."""
-    if not text:
-        return None
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise invalid_field("before", f"{text[:40]!r} is not a time") from None
+    return check_run_at(text, field="before") if text else None

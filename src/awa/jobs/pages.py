@@ -10,12 +10,12 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa import batch, callbacks
-from awa.core import json
 from awa.core.checks import JOB_ID_MAX, PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.nodes import node_of
 from awa.core.formatting import Count, total
+from awa.core.json import loads_strictly
 from awa.core.masking import Mask
 from awa.core.query import remarks, search, search_text, search_words
 from awa.core.query.count import too_few_to_estimate
@@ -323,7 +323,7 @@ def _response_fields(action: str, text: str) -> dict[str, Any]:
     if action in {"fail", "retry"}:
         return {"error": text}
     try:
-        return {"payload": json.loads(text)}
+        return {"payload": loads_strictly(text)}
     except ValueError as problem:
         raise invalid_field("payload", f"is not JSON: {problem}") from None
 

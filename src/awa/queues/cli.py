@@ -151,11 +151,12 @@ def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
     """Return the options as arguments of `set_queue_limits`."""
     changes: dict[str, Any] = {}
     if max_running is not None:
+        max_running = max_running.strip().lower()
         if max_running != "off" and not max_running.isdecimal():
             message = f"--max-running is {max_running!r}, expected a number or off"
             raise wrong("--max-running", message)
         changes["max_running"] = None if max_running == "off" else int(max_running)
-    if rate == "off":
+    if rate is not None and rate.strip().lower() == "off":
         changes["rate_limit"] = None
     elif rate is not None:
         changes["rate_limit"], changes["rate_period_seconds"] = read_rate(rate, field="rate")

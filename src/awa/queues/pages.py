@@ -1,5 +1,6 @@
 """The console pages of queues."""
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -196,7 +197,9 @@ async def set_limits(request: Request) -> Response:
 
 
 def _read(form: Form) -> dict[str, Any]:
-    most = form.get("max_running").strip().replace(",", "")
+    most = form.get("max_running").strip()
+    if re.fullmatch(r"\d{1,3}(,\d{3})+", most):
+        most = most.replace(",", "")
     max_running = int(most) if most.isdecimal() else most or None
     rate = form.get("rate").strip()
     jobs, period_s = read_rate(rate) if rate else (None, None)

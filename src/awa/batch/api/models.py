@@ -5,14 +5,16 @@ OpenAPI.
 interface, and the schema of `spec` comes from the operation kinds.
 """
 
+import re
 from datetime import datetime
-from typing import Any, Literal, cast
+from typing import Annotated, Any, Literal, cast
 from uuid import UUID
 
 from pydantic import (
     AliasChoices,
     AwareDatetime,
     BaseModel,
+    BeforeValidator,
     ConfigDict,
     Field,
     StrictBool,
@@ -23,6 +25,7 @@ from pydantic import (
 from awa.batch.kinds.base import KINDS, UNDO, Kind
 from awa.batch.operation import OperationState, SubmitOptions
 from awa.core.checks import PRIORITY_DEFAULT
+from awa.core.query.filter import aware_datetime
 from awa.core.states import JobState
 from awa.toolkit.http.openapi import shown
 
@@ -31,6 +34,15 @@ _FILTER: dict[str, Any] = {"queue": "email", "tag": "customer:acme"}
 # Limits the fields of a filter or spec. Reporting a hundred thousand unknown fields would take
 # seconds.
 FIELDS_MAX_COUNT = 100
+
+
+def _unless_unix_time(value: object) -> object:
+    """Leave a Unix time to pydantic. Eight digits in a text are a date, and fewer are a mistake."""
+    is_text = isinstance(value, str) and not re.fullmatch(r"\d{9,}(\.\d+)?", value)
+    return aware_datetime(value) if is_text else value
+
+
+MomentOrUnixTime = Annotated[AwareDatetime, BeforeValidator(_unless_unix_time)]
 
 
 def _request(kind: type[Kind]) -> dict[str, Any]:
@@ -118,7 +130,7 @@ class Options(BaseModel):
     max_rows_per_second: StrictInt | None = Field(
         default=None, description="maximum number of jobs per second; null: no limit"
     )
-    not_before: AwareDatetime | None = Field(
+    not_before: MomentOrUnixTime | None = Field(
         default=None, description="earliest start, with a UTC offset"
     )
     max_jobs: StrictInt | None = Field(

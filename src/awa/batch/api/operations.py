@@ -4,12 +4,12 @@ import time
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Query, Request, Response
-from pydantic import AwareDatetime
 
 from awa.batch import kinds, service
 from awa.batch.api.models import (
     Hold,
     MissingRequest,
+    MomentOrUnixTime,
     Operation,
     OperationChange,
     OperationPage,
@@ -241,7 +241,7 @@ def _pace(body: OperationChange) -> dict[str, Any]:
 async def purge_operations(
     request: Request,
     before: Annotated[
-        AwareDatetime,
+        MomentOrUnixTime,
         Query(
             description="with a UTC offset, not in the future",
             examples=["2026-01-01T00:00:00Z"],

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final
 import orjson
 import typer
 
-from awa.batch import service, wording
+from awa.batch import kinds, service, wording
 from awa.batch import submit as batch
 from awa.batch.cli.render import missing_lines, preview_page, watch
 from awa.batch.client import BatchMethods
@@ -25,10 +25,10 @@ from awa.batch.runner.chunk import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
-from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
-from awa.toolkit.cli.values import aware_time, json_object
+from awa.toolkit.cli.values import aware_time, checked_object
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
 
@@ -93,7 +93,7 @@ def preview(
 ) -> None:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     del all_  # accepted so that the same options work with submit
-    operation = _parse(op_kind, filter_, spec)
+    operation = _parse(context, op_kind, filter_, spec)
 
     async def work(session: Session[BatchMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was changed."
@@ -132,7 +132,7 @@ def submit(
 
     The maintenance leader runs it.
     """
-    operation = _parse(op_kind, filter_, spec)
+    operation = _parse(context, op_kind, filter_, spec)
     if operation.filter.is_empty() and not all_:
         raise batch.empty_filter(operation.filter)
     options = submit_options(reason, priority, max_rows_per_second, not_before, max_jobs)
@@ -275,7 +275,12 @@ def _arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, An
     return operation.spec.name, operation.filter, operation.spec.to_json()
 
 
-def _parse(op_kind: str, filter_text: str, spec_text: str) -> ParsedOperation:
+def _parse(
+    context: typer.Context, op_kind: str, filter_text: str, spec_text: str
+) -> ParsedOperation:
     """Check everything that can be checked without the database."""
-    filter_ = json_object(filter_text, "--filter")
-    return ParsedOperation.parse(op_kind, filter_, json_object(spec_text, "--spec"))
+    refuse_repeated(context, "--filter", "--spec")
+    kind = kinds.get(op_kind)
+    filter_ = checked_object(filter_text, "--filter", JobFilter.model_fields, JobFilter.parse)
+    spec = checked_object(spec_text, "--spec", kind.model_fields, kind.parse)
+    return ParsedOperation.parse(op_kind, filter_, spec.to_json())

@@ -11,9 +11,10 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from awa.batch.kinds.base import KINDS, Kind
+from awa.core import times
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import ValidationError, invalid_field
-from awa.core.query import search, search_text, search_words
+from awa.core.query import search, search_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.search import Search
 from awa.core.states import JobState
@@ -173,14 +174,14 @@ def _why_not(kind: type[Kind], given: JobFilter | None) -> str | None:
 def _expand(name: str, text: str, now: datetime) -> str:
     """Convert `10m` to seconds and `tomorrow 09:00` to a date and time. Keep other texts."""
     if name.endswith("_seconds"):
-        length = search_words.duration(text.removeprefix("-").replace(" ", ""))
+        length = times.duration(text.removeprefix("-"))
         if length is not None:
             return str(length.total_seconds() * (-1 if text.startswith("-") else 1))
     day, _, clock = text.partition(" ")
     days = {"today": 0, "tomorrow": 1}.get(day.lower())
     if name == "run_at" and days is not None:
         try:
-            moment = search_words.time_of_day(clock, now + timedelta(days=days), past=False)
+            moment = times.time_of_day(clock, now + timedelta(days=days), past=False)
         except ValueError:
             moment = None
         if moment is None:

@@ -8,12 +8,15 @@ import os
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
+from functools import cache
 from pathlib import Path
 from stat import S_IWOTH
 from typing import Any, Final, TypeVar
 
 from awa.core.db.pool import connection_string
 from awa.core.errors import ValidationError, invalid_field, suggestion
+from awa.core.files import File, with_known_names
+from awa.core.logs import NAME, Log
 
 T = TypeVar("T")
 
@@ -22,6 +25,8 @@ CONTEXT_VARIABLE: Final = "AWA_CONTEXT"
 PROJECT_CONTEXT: Final = Path(".awa/context.toml")
 USER_CONTEXT: Final = Path("~/.config/awa/context.toml")
 FLEET_MAX_DATABASES: Final = 32
+CONTEXT_MAX_CHARS: Final = 1_000_000
+_CONTEXT_KEYS: Final = ("database_url", "databases")
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 # A URL with several hosts contains commas too.
@@ -66,13 +71,37 @@ def from_context_file() -> dict[str, str] | None:
 def read_context() -> dict[str, Any]:
     """Return the contents of the context file, if there is one."""
     path = context_file()
+    if path is None:
+        return {}
+    return _parsed(path, _text(path) if path.is_file() else _text_of_pipe(path))
+
+
+def _file(path: Path) -> File:
+    return File(path, CONTEXT_VARIABLE, name=f"the context file {path}")
+
+
+def _text(path: Path) -> str:
+    return _file(path).text(CONTEXT_MAX_CHARS)
+
+
+_text_of_pipe: Final = cache(_text)  # it can be read only once
+
+
+@cache
+def _parsed(path: Path, text: str) -> dict[str, Any]:
+    """Parse a context file. A command reads it several times, but warns only once."""
     try:
-        return {} if path is None else tomllib.loads(path.read_text())
-    except (OSError, ValueError) as error:
-        raise ValidationError(
-            f"can't read the context file {path}: {error}",
-            hint='it must contain TOML: database_url = "postgresql://…", or a table [databases]',
-        ) from error
+        context = with_known_names(tomllib.loads(text), _CONTEXT_KEYS)
+    except ValidationError as error:
+        raise _file(path).blamed(error) from None
+    except (ValueError, RecursionError) as error:
+        hint = 'expected database_url = "postgresql://…", or a table [databases]'
+        raise _file(path).error(f"it is not TOML: {error}", hint=hint) from None
+    for key in context:
+        if key not in _CONTEXT_KEYS:
+            name = repr(key) if _NAME.fullmatch(key) else "a key"
+            Log(NAME).warning("%s in %s is ignored; %s", name, path, suggestion(key, _CONTEXT_KEYS))
+    return context
 
 
 def context_file() -> Path | None:
@@ -114,10 +143,10 @@ def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[
         if not isinstance(url, str) or not url.strip():
             raise invalid_field(field, f"{name} needs a URL such as postgresql://host/database")
         try:
-            connection_string(url)
+            connection_string(url.strip())
         except ValidationError as error:
             raise invalid_field(field, f"the URL of {name} is invalid", hint=error.hint) from None
-        urls[name] = url
+        urls[name] = url.strip()
     if not 1 <= len(urls) <= FLEET_MAX_DATABASES:
         raise invalid_field(
             field, f"expected 1 to {FLEET_MAX_DATABASES} databases, got {len(urls)}"

@@ -29,6 +29,7 @@ from awa.core.errors import FieldProblem, invalid_fields
 from awa.core.pydantic_errors import checked_by, field_problems
 from awa.core.query.json_path import check_predicate
 from awa.core.states import JobState
+from awa.core.times import InvalidTime, read_time
 
 NAMES_MAX_COUNT: Final = 1_000
 ERROR_CONTAINS_MAX_CHARS: Final = 1_000
@@ -56,34 +57,18 @@ def _clean_text(value: object) -> object:
     return value
 
 
-def _aware_datetime(value: object) -> object:
-    """Accept an aware datetime, or ISO 8601 text with an offset."""
-    if isinstance(value, str):
-        try:
-            value = datetime.fromisoformat(value)
-        except ValueError:
-            raise PydanticCustomError(
-                "awa",
-                "expected a date and time like 2026-06-01T00:00:00Z, got '{seen}'",
-                {"seen": value},
-            ) from None
-    if not isinstance(value, datetime):
-        raise PydanticCustomError(
-            "awa",
-            "expected a date and time like 2026-06-01T00:00:00Z, got {seen}",
-            {"seen": f"{type(value).__name__} {value!r}"},
-        )
-    if value.utcoffset() is None:
-        raise PydanticCustomError(
-            "awa", "has no UTC offset ({seen}); add Z or +02:00", {"seen": value.isoformat()}
-        )
-    return value
+def aware_datetime(value: object) -> datetime:
+    """Read a time for pydantic."""
+    try:
+        return read_time(value)
+    except InvalidTime as error:
+        raise PydanticCustomError("awa", "{problem}", {"problem": str(error)}) from None
 
 
 def _state(value: object) -> object:
     if isinstance(value, str):
         try:
-            return JobState(value)
+            return JobState(value.strip().lower())
         except ValueError:
             pass
     raise PydanticCustomError(
@@ -125,7 +110,7 @@ Needle = Annotated[str, Field(max_length=ERROR_CONTAINS_MAX_CHARS), BeforeValida
 JobId = Annotated[int, Field(ge=1, le=JOB_ID_MAX)]
 Priority = Annotated[int, Field(ge=PRIORITY_FIRST, le=PRIORITY_LAST)]
 Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
-Moment = Annotated[datetime, BeforeValidator(_aware_datetime)]
+Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
 State = Annotated[JobState, BeforeValidator(_state)]
 Names = Field(default=None, min_length=1, max_length=NAMES_MAX_COUNT)
 
@@ -222,14 +207,16 @@ class JobFilter(BaseModel):
         return self.args_contains is not None or self.args_match is not None
 
     def warnings(self) -> list[str]:
-        """Return what a preview should point out about this filter."""
+        """Return what a preview or a submission should point out about this filter."""
         if self.large_args or not self.reads_args:
             return []
+        empty = "args_contains is empty, so it doesn't narrow the selection."
         return [
+            *([empty] if self.args_contains == {} else []),
             (
                 "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check "
                 'them, add large:include to the search, or "large_args": "include" to the filter.'
-            )
+            ),
         ]
 
     def is_empty(self) -> bool:

@@ -53,7 +53,8 @@ async def about(
     *,
     without: Collection[str] = (),
 ) -> list[str]:
-    """Return remarks about the queues, kinds and ids of a filter, and the `queue` of a spec.
+    """Return remarks about the queues, kinds and ids of a filter, the jobs that it leaves out, and
+    the `queue` of a spec.
 
     In a fleet, it is enough if one database knows a name of the filter. The target queue needs a
     worker in each. `without` names databases that are known to be unreachable.
@@ -62,7 +63,7 @@ async def about(
     queues = [name for name in (given.queue, *(given.queues or ())) if name]
     kinds = [name for name in (given.kind, *(given.kinds or ())) if name]
     if not (queues or kinds or given.ids or queue):
-        return []
+        return given.warnings()
 
     async def find(_: str, conn: Connection) -> _Findings:
         return _Findings(
@@ -85,7 +86,7 @@ async def about(
         *_id_remarks(_nowhere([part.ids for part in parts]), len(set(given.ids or ()))),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
-    return [*of_target, *(where + remark for remark in of_filter)]
+    return [*of_target, *(where + remark for remark in of_filter), *given.warnings()]
 
 
 async def about_target(conn: Connection, queue: str, *, needs_worker: bool = False) -> list[str]:
@@ -117,9 +118,11 @@ async def about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -
     """Return remarks about the queues or kinds of new jobs. Each name is new once, so only those
     that resemble an existing one are mentioned.
     """
-    unknown = await _unknown_names(conn, noun, names)
-    hints = {name: unknown.hint(name) for name in unknown.values if unknown.is_sure}
-    return [f"The {noun} {name} is new.{hint}" for name, hint in hints.items() if hint]
+    if not await run.value(conn, "query/may_read_names"):  # a producer's role
+        return []
+    unknown = await _unknown_names(conn, noun, names, only_similar=True)
+    new = unknown.values if unknown.is_sure else ()
+    return [f"The {noun} {name} is new.{unknown.hint(name)}" for name in new]
 
 
 async def no_queue(conn: Connection, queue: str, hint: str | None = None) -> NotFound:
@@ -162,12 +165,16 @@ def by_database(remarks: Mapping[str, Iterable[str]]) -> list[str]:
     return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()]
 
 
-async def _unknown_names(conn: Connection, noun: Noun, names: Collection[str]) -> _Unknown:
+async def _unknown_names(
+    conn: Connection, noun: Noun, names: Collection[str], *, only_similar: bool = False
+) -> _Unknown:
     if not names:
         return _Unknown()
     rows = await run.rows(conn, f"query/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS})
     known = [row["name"] for row in rows]
     others = sorted(set(names).difference(known))
+    if only_similar:
+        others = [name for name in others if nearest(name, known)]
     if not others:
         return _Unknown()
     found = await _if_quick(conn, f"query/unknown_{noun}s", {"names": others})

@@ -60,6 +60,13 @@ SELECT unnest(%(ids)s::bigint[]) AS id
 EXCEPT SELECT j.id FROM awa.jobs j WHERE j.id = ANY (%(ids)s::bigint[])
 
 
+-- name: may_read_names
+-- Returns whether the database role may run the statements above.
+SELECT bool_and(has_table_privilege('awa.' || name, 'SELECT')) AS allowed
+  FROM unnest('{queue_meta, lanes, runtimes, activity_totals, ready_entries, deferred_jobs,
+                finished_jobs}'::text[]) name
+
+
 -- name: target_queue
 -- Returns whether a queue is paused, and whether it has a worker: null if no queue has one.
 -- index: queue_meta primary key

@@ -21,8 +21,9 @@ from awa.core.errors import FieldProblem, ValidationError, nearest
 from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.search_reader import Problem, SearchTerm, Value, words_of
 from awa.core.query.search_text import phrases, write
-from awa.core.query.search_words import NO_IDS, TEXTS, Word, duration, time_of_day
+from awa.core.query.search_words import NO_IDS, TEXTS, Word
 from awa.core.states import WAITING_STATES, JobState
+from awa.core.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, time_of_day
 
 SEARCH_MAX_CHARS: Final = 32_000
 _TICK: Final = timedelta(microseconds=1)
@@ -220,7 +221,7 @@ def _ids(term: SearchTerm) -> list[int]:
 
 
 def _state(term: SearchTerm) -> dict[str, Any]:
-    value = _only(term)
+    value = _only(term).lower()
     if value in list(JobState):
         return {"state": value}
     if "," in value:
@@ -260,17 +261,13 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
     if is_past and duration(value) is not None:
         return _age(term, now)
     try:
-        moment = time_of_day(value, now, past=is_past) or datetime.fromisoformat(value)
-    except ValueError:
-        raise _Wrong(
-            f"{term.word.name}: {value!r} is not a date and time; write {term.word.example}"
-        ) from None
-    if moment.utcoffset() is None:
-        day = value if "T" in value else f"{value}T00:00"
-        raise _Wrong(
-            f"{term.word.name}: {value!r} has no UTC offset; add Z or +02:00",
-            f"{term.word.name}:{term.operator}{day}Z",
-        )
+        moment = time_of_day(value, now, past=is_past) or read_time(value)
+    except InvalidTime as error:
+        word = term.word
+        forms = (re.sub(r"(T\d\d:\d\d):00(?!\.)", r"\1", form) for form in error.forms)
+        meant = [f"{word.name}:{term.operator}{form}" for form in forms]
+        advice = " or ".join(meant) or word.example
+        raise _Wrong(f"{word.name}: {error.problem}; write {advice}", *meant[:1]) from None
     return _bound(name, term.operator, moment)
 
 
@@ -279,7 +276,7 @@ def _age(term: SearchTerm, now: datetime) -> dict[str, Any]:
     _needs_operator(term, value)
     age = duration(value)
     if age is None:
-        raise _Wrong(f"age: {value!r} is not a duration; write 90s, 5m, 1h30m, 2d or 1w")
+        raise _Wrong(f"age: {value!r} is not a duration; write {DURATION_EXAMPLES}")
     mirrored = {">": "<", ">=": "<=", "<": ">", "<=": ">="}[term.operator]
     return _bound(TIMES.get(term.word.name, "created_at"), mirrored, now - age)
 

@@ -7,14 +7,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from awa.core.errors import nearest
-from awa.core.json import DuplicateKey, without_duplicates
+from awa.core.json import STRICT, Unfaithful
 from awa.core.query.search_words import BY_NAME, NEARBY, WORDS, Word, quoted
 
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
-_DECODER: Final = json.JSONDecoder(object_pairs_hook=without_duplicates)
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +201,7 @@ def _values(word: Word, text: str, at: int) -> tuple[tuple[Value, ...], int]:
 
 def _string(text: str, at: int) -> tuple[str, int]:
     try:
-        content, end = _DECODER.raw_decode(text, at)
+        content, end = STRICT.raw_decode(text, at)
     except ValueError as problem:
         why = _quote_problem(text, at, problem)
         raise Unreadable(len(text), why) from None
@@ -222,11 +221,11 @@ def _json(text: str, at: int) -> tuple[Any, int]:
             'args: expected a JSON object or list, such as args:{"customer":"acme"}',
         )
     try:
-        found, end = _DECODER.raw_decode(text, at)
+        found, end = STRICT.raw_decode(text, at)
     except (ValueError, RecursionError) as problem:
         why = (
             str(problem)
-            if isinstance(problem, json.JSONDecodeError | DuplicateKey)
+            if isinstance(problem, json.JSONDecodeError | Unfaithful)
             else "too large or nested too deeply"
         )
         raise Unreadable(len(text), f"args: this is not valid JSON: {why}") from None

@@ -3,10 +3,8 @@
 import json
 import re
 from dataclasses import dataclass
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, datetime
 from typing import Final, Literal
-
-from awa.core.formatting import UNIT_S
 
 Takes = Literal["names", "ids", "state", "priority", "count", "moment", "age", "text", "json"]
 
@@ -118,30 +116,3 @@ def instant(moment: datetime) -> str:
         return moment.astimezone(UTC).replace(tzinfo=None).isoformat() + "Z"
     except OverflowError:  # near the years 1 and 9999, the time may not exist in UTC
         return moment.isoformat()
-
-
-_DURATION: Final = re.compile(r"(?:\d{1,9}(?:w|d|h|min|m|s))+", re.ASCII)
-_PART: Final = re.compile(r"(\d+)(w|d|h|min|m|s)", re.ASCII)
-AGE_MAX: Final = timedelta(days=36_500)
-
-
-def duration(text: str) -> timedelta | None:
-    """Parse a duration: `90s`, `5m`, `1h30m`, `2d`, `1w`. None if it is invalid or longer than 100
-    years.
-    """
-    if not _DURATION.fullmatch(text):
-        return None
-    seconds = sum(int(number) * UNIT_S[unit] for number, unit in _PART.findall(text))
-    return timedelta(seconds=seconds) if seconds <= AGE_MAX.total_seconds() else None
-
-
-def time_of_day(text: str, now: datetime, *, past: bool) -> datetime | None:
-    """Parse `02:10` (UTC) or `02:10+02:00` as a time of today. With `past`, a time that is still to
-    come means yesterday. None for other texts; raises ValueError for an invalid time.
-    """
-    if not re.match(r"\d\d?:", text):
-        return None
-    clock = time.fromisoformat(text if text[1] != ":" else f"0{text}")
-    zone = clock.tzinfo or UTC
-    today = datetime.combine(now.astimezone(zone), clock, zone)
-    return today - timedelta(days=1) if past and today > now else today

@@ -1,99 +1,39 @@
-"""`awa enqueue`: add one job, or many from a file with one JSON object per line.
+"""`awa enqueue`: add one job, or many from files.
 
-A file is added in one transaction. An invalid line is reported with its number, and nothing is
-added.
+Files are added in one transaction. An invalid job is reported with its line, and nothing is added.
 """
 
-import gzip
 import inspect
 import time
-import zlib
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
 from datetime import datetime
-from itertools import chain, islice, repeat
-from pathlib import Path
+from functools import partial
+from itertools import chain, repeat
 from typing import Annotated, Any, Final, cast, get_args, get_origin
 
-import orjson
 import typer
 
-from awa.core import json
 from awa.core.db.run import Connection
 from awa.core.engine.enqueue import Inserted, enqueue_many, enqueue_one
 from awa.core.errors import UniqueConflict, ValidationError
+from awa.core.files import File
 from awa.core.formatting import duration, quantity, rate
 from awa.core.options import JOB_OPTIONS, JobOptions, Option, check_options
-from awa.core.prepare import NewJob, prepare
+from awa.core.prepare import NewJob
+from awa.core.query import remarks
+from awa.jobs.cli.job_files import CheckedJobs, chunks, jobs_of, one_job
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
 from awa.jobs.client import JobMethods
+from awa.toolkit.cli.errors import Interrupted
+from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Scope, Session, run
-from awa.toolkit.cli.values import json_object, json_value, reason_of, wrong
+from awa.toolkit.cli.values import checked_object, json_object, wrong
 
-GZIP_MAGIC: Final = b"\x1f\x8b"
-
-
-class JobFile:
-    """A file of jobs, optionally compressed with gzip. It is read several times instead of kept in
-    memory.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-
-    def count(self) -> int:
-        """Return the number of jobs, for the progress bar."""
-        return sum(1 for line in self._lines() if line.strip())
-
-    def jobs(self, defaults: JobOptions) -> Iterator[NewJob]:
-        """Yield the job of each line.
-
-        Raises ValidationError with the number of the first wrong line.
-        """
-        for line_no, line in enumerate(self._lines(), 1):
-            if not line.strip():
-                continue
-            try:
-                yield one_job(_object(line), defaults)
-            except ValidationError as error:
-                where = f"line {line_no} of {self.path}: {error.message}"
-                raise ValidationError(where, hint=error.hint, fields=error.fields) from None
-
-    def _lines(self) -> Iterator[bytes]:
-        try:
-            with self.path.open("rb") as plain:
-                packed = plain.read(len(GZIP_MAGIC)) == GZIP_MAGIC
-                plain.seek(0)
-                yield from gzip.GzipFile(fileobj=plain) if packed else plain
-        except (OSError, EOFError, zlib.error) as error:
-            raise wrong("--file", f"can't read {self.path}: {reason_of(error)}") from None
-
-
-def one_job(document: Mapping[str, Any], defaults: JobOptions) -> NewJob:
-    """Return the job that a JSON object describes, with defaults for what it leaves out."""
-    args = document.get("args", {})
-    if not isinstance(args, dict):
-        raise wrong("args", f"args: expected a JSON object, got {type(args).__name__}")
-    options = {**defaults, **{name: document[name] for name in document if name != "args"}}
-    if options.get("kind") is None:
-        raise wrong(
-            "kind", "kind: is required", "set it in this line, or for all lines with --kind"
-        )
-    return prepare(args, check_options(cast("JobOptions", options)))
-
-
-def _object(line: bytes) -> dict[str, Any]:
-    try:
-        document = json.loads(line)
-    except orjson.JSONDecodeError as error:
-        raise wrong("file", f"not JSON: {error}") from None
-    if not isinstance(document, dict):
-        raise wrong("file", "not a JSON object")
-    return document
-
-
-CHUNK_JOBS: Final = 500
+NAMES_CHECKED_MAX_COUNT: Final = 20
 
 
 def _with_job_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -144,9 +84,11 @@ def enqueue(
     context: typer.Context,
     *,
     file: Annotated[
-        Path | None,
+        list[str] | None,
         typer.Option(
-            metavar="PATH", help="An NDJSON file with one job per line, plain or gzipped."
+            metavar="PATH",
+            help="A file with one JSON job per line or an array of jobs, plain or gzipped; - reads "
+            "standard input. Repeatable.",
         ),
     ] = None,
     times: Annotated[
@@ -167,14 +109,14 @@ def enqueue(
     }
     defaults = cast("JobOptions", {**given, "unique_opts": unique})
     _check(defaults)
-    if file is None:
+    if not file:
         job = _one(defaults, args)
         if times == 1:
             run(context, lambda session: _enqueue_one(session, job), JobMethods, Scope.CHOSEN)
         else:
             run(
                 context,
-                lambda session: _enqueue_all(session, repeat(job, times), times),
+                lambda session: _enqueue_all(session, [job], 1, times),
                 JobMethods,
                 Scope.CHOSEN,
             )
@@ -183,13 +125,24 @@ def enqueue(
             "--args", "--args can't be combined with --file", "set args in each line of the file"
         )
     else:
-        jobs = JobFile(file)
+        with closing(CheckedJobs()) as jobs:
+            _read(Output(as_json=options_of(context).as_json), file, defaults, jobs)
+            work = partial(_enqueue_all, jobs=jobs, count=jobs.count, times=times)
+            run(context, work, JobMethods, Scope.CHOSEN)
 
-        async def work(session: Session[JobMethods]) -> None:
-            source = chain.from_iterable(jobs.jobs(defaults) for _ in repeat(None, times))
-            await _enqueue_all(session, source, jobs.count() * times)
 
-        run(context, work, JobMethods, Scope.CHOSEN)
+def _read(out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs) -> None:
+    """Read and check all files."""
+    try:
+        with progress(out, "Reading", None, "jobs") as bar:
+            for chunk in chunks(
+                job for path in paths for job in jobs_of(File(path, "file"), defaults)
+            ):
+                jobs.add(chunk)
+                bar.at(jobs.count)
+            bar.at(jobs.count, total=jobs.count)
+    except KeyboardInterrupt:
+        raise Interrupted(_INTERRUPTED) from None
 
 
 def _check(options: JobOptions) -> None:
@@ -212,21 +165,26 @@ _WHAT: Final = (
 def _one(defaults: JobOptions, args: str | None) -> NewJob:
     if "kind" not in defaults:
         raise wrong("--kind", "--kind or --file is required", _WHAT)
-    return one_job({} if args is None else {"args": json_value(args, "--args")}, defaults)
+    if args is None:
+        return one_job({}, defaults)
+    return checked_object(args, "--args", (), lambda given: one_job({"args": given}, defaults))
 
 
+_INTERRUPTED: Final = "Interrupted. Nothing was enqueued."
 _HELD: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
 
 
 async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
-    session.if_interrupted = "Interrupted. Nothing was enqueued."
+    session.if_interrupted = _INTERRUPTED
     queue = job.options["queue"]
     async with session.client.connection() as conn:
+        warnings = await _Typos().of(conn, [job])
         try:
             done = await enqueue_one(conn, job)
         except UniqueConflict as conflict:
             raise of_the_input(conflict) from None
     result = {"id": done.job_id, "state": done.state, "queue": queue, "enqueued": 1}
+    result = remarks.added(result, warnings)
     if done.insertion == "inserted":
         session.out.result(result, f"Enqueued as job {done.job_id}, {done.state} in {queue}.")
         return
@@ -236,14 +194,18 @@ async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
     )
 
 
-async def _enqueue_all(session: Session[JobMethods], source: Iterator[NewJob], total: int) -> None:
+async def _enqueue_all(
+    session: Session[JobMethods], jobs: Iterable[NewJob], count: int, times: int
+) -> None:
     """Add all jobs in one transaction, in parts, to limit memory."""
-    session.if_interrupted = "Interrupted. Nothing was enqueued."
+    session.if_interrupted = _INTERRUPTED
     began = time.monotonic()
     states: Counter[str] = Counter()
-    with progress(session.out, "Enqueueing", total, "jobs") as bar:
+    typos, warnings = _Typos(), [] if count else ["The input has no jobs."]
+    with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
         async with session.client.connection() as conn, conn.transaction():
-            for chunk in _chunks(source):
+            for chunk in chunks(chain.from_iterable(repeat(jobs, times))):
+                warnings += await typos.of(conn, chunk)
                 done = await _insert(conn, chunk, states.total())
                 states.update(job.state or job.insertion for job in done)
                 bar.at(states.total())
@@ -252,10 +214,11 @@ async def _enqueue_all(session: Session[JobMethods], source: Iterator[NewJob], t
     enqueued = states.total() - sum(held.values())
     per_s = enqueued / seconds
     held_text = "".join(
-        f", {quantity(jobs, 'job')} {insertion}" for insertion, jobs in held.items()
+        f", {quantity(number, 'job')} {insertion}" for insertion, number in held.items()
     )
+    result = {"enqueued": enqueued, "seconds": seconds, "rate_per_s": per_s, **states}
     session.out.result(
-        {"enqueued": enqueued, "seconds": seconds, "rate_per_s": per_s, **states},
+        remarks.added(result, warnings),
         f"Enqueued {quantity(enqueued, 'job')} in {duration(seconds)} ({rate(per_s)}){held_text}.",
     )
 
@@ -267,6 +230,17 @@ async def _insert(conn: Connection, chunk: list[NewJob], before: int) -> list[In
         raise of_the_input(conflict, before) from None
 
 
-def _chunks(source: Iterator[NewJob]) -> Iterator[list[NewJob]]:
-    while chunk := list(islice(source, CHUNK_JOBS)):
-        yield chunk
+class _Typos:
+    """Finds misspelt names among the first queues and kinds of the jobs."""
+
+    def __init__(self) -> None:
+        self._seen: dict[remarks.Noun, set[str]] = {"queue": set(), "kind": set()}
+
+    async def of(self, conn: Connection, jobs: list[NewJob]) -> list[str]:
+        found: list[str] = []
+        for noun, seen in self._seen.items():
+            new = sorted({job.options[noun] for job in jobs} - seen)
+            if names := new[: NAMES_CHECKED_MAX_COUNT - len(seen)]:
+                seen.update(names)
+                found += await remarks.about_new_jobs(conn, noun, names)
+        return found

@@ -22,6 +22,7 @@ from awa.core.states import JobState
 from awa.jobs import change as jobs_change
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
+from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import json_value, wrong
@@ -118,7 +119,9 @@ _COLUMNS = (
 def list_jobs(
     context: typer.Context,
     *,
-    state: Annotated[JobState | None, typer.Option(help="Only in this state.")] = None,
+    state: Annotated[
+        JobState | None, typer.Option(help="Only in this state.", case_sensitive=False)
+    ] = None,
     kind: Annotated[str | None, typer.Option(help="Only of this kind.")] = None,
     queue: Annotated[str | None, typer.Option(help="Only in this queue.")] = None,
     tag: Annotated[str | None, typer.Option(help="Only with this tag.")] = None,
@@ -129,6 +132,7 @@ def list_jobs(
     ] = None,
 ) -> None:
     """List jobs, newest first."""
+    refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
 
     async def work(session: Session[JobMethods]) -> None:
         given = {"state": state, "kind": kind, "queue": queue, "tag": tag}
@@ -201,12 +205,12 @@ def cancel(
     if (job_id is None) is (unique_by is None):
         raise wrong("ID", "pass the job's id, or --unique-by", "awa job cancel 41007")
     opts = unique_opts(unique_by)
+    given = None if args is None else json_value(args, "--args")
 
     async def work(session: Session[JobMethods]) -> None:
         if job_id is not None:
             job = await session.client.cancel(job_id)
         else:
-            given = None if args is None else json_value(args, "--args")
             job = await session.client.cancel_by_unique_key(
                 given, kind=kind, queue=queue, unique_opts=opts
             )

@@ -9,10 +9,11 @@ import typer
 
 from awa.core.errors import UniqueConflict
 from awa.core.options import UniqueOpts
+from awa.core.times import duration
 from awa.toolkit.cli.values import wrong
 
 UNIQUE_BY: Final = "--unique-by"
-_WORDS: Final = "args, args.FIELD, kind, queue, period=SECONDS or key=TEXT"
+_WORDS: Final = "args, args.FIELD, kind, queue, period=DURATION or key=TEXT"
 
 UniqueBy = Annotated[
     list[str] | None,
@@ -90,6 +91,8 @@ def _add(opts: dict[str, Any], word: str) -> None:
             opts["key"] = value
         case "period", True if value.isdecimal():
             opts["by_period"] = int(value)
+        case "period", True if (period := duration(value)) and not period.microseconds:
+            opts["by_period"] = int(period.total_seconds())
         case _ if word.startswith("args.") and word != "args.":
             fields = opts.get("by_args")
             opts["by_args"] = [

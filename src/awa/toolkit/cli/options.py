@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import psycopg
@@ -15,6 +16,7 @@ import typer
 from psycopg.conninfo import conninfo_to_dict
 
 from awa.core.errors import FieldProblem, ValidationError, no_database
+from awa.core.files import File
 from awa.core.fleet import config
 from awa.core.logs import warn_if_exposed
 
@@ -97,6 +99,17 @@ def options_of(context: typer.Context) -> Options:
     return options
 
 
+def refuse_repeated(context: typer.Context, *names: str) -> None:
+    """Raise an error if an option that selects jobs has two values. Only the last would count."""
+    words = options_of(context).arguments
+    for name in names:
+        values = {value for word, value in pairwise(words) if word == name}
+        values |= {word.partition("=")[2] for word in words if word.startswith(f"{name}=")}
+        if len(values) > 1:
+            message = f"{name} is given {len(values)} times, but takes only one value"
+            raise ValidationError(message, fields=(FieldProblem(name.lstrip("-"), message),))
+
+
 URL_VARIABLES: Final = ("AWA_DATABASE_URL", "DATABASE_URL")
 
 _SCHEMES: Final = ("postgresql://", "postgres://")
@@ -110,10 +123,14 @@ _QUERY_PASSWORD: Final = re.compile(
 
 def find_url(given: str | None) -> str:
     """Return the database URL. Raises NoDatabase."""
-    url = given or _from_environment() or _from_context_file()
-    if not url:
+    if url := given or _from_environment():
+        return checked(url)
+    if not (url := _from_context_file()):
         raise no_database()
-    return checked(url)
+    try:
+        return checked(url)
+    except ValidationError as error:
+        raise File(str(config.context_file()), "database_url").blamed(error) from None
 
 
 def find_fleet(options: Options) -> dict[str, str] | None:
@@ -171,7 +188,7 @@ def _from_context_file() -> str | None:
     path, url = config.context_file(), config.read_context().get("database_url")
     if url is not None and not isinstance(url, str):
         raise ValidationError(f"database_url in {path} is {url!r}, not a string")
-    return url
+    return url and url.strip()
 
 
 def _bad_url(message: str) -> ValidationError:

@@ -1,41 +1,78 @@
 """Parse the values of options. Errors are ValidationErrors that name the option."""
 
 import re
-from datetime import UTC, date, datetime, time
-from pathlib import Path
-from typing import Any
+from collections.abc import Callable, Collection
+from datetime import datetime
+from os.path import isfile
+from typing import Any, Final, TypeVar
 
 from awa.core import json
+from awa.core.checks import ARGS_MAX_BYTES
 from awa.core.errors import FieldProblem, ValidationError
+from awa.core.files import STDIN, File, with_known_names
+from awa.core.times import InvalidTime, duration, read_time
+
+T = TypeVar("T")
+
+# Leaves room for the indentation of 100,000 ids, or for the largest metadata.
+FILE_MAX_CHARS: Final = 8 * 1024 * 1024
+# A column of ids, an array of them, or a report whose first column has them.
+_IDS: Final = re.compile(r'\s*(\[\s*)?"?(\d+"?\s*([\s,;\]]|$)|(job[_ ]?)?ids?\b)', re.IGNORECASE)
+_IDS_HINT: Final = 'to select jobs by their ids, write {"ids": [1, 2]}'
+
+
+def checked_object(
+    text: str, option: str, known: Collection[str], check: Callable[[dict[str, Any]], T]
+) -> T:
+    """Read a JSON object whose keys are `known`, and check it. Errors name its file."""
+    given = json_object(text, option)
+    try:
+        return check(with_known_names(given, known))
+    except ValidationError as error:
+        file = _file_of(text, option)
+        raise error if file is None else file.blamed(error) from None
 
 
 def json_object(text: str, option: str) -> dict[str, Any]:
-    """Return a JSON object from an option, or from a file with `@path`."""
-    value = json_value(text, option)
-    if not isinstance(value, dict):
-        raise wrong(option, f"{option} is {_kind_of(value)}, not a JSON object", _quoting(option))
+    """Return a JSON object from an option, from a file with `@path`, or from a pipe with `-`."""
+    value: dict[str, Any] = json_value(text, option, only_object=True)
     return value
 
 
-def json_value(text: str, option: str) -> Any:
-    """Return a JSON value from an option, or from a file with `@path`."""
-    given = text
-    if text.startswith("@"):
-        text = _read(Path(text[1:]), option)
+def json_value(text: str, option: str, *, only_object: bool = False) -> Any:
+    """As `json_object`, for any JSON value."""
+    file = _file_of(text, option)
+    if file is not None:
+        text = file.text(ARGS_MAX_BYTES if option == "--args" else FILE_MAX_CHARS).rstrip("\x1a")
+    hint = _IDS_HINT if option == "--filter" and _IDS.match(text) else None
     try:
-        value = json.loads(text)
-        json.refuse_duplicates(text)
-    except json.DuplicateKey as error:
-        raise wrong(option, f"{option} has a {error}", "use each key only once") from None
+        value = json.loads_strictly(text)
+    except json.Unfaithful as error:
+        problem, hint = f"has a {error}", ""
+    except MemoryError:
+        problem, hint = "is too large for the available memory", ""
     except ValueError as error:
-        if given is not text:
-            raise wrong(
-                option, f"{option} names the file {given[1:]}, which is not JSON: {error}"
-            ) from None
-        shown = text if len(text) <= 60 else f"{text[:57]}…"
-        message = f"{option} is not valid JSON: {error}; got {shown!r}"
-        raise wrong(option, message, _quoting(option)) from None
-    return value
+        problem = f"is not valid JSON: {error}" if text.strip() else "is empty"
+        if file is None:
+            problem += f"; got {text if len(text) <= 60 else text[:57] + '…'!r}"
+    else:
+        if isinstance(value, dict) or not only_object:
+            return value
+        problem = f"is {kind_of(value)}, not a JSON object"
+    if file is not None:
+        raise file.error(f"it {problem}", hint=hint or None)
+    if hint is None:
+        is_path = isfile(text)  # noqa: PTH113 -- Path raises for a long text
+        hint = f"to read this file, write {option} @{text}" if is_path else _quoting(option)
+    raise wrong(option, f"{option} {problem}", hint or None)
+
+
+def _file_of(text: str, option: str) -> File | None:
+    if text != STDIN and not text.startswith("@"):
+        return None
+    if text == "@":
+        raise wrong(option, f"{option} needs the name of a file after the @")
+    return File(text.removeprefix("@"), _field(option))
 
 
 def _quoting(option: str) -> str:
@@ -47,29 +84,20 @@ _EXAMPLES = {"--filter": '{"queue": "default"}', "--spec": '{"priority": 1}'}
 
 
 def aware_time(text: str | None, option: str) -> datetime | None:
-    """Return an ISO 8601 time, which must have a time zone."""
-    if text is None:
-        return None
-    try:
-        value = datetime.fromisoformat(text)
-    except ValueError:
-        message = f"{option} expects a time, got {text!r}"
-        raise wrong(option, message, "use the form 2026-06-01T12:00:00Z") from None
-    if value.tzinfo is None:
-        message = f"{option} expects a time with a UTC offset, got {text!r}"
-        raise wrong(option, message, f"use {text}Z or {text}+02:00")
-    return value
+    """Return an ISO 8601 time, which must have a UTC offset."""
+    return None if text is None else _time(text, option, dates=False)
 
 
 def time_or_date(text: str, option: str) -> datetime:
-    """Return an ISO 8601 time with a time zone, or the start of a day in UTC."""
+    """Return an ISO 8601 time with a UTC offset, or the start of a day in UTC."""
+    return _time(text, option, dates=True)
+
+
+def _time(text: str, option: str, *, dates: bool) -> datetime:
     try:
-        day = date.fromisoformat(text)
-    except ValueError:
-        moment = aware_time(text, option)
-        assert moment is not None, "a text was given"
-        return moment
-    return datetime.combine(day, time.min, tzinfo=UTC)
+        return read_time(text, dates=dates)
+    except InvalidTime as error:
+        raise wrong(option, f"{option}: {error.problem}", error.hint) from None
 
 
 def memory_bytes(text: str, option: str) -> int:
@@ -115,6 +143,8 @@ def _queue_option(text: str, option: str, value: str) -> dict[str, Any]:
         known = ", ".join(_QUEUE_OPTIONS)
         message = f"--queue is {text!r}; {option!r} is not an option of a queue"
         raise wrong("--queue", message, f"expected one of {known}, such as --queue email:weight=3")
+    if option == "deadline" and (length := duration(value)):
+        return {_QUEUE_OPTIONS[option]: length.total_seconds()}
     try:
         number = int(value) if value.isdecimal() else float(value)
     except ValueError:
@@ -125,27 +155,15 @@ def _queue_option(text: str, option: str, value: str) -> dict[str, Any]:
 
 def wrong(option: str, message: str, hint: str | None = None) -> ValidationError:
     """Return a ValidationError about an option."""
-    field = option.lstrip("-").replace("-", "_")
-    return ValidationError(message, hint=hint, fields=(FieldProblem(field, message),))
+    return ValidationError(message, hint=hint, fields=(FieldProblem(_field(option), message),))
 
 
-def _read(path: Path, option: str) -> str:
-    try:
-        return path.read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        reason = reason_of(error)
-        raise wrong(
-            option, f"{option} names the file {path}, which cannot be read: {reason}"
-        ) from None
+def _field(option: str) -> str:
+    return option.lstrip("-").replace("-", "_")
 
 
-def reason_of(error: Exception) -> str:
-    """Return why a file can't be read, without Python's error number and file name."""
-    given = error.strerror if isinstance(error, OSError) else None
-    return (given or str(error)).lower()
-
-
-def _kind_of(value: Any) -> str:
+def kind_of(value: Any) -> str:
+    """Return the type of a JSON value in words."""
     match value:
         case None:
             return "null"

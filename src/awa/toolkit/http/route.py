@@ -16,9 +16,10 @@ from pydantic import ValidationError as PydanticError
 from starlette.convertors import StringConvertor, register_url_convertor
 from starlette.exceptions import HTTPException
 
+from awa.core import files
 from awa.core.checks import JOB_ID_MAX, PAGE_MAX_ROWS
 from awa.core.errors import FieldProblem, NotFound, ValidationError, invalid_fields
-from awa.core.json import loads_strictly
+from awa.core.json import Unfaithful, loads_strictly
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
@@ -80,13 +81,15 @@ class _BoundedRequest(Request):
 
 def _parse(body: bytes, model: type[BaseModel] | None) -> Any:
     try:
-        value = loads_strictly(body)
+        value = loads_strictly(text := files.decode(body))
+    except Unfaithful as problem:
+        raise _refused("body", f"has a {problem}") from None
     except ValueError as problem:
         raise _refused("body", f"is not JSON: {problem}") from None
     if model is None and value not in ({}, None):
         raise _refused("body", "is not supported by this endpoint")
     _refuse_countless_values(value)
-    if b"\\u0000" in body:
+    if "\\u0000" in text:
         _refuse_nul(value)
     if model is None or not isinstance(value, dict):
         return value  # FastAPI reports the wrong type

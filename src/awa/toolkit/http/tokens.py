@@ -24,13 +24,14 @@ from enum import IntEnum
 from pathlib import Path
 
 from awa.core.errors import FieldProblem, Unauthorized, ValidationError
+from awa.core.files import File
 from awa.core.logs import warn_if_exposed
 
 TOKEN_MIN_CHARS = 16
 TOKEN_MAX_CHARS = 1_000
 ACTOR_MAX_CHARS = 100
 TOKENS_MAX = 1_000
-TOKENS_FILE_MAX_BYTES = 1_000_000
+TOKENS_FILE_MAX_CHARS = 1_000_000
 
 _ACTOR = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@/+-]*")
 _DIGEST = re.compile(r"[0-9a-fA-F]{64}")
@@ -128,7 +129,7 @@ def tokens_from_environment(environ: Mapping[str, str] | None = None) -> TokenTa
     environ = os.environ if environ is None else environ
     tokens: list[Token] = []
     if file := environ.get("AWA_API_TOKENS_FILE"):
-        tokens += parse_tokens(_read_lines(Path(file)), source="AWA_API_TOKENS_FILE").tokens
+        tokens += _read_file(file).tokens
     if text := environ.get("AWA_API_TOKENS"):
         lines = text.replace(",", "\n").splitlines()
         tokens += parse_tokens(lines, source="AWA_API_TOKENS").tokens
@@ -136,25 +137,18 @@ def tokens_from_environment(environ: Mapping[str, str] | None = None) -> TokenTa
     return TokenTable(tuple(tokens))
 
 
-def _read_lines(path: Path) -> list[str]:
-    try:
-        # One byte more than allowed shows that the file is too long.
-        with path.open("rb") as file:
-            data = file.read(TOKENS_FILE_MAX_BYTES + 1)
-        text = data.decode()
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8 text"
-        raise _refuse("AWA_API_TOKENS_FILE", f"the file cannot be read: {reason}") from None
-    if len(data) > TOKENS_FILE_MAX_BYTES:
-        raise _refuse("AWA_API_TOKENS_FILE", f"is longer than {TOKENS_FILE_MAX_BYTES} bytes")
-    warn_if_exposed(path, "the API tokens")
-    return text.splitlines()
+def _read_file(path: str) -> TokenTable:
+    # The variable may hold a token by mistake, which must not be shown.
+    is_path = os.path.exists(path) or ":" not in path  # noqa: PTH110 -- Path raises for a long text
+    name = f"{path} (AWA_API_TOKENS_FILE)" if is_path else "AWA_API_TOKENS_FILE"
+    text = File(path, "AWA_API_TOKENS_FILE", name=name).text(TOKENS_FILE_MAX_CHARS)
+    warn_if_exposed(Path(path), "the API tokens")
+    return parse_tokens(text.rstrip("\x1a").split("\n"), source=name)
 
 
 def _parse_line(text: str, where: str) -> Token:
-    name, _, rest = text.partition(":")
-    role_name, _, secret = rest.partition(":")
-    role = Role.__members__.get(role_name.strip().upper())
+    name, role_name, secret, *_ = (part.strip() for part in [*text.split(":", 2), "", ""])
+    role = Role.__members__.get(role_name.upper())
     if not secret:
         raise _refuse(where, f"must have the form {_SHAPE}")
     if not _ACTOR.fullmatch(name) or len(name) > ACTOR_MAX_CHARS:
@@ -170,7 +164,7 @@ def _parse_line(text: str, where: str) -> Token:
 
 def _digest_of(secret: str, where: str) -> bytes:
     marker, _, digest = secret.partition(":")
-    if marker == "sha256":
+    if marker == "sha256" or (marker.lower() == "sha256" and _DIGEST.fullmatch(digest)):
         if not _DIGEST.fullmatch(digest):
             raise _refuse(where, "sha256: must be followed by 64 hex digits")
         return bytes.fromhex(digest)

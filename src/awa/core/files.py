@@ -1,0 +1,177 @@
+"""Read the files that people give to Awa, however their tools have saved them.
+
+A file may be a pipe, or `-` for standard input. Compression and encoding are recognised by the
+first bytes, never by the name or the locale. Errors name the file and the line, but never repeat
+its contents, which may be secret.
+"""
+
+import codecs
+import gzip
+import io
+import os
+import sys
+import zlib
+from collections.abc import Collection, Generator, Iterator, Mapping
+from contextlib import closing, contextmanager, nullcontext
+from functools import partial
+from itertools import chain
+from pathlib import Path
+from typing import IO, Any, Final, cast
+
+from awa.core.errors import FieldProblem, ValidationError
+
+STDIN: Final = "-"
+BLOCK_BYTES: Final = 256 * 1024
+MARK: Final = "\N{ZERO WIDTH NO-BREAK SPACE}"
+
+_HEAD_BYTES: Final = 6
+_GZIP: Final = b"\x1f\x8b"
+# The mark of UTF-32-LE starts with that of UTF-16-LE.
+_MARKED: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be", "utf-8")
+_OTHER_FORMATS: Final = {
+    b"PK\x03\x04": "a zip archive or a spreadsheet",
+    b"\xd0\xcf\x11\xe0": "an Office document",
+    b"{\\rtf": "rich text (RTF)",
+    b"BZh9": "compressed with bzip2",
+    b"\xfd7zXZ": "compressed with xz",
+    b"\x28\xb5\x2f\xfd": "compressed with zstd",
+}
+
+
+class File:
+    """A file to read once. `field` is the option or variable that names it."""
+
+    def __init__(self, path: str | Path, field: str, *, name: str | None = None) -> None:
+        self.path, self.field = str(path), field
+        self.name = name or ("standard input" if self.path == STDIN else self.path)
+
+    def text(self, max_chars: int) -> str:
+        """Return the whole text. Raises ValidationError, and reads no further than the limit."""
+        parts, size = [], 0
+        with closing(self.blocks()) as blocks:
+            for block in blocks:
+                parts.append(block)
+                if (size := size + len(block)) > max_chars:
+                    raise self.error(f"it is longer than the limit of {max_chars:,} characters")
+        # Files that were joined with `cat` have a mark at the start of each.
+        return "".join(parts).replace(f"\n{MARK}", "\n")
+
+    def blocks(self) -> Generator[str, None, None]:
+        """Yield the text in parts, with "\\n" as the end of each line. Raises ValidationError."""
+        try:
+            with self._open() as raw:
+                yield from self._decoded(_unpacked(raw))
+        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+            raise self.error(f"its gzip data is damaged or incomplete: {error}") from None
+        except OSError as error:
+            reason = (error.strerror or str(error)).lower()
+            raise self.error(f"it cannot be read: {reason}") from None
+
+    def error(
+        self, problem: str, *, line: int | None = None, hint: str | None = None
+    ) -> ValidationError:
+        """Return an error that names the file."""
+        message = f"{self._place(line)}: {problem}"
+        return ValidationError(message, hint=hint, fields=(FieldProblem(self.field, message),))
+
+    def blamed(self, error: ValidationError, line: int | None = None) -> ValidationError:
+        """Return an error about a value of the file, with the name of the file."""
+        message = f"{self._place(line)}: {error.message}"
+        return ValidationError(message, hint=error.hint, fields=error.fields)
+
+    def _place(self, line: int | None) -> str:
+        return self.name if line is None else f"line {line} of {self.name}"
+
+    @contextmanager
+    def _open(self) -> Iterator[IO[bytes]]:
+        if self.path == STDIN and not sys.stdin:
+            raise OSError("it is closed")
+        # The shell doesn't expand the ~ of `@~/filter.json`.
+        path = os.path.expanduser(self.path)  # noqa: PTH111 -- Path raises for an unknown user
+        if sys.getfilesystemencoding() == "ascii":
+            path = os.fsdecode(path.encode(errors="surrogateescape"))
+        with nullcontext(sys.stdin.buffer) if self.path == STDIN else Path(path).open("rb") as raw:
+            yield raw
+
+    def _decoded(self, data: IO[bytes]) -> Iterator[str]:
+        head = data.read(_HEAD_BYTES)
+        for start, what in _OTHER_FORMATS.items():
+            if head.startswith(start):
+                raise self.error(f"it is {what}", hint="save it as plain text, or use gzip")
+        encoding = _encoding(head)
+        decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(), True)
+        rest = iter(partial(data.read, BLOCK_BYTES), b"")
+        line, hint = 1, "save the file as UTF-8"
+        for block in chain([head.removeprefix(MARK.encode(encoding))], rest, [None]):
+            try:
+                text = decoder.decode(block or b"", final=block is None)
+            except UnicodeDecodeError as error:
+                line += error.object[: error.start].decode(encoding).count("\n")
+                problem = f"it is not {encoding.upper()} text"
+                raise self.error(problem, line=line, hint=hint) from None
+            if "\0" in text:
+                line += text.count("\n", 0, text.index("\0"))
+                problem = "it has a NUL character, so it is binary or mixes two encodings"
+                raise self.error(problem, line=line, hint=hint)
+            line += text.count("\n")
+            yield text
+
+
+def decode(data: bytes) -> str:
+    """Return the text of a file that was sent as a request. Raises UnicodeDecodeError."""
+    return data.decode(_encoding(data[:_HEAD_BYTES])).removeprefix(MARK)
+
+
+def with_known_names(given: Mapping[str, Any], known: Collection[str]) -> dict[str, Any]:
+    """Spell the keys as in `known`: `max_attempts` for `MAX_ATTEMPTS` or `maxAttempts`.
+
+    Other keys stay as they are. Raises ValidationError if two keys mean the same.
+    """
+    if all(key in known for key in given):
+        return dict(given)
+    names = {_letters(name): name for name in known}
+    typed: dict[str, str] = {}
+    for key in given:
+        name = names.get(_letters(key), key)
+        if typed.setdefault(name, key) != key:
+            message = f"duplicate key {name!r}, written as {typed[name]!r} and as {key!r}"
+            raise ValidationError(message, fields=(FieldProblem(name, message),))
+    return {name: given[key] for name, key in typed.items()}
+
+
+def _letters(name: str) -> str:
+    return "".join(name.lower().replace("_", " ").replace("-", " ").split())
+
+
+def _encoding(head: bytes) -> str:
+    """Return the encoding of the mark. Without one, the first character is taken to be ASCII."""
+    for encoding in _MARKED:
+        if head.startswith(MARK.encode(encoding)):
+            return encoding
+    match tuple(head[:4]):
+        case (0, 0, 0, first) if first:
+            return "utf-32-be"
+        case (first, 0, 0, 0) if first:
+            return "utf-32-le"
+        case (0, first, *_) if first:
+            return "utf-16-be"
+        case (first, 0, *_) if first:
+            return "utf-16-le"
+    return "utf-8"
+
+
+def _unpacked(raw: IO[bytes]) -> IO[bytes]:
+    head = raw.read(len(_GZIP))
+    whole = cast("IO[bytes]", _Rewound(head, raw))
+    return cast("IO[bytes]", gzip.GzipFile(fileobj=whole, mode="rb")) if head == _GZIP else whole
+
+
+class _Rewound:
+    """A stream with its first bytes put back, because a pipe can't seek."""
+
+    def __init__(self, head: bytes, rest: IO[bytes]) -> None:
+        self._head, self._rest = head, rest
+
+    def read(self, size: int) -> bytes:
+        head, self._head = self._head[:size], self._head[size:]
+        return head + self._rest.read(size - len(head))

@@ -1,0 +1,156 @@
+"""Read times and durations as people type them, for every interface.
+
+`datetime.fromisoformat` alone isn't enough. It takes any character after the date for the "T", and
+reads `03.30` as 3 o'clock and 0.3 seconds.
+"""
+
+import re
+from datetime import UTC, date, datetime, time, timedelta, timezone
+from typing import Final
+
+from awa.core.formatting import UNIT_S
+
+EXAMPLE: Final = "2026-06-01T12:00:00Z"
+DURATION_EXAMPLES: Final = "90s, 5m, 1h30m, 2d or 1w"
+DURATION_MAX: Final = timedelta(days=36_500)
+TEXT_MAX_CHARS: Final = 80
+
+_DATE: Final = r"(?P<date>\d{4}-\d\d-\d\d|\d{8}|\d{4}-?W\d\d(?:-?\d)?)"
+_CLOCK: Final = r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|\d{6}(?:[.,]\d+)?|\d{4}|\d\d)"
+_ZONE: Final = r"\s*(?P<zone>Z|UTC|GMT|[+-]\d\d(?::?[0-5]\d){0,2})?"
+_TIME: Final = re.compile(rf"{_DATE}(?:(?:[T_/,@]|,?\s+){_CLOCK})?{_ZONE}", re.ASCII)
+_TIME_OF_DAY: Final = re.compile(_CLOCK + _ZONE, re.ASCII)
+# Near misses whose meaning is clear enough to suggest, but not to assume.
+_CORRECTIONS: Final = (
+    (r"^(\d{4})[/.](\d\d)[/.](\d\d)", r"\1-\2-\3"),
+    (r"([T ]\d?\d)[.H](\d\d)\.(\d\d)(?!\d)", r"\1:\2:\3"),
+    (r"([T ]\d?\d)[.H](\d\d)(?!\d)", r"\1:\2"),
+    (r"([+-])(\d)((?::\d\d)?)$", r"\g<1>0\2\3"),
+    (r"(:\d\d(?:\.\d+)?) (\d\d:\d\d)$", r"\1+\2"),  # a URL turns + into a space
+)
+
+
+class InvalidTime(ValueError):
+    """A value isn't a time. Each of `forms` is a valid text that the author may have meant."""
+
+    def __init__(self, problem: str, *forms: str) -> None:
+        self.problem, self.forms = problem, forms
+        self.hint = f"write {' or '.join(forms)}" if forms else f"use the form {EXAMPLE}"
+        super().__init__(f"{problem}; {self.hint}")
+
+
+def read_time(value: object, *, dates: bool = False) -> datetime:
+    """Return an aware datetime, or the time of an ISO 8601 text with an offset.
+
+    With `dates`, a date alone means its start in UTC. Raises InvalidTime.
+    """
+    if isinstance(value, datetime):
+        if value.utcoffset() is None:
+            raise _no_offset(value.isoformat(), value)
+        return value
+    if not isinstance(value, str):
+        seen = f"{type(value).__name__} {repr(value)[:TEXT_MAX_CHARS]}"
+        raise InvalidTime(f"expected a date and time, got {seen}")
+    text, shown = _plain(value), repr(value[:TEXT_MAX_CHARS])
+    found = _TIME.fullmatch(text)
+    if found is None:
+        raise InvalidTime(f"{shown} is not a date and time", *_corrected(text))
+    try:
+        moment = _moment(found)
+    except ValueError as error:
+        raise InvalidTime(f"{shown} is not a date and time: {error}") from None
+    if found["clock"] is None and (found["zone"] or "").startswith("-"):
+        problem = f"{shown} has no time of day, or no UTC offset"
+        raise InvalidTime(problem, moment.isoformat())
+    if moment.tzinfo is not None:
+        return moment
+    if dates and found["clock"] is None:
+        return moment.replace(tzinfo=UTC)
+    raise _no_offset(shown, moment)
+
+
+def time_of_day(text: str, now: datetime, *, past: bool) -> datetime | None:
+    """Read `02:10` (UTC) or `02:10+02:00` as a time of today. With `past`, a time that is still to
+    come means yesterday. None for other texts; raises InvalidTime for an invalid time of day.
+    """
+    if not re.match(r"\s*\d\d?:", text):
+        return None
+    found = _TIME_OF_DAY.fullmatch(_plain(text))
+    try:
+        clock = _clock(found["clock"], found["zone"]) if found else None
+    except ValueError:
+        clock = None
+    if clock is None:
+        raise InvalidTime(f"{text[:TEXT_MAX_CHARS]!r} is not a time of day")
+    zone = clock.tzinfo or UTC
+    today = datetime.combine(now.astimezone(zone), clock, zone)
+    return today - timedelta(days=1) if past and today > now else today
+
+
+def _plain(text: str) -> str:
+    """Undo what keyboards and word processors vary: case, kinds of spaces, and the minus sign."""
+    return " ".join(text.split()).upper().replace("\N{MINUS SIGN}", "-")
+
+
+def _moment(found: re.Match[str]) -> datetime:
+    clock = _clock(found["clock"] or "00", found["zone"])
+    return datetime.combine(date.fromisoformat(found["date"]), clock)
+
+
+def _clock(clock: str, zone: str | None) -> time:
+    naive = time.fromisoformat(f"0{clock}" if clock[1] == ":" else clock)
+    if clock.startswith("24"):  # Python 3.14 reads it as the start of the same day
+        raise ValueError("hour must be in 0..23")
+    if zone is None or zone.isalpha():
+        return naive.replace(tzinfo=UTC if zone else None)
+    size = time.fromisoformat(zone[1:].replace(":", ""))
+    offset = timedelta(hours=size.hour, minutes=size.minute, seconds=size.second)
+    return naive.replace(tzinfo=timezone(-offset if zone[0] == "-" else offset))
+
+
+def _no_offset(shown: str, moment: datetime) -> InvalidTime:
+    text = moment.isoformat()
+    return InvalidTime(f"{shown} has no UTC offset", f"{text}Z", f"{text}+02:00")
+
+
+def _corrected(text: str) -> list[str]:
+    """Return the valid form of a near miss, if there is one."""
+    text = text[:TEXT_MAX_CHARS]
+    for pattern, replacement in _CORRECTIONS:
+        text = re.sub(pattern, replacement, text)
+    found = _TIME.fullmatch(text)
+    try:
+        moment = _moment(found) if found else None
+    except ValueError:
+        moment = None
+    if moment is None:
+        return []
+    return [moment.replace(tzinfo=moment.tzinfo or UTC).isoformat().replace("+00:00", "Z")]
+
+
+_UNITS: Final = {
+    "ms": "ms|milliseconds?",
+    "s": "s|secs?|seconds?",
+    "min": "(?-i:m)|mins?|minutes?",  # a capital M may be meant as a month
+    "h": "h|hrs?|hours?",
+    "d": "d|days?",
+    "w": "w|weeks?",
+}
+_PART: Final = re.compile(
+    r"\s*(\d{1,9}(?:\.\d{1,9})?)\s*(?:"
+    + "|".join(f"(?P<{unit}>{names})" for unit, names in _UNITS.items())
+    + r")(?![a-z])\s*",
+    re.ASCII | re.IGNORECASE,
+)
+
+
+def duration(text: str) -> timedelta | None:
+    """Read a duration: `90s`, `1h30m`, `1.5h`, `2 days`. None if it is invalid or longer than 100
+    years.
+    """
+    seconds, at = 0.0, 0
+    while found := _PART.match(text, at):
+        seconds, at = seconds + float(found[1]) * UNIT_S[str(found.lastgroup)], found.end()
+    if not 0 < at == len(text) or seconds > DURATION_MAX.total_seconds():
+        return None
+    return timedelta(seconds=seconds)

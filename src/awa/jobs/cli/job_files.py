@@ -1,0 +1,110 @@
+"""Read and check the files of `awa enqueue`, before the first job is inserted."""
+
+import pickle
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from tempfile import SpooledTemporaryFile
+from typing import Any, Final, cast
+
+from awa.core.checks import ARGS_MAX_BYTES, METADATA_MAX_BYTES
+from awa.core.engine.enqueue import CHUNK_BYTES
+from awa.core.errors import AwaError, ValidationError
+from awa.core.files import File, with_known_names
+from awa.core.json_stream import objects_of
+from awa.core.options import JOB_OPTIONS, JobOptions, check_options
+from awa.core.prepare import NewJob, prepare
+from awa.toolkit.cli.values import kind_of, wrong
+
+CHUNK_JOBS: Final = 500
+JOB_MAX_CHARS: Final = ARGS_MAX_BYTES + 2 * METADATA_MAX_BYTES
+IN_MEMORY_MAX_BYTES: Final = 32 * 1024 * 1024
+
+_FIELDS: Final = frozenset({"args", *JOB_OPTIONS})
+_FORM: Final = 'expected one job per line, such as {"kind": "send", "args": {…}}, or a JSON array'
+
+
+def jobs_of(file: File, defaults: JobOptions) -> Iterator[NewJob]:
+    """Yield the jobs of a file. Raises ValidationError with the line of the first wrong one."""
+    previous = 0
+    documents = objects_of(file, wrapper="jobs", max_chars=JOB_MAX_CHARS, hint=_FORM)
+    for number, (line, document) in enumerate(documents, 1):
+        try:
+            yield one_job(with_known_names(document, _FIELDS), defaults)
+        except ValidationError as error:
+            if line == previous:  # an array on one line
+                error.message = f"job number {number}: {error.message}"
+            raise file.blamed(error, line) from None
+        previous = line
+
+
+def one_job(document: Mapping[str, Any], defaults: JobOptions) -> NewJob:
+    """Return the job that a JSON object describes, with defaults for what it leaves out."""
+    if {"id", "state"} <= document.keys() or "items" in document:
+        raise wrong(
+            "file",
+            "this describes stored jobs, whose id, state and attempts can't be enqueued",
+            "keep only the fields of a new job, for example with jq '.items[]? // . | {kind, args, "
+            "queue, priority, max_attempts, tags, metadata}'",
+        )
+    args = document.get("args", {})
+    if not isinstance(args, dict):
+        raise wrong("args", f"args: expected a JSON object, got {kind_of(args)}")
+    # Null means the same as leaving an option out, so it doesn't replace a default.
+    given = {
+        name: value
+        for name, value in document.items()
+        if name != "args" and (value is not None or name not in _FIELDS)
+    }
+    options = check_options(cast("JobOptions", {**defaults, **given}))
+    if "kind" not in options:
+        raise wrong(
+            "kind", "kind: is required", "set it in this line, or for all lines with --kind"
+        )
+    return prepare(args, options)
+
+
+def chunks(jobs: Iterable[NewJob]) -> Iterator[list[NewJob]]:
+    """Yield the jobs in lists that fit into one statement. A single job may be larger."""
+    chunk: list[NewJob] = []
+    size = 0
+    for job in jobs:
+        if len(chunk) == CHUNK_JOBS or (chunk and size + len(job.args_json) > CHUNK_BYTES):
+            yield chunk
+            chunk, size = [], 0
+        chunk.append(job)
+        size += len(job.args_json)
+    if chunk:
+        yield chunk
+
+
+class CheckedJobs:
+    """Jobs that are kept compressed, in a temporary file if they are many.
+
+    A pipe can be read only once, but `--repeat` and a fleet need its jobs several times. And a slow
+    writer must not hold a transaction open.
+    """
+
+    def __init__(self) -> None:
+        self._store = SpooledTemporaryFile(IN_MEMORY_MAX_BYTES)  # noqa: SIM115 -- see `close`
+        self._sizes: list[int] = []
+        self.count = 0
+
+    def add(self, chunk: list[NewJob]) -> None:
+        """Keep more jobs."""
+        try:
+            self._sizes.append(self._store.write(zlib.compress(pickle.dumps(chunk), 1)))
+        except OSError as error:
+            raise AwaError(
+                f"can't keep the jobs in a temporary file: {error.strerror}; nothing was enqueued",
+                hint="set TMPDIR to a folder with free space, or split the input",
+            ) from error
+        self.count += len(chunk)
+
+    def __iter__(self) -> Iterator[NewJob]:
+        self._store.seek(0)
+        for size in self._sizes:
+            yield from pickle.loads(zlib.decompress(self._store.read(size)))
+
+    def close(self) -> None:
+        """Delete the temporary file."""
+        self._store.close()
