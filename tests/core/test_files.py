@@ -29,7 +29,10 @@ SAVED = {
     "utf-32": lambda text: text.encode("utf-32"),
     "gzip": lambda text: gzip.compress(text.encode("utf-16")),
 }
-JOBS = [{"kind": "mail", "args": {"to": "Zoë 🙂"}}, {"kind": "sms", "args": {"n": 0.1}}]
+JOBS = [
+    {"kind": "mail", "args": {"to": "Zoë 🙂"}},
+    {"kind": "sms", "args": {"n": 0.1, "id": 2**70 + 1}},
+]
 LINES = "".join(json.dumps(job, ensure_ascii=False) + "\n" for job in JOBS)
 TOKEN = "made-up-token-0123456789"
 CANCEL = ("batch-ops", "preview", "--op-kind", "cancel", "--filter")
@@ -109,7 +112,7 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
         (LINES + '{"kind": "a", "kind": "b"}', "line 3 .* duplicate key 'kind'"),
         ('{"kind": "a", "Kind": "b"}', "duplicate key 'kind'"),
         ('{"kind": "a", "args": {"n": 0.12345678901234567890123}}', "would become"),
-        ('{"kind": "a", "args": {"n": 18446744073709551616}}', "64-bit"),
+        ('{"kind": "a", "metadata": {"n": 18446744073709551616}}', "64-bit"),
         ('{"kind": "a", "tags": {"x": 1}}', "list of strings"),
         ('{"kind": "a", "tags": 5}', "list of strings"),
         ('{"kind": "a", "quue": null}', "did you mean 'queue'"),
@@ -228,5 +231,5 @@ async def test_api_reads_a_saved_file_without_changing_numbers(api):
     for encoding in ("utf-8-sig", "utf-16"):
         job = (await api.post("/api/jobs", content=body.encode(encoding))).json()
         assert job["args"] == JOBS[0]["args"]
-    large = await api.post("/api/jobs", json={"kind": "a", "args": {"n": 2**70}})
-    assert large.status_code == 422
+    long = await api.post("/api/jobs", json=JOBS[1])
+    assert long.json()["args"] == JOBS[1]["args"]

@@ -129,6 +129,25 @@ STRICT: Final = json.JSONDecoder(
 """The decoder of `loads_strictly`, for a value that is part of a longer text."""
 
 
+def with_long_integers(parsed: Any) -> Any:
+    """Return parsed JSON in a form that `dumps` writes even if it has integers beyond 64 bits."""
+    try:
+        orjson.dumps(parsed)
+    except orjson.JSONEncodeError:
+        with suppress(RecursionError):  # `dumps` reports the depth
+            return _as_fragments(parsed)
+    return parsed
+
+
+def _as_fragments(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _as_fragments(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_as_fragments(item) for item in value]
+    is_long = isinstance(value, int) and value.bit_length() >= 64
+    return orjson.Fragment(str(value)) if is_long else value
+
+
 def dumps(value: object, default: Callable[[Any], Any] | None = None) -> bytes:
     """Return the value as JSON. Raises orjson.JSONEncodeError, which is a TypeError."""
     text = orjson.dumps(value, default=default)

@@ -30,6 +30,7 @@ from awa.core.errors import (
     invalid_fields,
 )
 from awa.core.job import Job
+from awa.core.json import with_long_integers
 from awa.core.options import JobOptions, check_options, check_run_at
 from awa.core.prepare import Draft, NewJob, complete_options, prepare, task_of
 from awa.core.query import remarks
@@ -53,7 +54,7 @@ async def enqueue(
             if options.get("kind") is None:
                 raise invalid_field("kind", "is missing")
             check_options(options)
-            drafts.append(Draft(one.get("args", {}), **options))
+            drafts.append(Draft(with_long_integers(one.get("args", {})), **options))
         except ValidationError as problem:
             prefix = f"jobs[{index}]." if several else ""
             problems += [FieldProblem(prefix + p.field, p.message) for p in problem.fields]

@@ -111,7 +111,7 @@ async def about_target(conn: Connection, queue: str, *, needs_worker: bool = Fal
 async def about_setting(conn: Connection, queue: str) -> list[str]:
     """Return a remark if changing a setting would create the queue."""
     unknown = await _unknown_names(conn, "queue", [queue])
-    return [f"The queue {name} is new.{unknown.hint(name)}" for name in unknown.values]
+    return [f"This queue is new: {name}.{unknown.hint(name)}" for name in unknown.values]
 
 
 async def about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:
@@ -122,7 +122,7 @@ async def about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -
         return []
     unknown = await _unknown_names(conn, noun, names, only_similar=True)
     new = unknown.values if unknown.is_sure else ()
-    return [f"The {noun} {name} is new.{unknown.hint(name)}" for name in new]
+    return [f"This {noun} is new: {name}.{unknown.hint(name)}" for name in new]
 
 
 async def no_queue(conn: Connection, queue: str, hint: str | None = None) -> NotFound:

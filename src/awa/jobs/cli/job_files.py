@@ -10,6 +10,7 @@ from awa.core.checks import ARGS_MAX_BYTES, METADATA_MAX_BYTES
 from awa.core.engine.enqueue import CHUNK_BYTES
 from awa.core.errors import AwaError, ValidationError
 from awa.core.files import File, with_known_names
+from awa.core.json import with_long_integers
 from awa.core.json_stream import objects_of
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
 from awa.core.prepare import NewJob, prepare
@@ -60,7 +61,7 @@ def one_job(document: Mapping[str, Any], defaults: JobOptions) -> NewJob:
         raise wrong(
             "kind", "kind: is required", "set it in this line, or for all lines with --kind"
         )
-    return prepare(args, options)
+    return prepare(with_long_integers(args), options)
 
 
 def chunks(jobs: Iterable[NewJob]) -> Iterator[list[NewJob]]:
