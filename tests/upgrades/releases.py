@@ -1,0 +1,93 @@
+"""The releases of Awa, run from their source in processes of their own."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import orjson
+import pytest
+
+# Oldest first. Add each new release. Never remove or replace one to get around a failure.
+RELEASES = ("86e5bdf7201e541352b36a374a69b61b12d40f8b", "0dffc37851cdd4126d665045e3e50d21720f6edb")
+# The release whose programs must work beside this version.
+OLDER_COMMIT = RELEASES[-1]
+
+ADVICE = """
+An incompatible change? Programs of the previous version must work with the new schema:
+- If the error is SchemaNotMigrated, raise SCHEMA_VERSION in src/awa/core/db/migrate.py.
+- Keep the old signature of a function beside the new one, and add columns with a default.
+- Add a migration instead of editing one.
+CONTRIBUTING.md explains the rules ("Keep the schema compatible").
+"""
+ROOT = Path(__file__).parents[2]
+PROGRAM = Path(__file__).with_name("program.py")
+TIMEOUT_S = 240
+
+
+def check_out(commit: str, folder: Path) -> Path:
+    """Write the source of a release into a folder, and return it."""
+    command = ["git", "-C", str(ROOT), "archive", commit, "src"]
+    archive = subprocess.run(command, capture_output=True, check=False)
+    if archive.returncode:
+        reason = f"the release {commit[:12]} isn't in a git repository here"
+        if os.environ.get("AWA_TEST_UPGRADES") == "required":
+            pytest.fail(reason)
+        pytest.skip(reason)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive.stdout, check=True)
+    where = "import importlib.util as u; print(u.find_spec('awa').origin)"
+    assert Version(folder, "").run("-c", where).startswith(str(folder))
+    return folder
+
+
+class Version:
+    """A checkout of Awa with a database."""
+
+    def __init__(self, checkout: Path, database_url: str) -> None:
+        self._environment = {
+            **os.environ,
+            "PYTHONPATH": str(checkout / "src"),
+            "AWA_DATABASE_URL": database_url,
+        }
+
+    def run(self, *arguments: str) -> str:
+        """Run a Python command and return its output."""
+        ran = subprocess.run(
+            [sys.executable, *arguments],
+            env=self._environment,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+        if ran.returncode:
+            pytest.fail(f"{ran.stdout}{ran.stderr}{ADVICE}", pytrace=False)
+        return ran.stdout
+
+    def migrate(self, *options: str) -> list[str]:
+        """Run `awa migrate` and return what it applied."""
+        applied: list[str] = orjson.loads(self.run("-m", "awa", "--json", "migrate", *options))[
+            "applied"
+        ]
+        return applied
+
+    @contextmanager
+    def working(self) -> Iterator[None]:
+        """Run a worker during the block."""
+        with subprocess.Popen(
+            [sys.executable, str(PROGRAM), "work"],
+            env=self._environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        ) as process:
+            try:
+                assert process.stdout is not None
+                assert process.stdout.readline() == "started\n", ADVICE
+                yield
+                process.communicate(timeout=TIMEOUT_S)  # closes stdin, which ends it
+            finally:
+                process.kill()
+        assert process.returncode == 0, ADVICE
