@@ -50,6 +50,20 @@ groups:
             Its jobs have lost an attempt, and those without another one have failed. The log of
             the maintenance leader names them, or says how to list them.
 
+      - alert: AwaJobsStranded
+        expr: >-
+          sum (
+            (awa_attempts_rescued_total{cause="stranded"}
+              unless awa_attempts_rescued_total{cause="stranded"} offset 10m)
+            or increase(awa_attempts_rescued_total{cause="stranded"}[10m])
+          ) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: Running jobs that no worker held were rescued
+          description: >-
+            They have lost an attempt, and those without another one have failed. Run `awa doctor`,
+            which names them.
+
       - alert: AwaQueueFallingBehind
         expr: max by (queue) (awa_queue_oldest_available_seconds) > 600
         for: 5m

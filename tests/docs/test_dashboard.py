@@ -149,6 +149,7 @@ def test_unknown_kind_fires_although_its_job_sometimes_waits_for_a_worker(tmp_pa
     ("alert", "series"),
     [
         ("AwaWorkerDied", 'awa_attempts_rescued_total{cause="runtime"}'),
+        ("AwaJobsStranded", 'awa_attempts_rescued_total{cause="stranded"}'),
         ("AwaWorkersDeclaredDead", "awa_runtimes_declared_dead_total"),
         ("AwaEventLoopBlocked", 'awa_event_loop_blocked_seconds_total{kind="k"}'),
         ("AwaNewDeadLetters", 'awa_dead_letters{queue="q"}'),

@@ -18,7 +18,7 @@ def about_stranded(rows: Iterable[Row]) -> Iterator[Finding]:
                 "stranded_jobs_rescued",
                 Severity.WARNING,
                 f"The maintenance leader rescued {jobs} in the last hour",
-                f"No worker held their attempts, which count as failed. {named}",
+                f"A running attempt that no worker holds counts as failed. {named}",
                 "Check the workers' logs for database errors. If there are none, report this as a "
                 "bug in Awa.",
                 f"awa job show {ids[0]}",
@@ -28,9 +28,9 @@ def about_stranded(rows: Iterable[Row]) -> Iterator[Finding]:
                 "stranded_jobs",
                 Severity.PROBLEM,
                 f"Found {jobs}",
-                f"The database shows them as running, but no worker holds them. {named}",
-                "A maintenance leader of this version rescues them within a minute. Start one if "
-                "this finding stays.",
+                f"A stranded job is shown as running although no worker holds it. {named}",
+                "A maintenance leader of this version rescues such jobs within a minute. Start one "
+                "if this finding stays.",
                 "awa maintenance run",
                 page="runtimes",
             )

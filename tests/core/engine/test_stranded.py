@@ -132,6 +132,17 @@ async def test_attempt_of_a_runtime_that_stopped_long_ago_is_rescued(world, capl
     assert ("(host " in caplog.text) is not deleted
 
 
+async def test_runtime_that_is_not_settled_keeps_only_what_the_usual_rescue_finds(world):
+    ids = await world.enqueue(3)
+    _, recorded = await claim(world, 2)
+    await report(world, [recorded])
+    await world.claim()
+    await runtimes.stop(world.conn, world.runtime_id)
+    await stranded.rescue(world.conn)
+    assert await world.states(ids) == ["retryable", "running", "running"]
+    assert (await world.rescue()).attempts_rescued == 2
+
+
 async def test_last_attempt_fails_its_job_and_records_its_follow_ups(world):
     (job,) = await world.enqueue(max_attempts=1)
     await duties.record_on_failed_kinds(world.conn, world.runtime_id, ["k"])

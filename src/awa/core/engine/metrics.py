@@ -10,8 +10,9 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID
 
-from awa.core.db.errors import is_lost_connection, is_read_only
+from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, is_lost_connection, is_read_only
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
+from awa.core.errors import AwaError
 from awa.core.formatting import quantity
 from awa.core.logs import Log
 from awa.core.metrics import Counter, Duration, Gauge
@@ -165,6 +166,8 @@ def _level_of(problem: BaseException) -> int:
 
 
 def _reason(problem: BaseException) -> str:
+    if isinstance(problem, AwaError) and problem.hint == UNKNOWN_OUTCOME_HINT:
+        return problem.message  # the hint is for callers, and these calls are safe to repeat
     return str(problem) or type(problem).__name__
 
 

@@ -1,5 +1,5 @@
--- Returns the open attempts that no worker holds and that awa.rescue can't find: their runtime is
--- settled or deleted, or its last heartbeat left them out. open_since is null unless it is alive.
+-- Returns the open attempts that no worker holds and that awa.rescue can't find: their runtime has
+-- ended or was deleted, or its last heartbeat left them out. open_since is null unless it lives.
 -- index: as awa.all_open_attempts, attempts primary key
 -- bound: as awa.all_open_attempts
 -- A heartbeat lists all attempts that the runtime claimed before its open_since and still holds. So
@@ -13,6 +13,9 @@ LANGUAGE sql VOLATILE SET jit = off AS $$
               FROM awa.all_open_attempts(p_unchecked_max) o
               LEFT JOIN awa.runtimes r ON r.id = o.runtime_id
              WHERE r.id IS NULL OR r.settled
+                -- An old transaction can keep a runtime that has ended from being settled.
+                OR (r.state <> 'alive' AND o.claimed_at < r.open_since - interval '1 second'
+                    AND o.lane_seq NOT IN (SELECT a.lane_seq FROM awa.attempts a))
                 OR (r.state = 'alive' AND r.open_since <= clock_timestamp()
                     -- Claims in the future are from before the clock was set back.
                     AND o.claimed_at NOT BETWEEN r.open_since - interval '1 second'
