@@ -12,10 +12,11 @@ from typing import Any, Final
 from awa import batch, queues
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine import duties, locks, runtimes, statistics
+from awa.core.engine import duties, locks, runtimes, statistics, stranded
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
+from awa.monitoring.stranded_findings import about_stranded
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
 # statistics and half of AWA_RUNTIME_STALE_S for heartbeats.
@@ -45,7 +46,8 @@ async def examine(
 ) -> list[Finding]:
     """Return all findings, the most severe first. Raises TooSlow if a query takes too long."""
     async with bounded(conn, "the diagnosis", "try again in a moment"):
-        facts = await run_queries(conn, queries(stale_after_s))
+        thorough = {"stranded": stranded.jobs_query(search=True)}
+        facts = await run_queries(conn, queries(stale_after_s) | thorough)
         waiting = await queues.whole_backlog(conn, None, facts["lanes"])
     return findings(facts, waiting)
 
@@ -96,6 +98,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             lambda rows: {row["queue"]: row for row in rows},
         ),
         "schedules": schedule_findings.query(),
+        "stranded": stranded.jobs_query(search=False),
         "locks": Query("engine/lock_holders", {}, list),
         "ring": Query("monitoring/ring", {}, only),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
@@ -111,6 +114,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *map(_foreign_lock, facts["locks"]),
             *_maintenance(facts),
             *_runtimes(facts, backlogs),
+            *about_stranded(facts["stranded"]),
             *_lost_slots([row for row in responding if row["lost_slots"]]),
             *_blocked([row for row in responding if row["blocked_s"]]),
             *queue_findings.about_queues(facts, backlogs),
