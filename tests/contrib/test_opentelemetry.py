@@ -36,6 +36,11 @@ async def busy() -> awa.RetryAfter:
     return awa.RetryAfter(0)
 
 
+@client.task(max_attempts=2)
+async def raises_busy() -> None:
+    raise awa.RetryAfter(0)
+
+
 @pytest.fixture(autouse=True)
 async def traced(database_url: str) -> AsyncIterator[None]:
     exporter.clear()
@@ -106,8 +111,9 @@ async def test_follow_ups_of_a_process_stay_in_the_trace(database_url: str) -> N
     assert [span.parent.span_id for span in spans("create other")] == [process.context.span_id] * 2
 
 
-async def test_retry_after_is_an_error_only_in_the_last_attempt() -> None:
+@pytest.mark.parametrize("task", [busy, raises_busy], ids=["returned", "raised"])
+async def test_retry_after_is_an_error_only_in_the_last_attempt(task: Any) -> None:
     for attempt in 1, 2:
-        await run_job(client, busy.draft(), attempt=attempt, reraise=False)
+        await run_job(client, task.draft(), attempt=attempt, reraise=False)
     seen = [(s.status.is_ok, s.attributes.get("error.type")) for s in spans("process default")]
     assert seen == [(True, None), (False, "RetryAfter")]

@@ -108,6 +108,17 @@ async def test_messages_and_logs_contain_no_local_variables(
     assert "'vars':" not in str(events)
 
 
+async def test_raised_snooze_is_not_reported(events: list[Any]) -> None:
+    client = awa.AsyncClient()
+    instrument(client)
+
+    @client.task(max_attempts=1)
+    async def later() -> None:
+        raise awa.Snooze(1)
+
+    assert ((await run_job(client, later)).outcome, events) == ("snoozed", [])
+
+
 async def test_failure_in_a_process_has_the_frames_and_scope_of_its_handler(
     events: list[Any], client: awa.AsyncClient
 ) -> None:

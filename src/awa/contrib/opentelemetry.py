@@ -18,7 +18,7 @@ from awa.core import tracing
 from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.options import Options
-from awa.core.outcome import RetryAfter
+from awa.core.outcome import RetryAfter, decision_in
 from awa.core.task import CallNext
 
 
@@ -83,10 +83,17 @@ class _Tracer:
             with self._span(
                 "process", job.queue, about, kind=SpanKind.CONSUMER, links=links
             ) as span:
-                result = await call_next(job)
-                if isinstance(result, RetryAfter) and job.attempt >= job.max_attempts:
-                    span.set_attribute("error.type", "RetryAfter")
-                    span.set_status(trace.StatusCode.ERROR, "no attempt is left")
+                result: object = None
+                try:
+                    result = await call_next(job)
+                except Exception as problem:
+                    result = problem
+                    raise
+                finally:
+                    is_last = job.attempt >= job.max_attempts
+                    if is_last and isinstance(decision_in(result), RetryAfter):
+                        span.set_attribute("error.type", "RetryAfter")
+                        span.set_status(trace.StatusCode.ERROR, "no attempt is left")
                 return result
         finally:
             context.detach(token)
@@ -104,10 +111,15 @@ class _Tracer:
             about["messaging.destination.name"] = queue
         name = operation if queue is None else f"{operation} {queue}"
         span = self._tracer.start_span(name, attributes=about, **options)
-        with trace.use_span(span, end_on_exit=True, set_status_on_exception=False):
+        with trace.use_span(
+            span, end_on_exit=True, record_exception=False, set_status_on_exception=False
+        ):
             try:
                 yield span
             except BaseException as problem:  # also the cancellation at a deadline
-                span.set_attribute("error.type", type(problem).__qualname__)
-                span.set_status(trace.StatusCode.ERROR, text_of(problem))
+                if decision_in(problem) is None:
+                    if isinstance(problem, Exception):
+                        span.record_exception(problem)
+                    span.set_attribute("error.type", type(problem).__qualname__)
+                    span.set_status(trace.StatusCode.ERROR, text_of(problem))
                 raise

@@ -18,7 +18,7 @@ from awa.apps.client.client import AsyncClient
 from awa.apps.worker.exceptions import REPORT, RemoteTraceback
 from awa.core.job import Job
 from awa.core.masking import Mask
-from awa.core.outcome import TerminalError
+from awa.core.outcome import TerminalError, decision_in
 from awa.core.task import CallNext, JobEvent
 
 _REPORTED: Final = "_awa_reported"
@@ -67,7 +67,7 @@ class _Reporter:
                 return await call_next(job)
             except Exception as problem:
                 final = isinstance(problem, TerminalError) or job.attempt >= job.max_attempts
-                if final or self.retries:
+                if (final or self.retries) and decision_in(problem) is None:
                     _capture(problem)
                 raise
 

@@ -1,10 +1,11 @@
 """What handlers return to decide how an attempt ends, and the exception for final failures.
 
-Any other value completes the job and is its result. Any exception except `TerminalError` is retried
-with backoff.
+`RetryAfter`, `Snooze` and `Cancel` can also be raised. Any other value completes the job and is its
+result. Any other exception except `TerminalError` is retried with backoff.
 """
 
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, Final, TypeAlias
 from uuid import UUID
 
@@ -15,31 +16,46 @@ DELAY_MAX_S: Final = 10 * 365 * 24 * 3600.0
 PROGRESS_MESSAGE_MAX_CHARS: Final = 2_000
 
 
-@dataclass(frozen=True, slots=True)
-class RetryAfter:
-    """Run the job again after this many seconds. The attempt counts."""
+class Decision(Exception):
+    """An outcome that can be returned or raised.
 
+    The public classes only inherit from frozen dataclasses. If they were frozen themselves,
+    `contextlib` couldn't set their traceback.
+    """
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restore, (type(self), self.args, vars(self))
+
+
+def _restore(kind: type[Decision], args: tuple[Any, ...], state: dict[str, Any]) -> Decision:
+    decision = kind.__new__(kind, *args)
+    vars(decision).update(state)
+    return decision
+
+
+@dataclass(frozen=True, init=False)
+class _Delay(Decision):
     seconds: float
 
-    def __post_init__(self) -> None:
-        _check_delay(self.seconds)
+    def __init__(self, seconds: float | timedelta) -> None:
+        object.__setattr__(self, "seconds", _checked_delay(seconds))
 
 
-@dataclass(frozen=True, slots=True)
-class Snooze:
-    """Run the job again after this many seconds. The attempt doesn't count."""
-
-    seconds: float
-
-    def __post_init__(self) -> None:
-        _check_delay(self.seconds)
-
-
-@dataclass(frozen=True, slots=True)
-class Cancel:
-    """Cancel the job."""
-
+@dataclass(frozen=True)
+class _Reason(Decision):
     reason: str = ""
+
+
+class RetryAfter(_Delay):
+    """Run the job again after these seconds or this timedelta. The attempt counts."""
+
+
+class Snooze(_Delay):
+    """Run the job again after these seconds or this timedelta. The attempt doesn't count."""
+
+
+class Cancel(_Reason):
+    """Cancel the job."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +74,22 @@ class TerminalError(Exception):
 Outcome: TypeAlias = RetryAfter | Snooze | Cancel | WaitForCallback
 
 
+def decision_in(result: object) -> Decision | None:
+    """Return the decision that a handler has returned or raised, or None.
+
+    A `TaskGroup` wraps it in a group. Of several, the first counts, but none hides an error.
+    """
+    waiting, first = [result], None
+    while waiting:
+        if isinstance(part := waiting.pop(), ExceptionGroup):
+            waiting += part.exceptions
+        elif isinstance(part, Decision):
+            first = part
+        else:
+            return None
+    return first
+
+
 def checked_progress(percent: object, message: object) -> dict[str, Any]:
     """Return the progress as it is stored. One heartbeat saves the progress of all attempts, so the
     value must always be storable. A number outside of 0 to 100 isn't worth failing the job.
@@ -72,7 +104,14 @@ def checked_progress(percent: object, message: object) -> dict[str, Any]:
     return {"percent": percent, "message": shown}
 
 
-def _check_delay(seconds: float) -> None:
-    # This also rejects NaN.
-    if not 0.0 <= seconds <= DELAY_MAX_S:
+def _checked_delay(delay: float | timedelta) -> float:
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    try:
+        is_valid = 0.0 <= seconds <= DELAY_MAX_S  # false for NaN
+    except TypeError:
+        raise invalid_field(
+            "seconds", f"RetryAfter and Snooze take seconds or a timedelta, got {delay!r}"
+        ) from None
+    if not is_valid:
         raise invalid_field("seconds", f"must be between 0 and {DELAY_MAX_S:.0f}, got {seconds}")
+    return seconds

@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, partial
 from operator import itemgetter
 from typing import Any
 
 import orjson
+import pydantic
 from pydantic import BaseModel, TypeAdapter
 from pydantic.errors import PydanticUserError
 
 from awa.core import json
+from awa.core.arrival import Change, changes, has_text_keys, is_plain, named_changes, report
 from awa.core.errors import FieldProblem, ValidationError
+from awa.core.stable_types import check_of_class
 
 _WITHOUT_NEWLINE: Callable[[bytes], bytes] = itemgetter(slice(0, -1))
 _BEFORE_WORD = re.compile(r"(?<=[A-Z])(?=[A-Z][a-z])|(?<=[a-z0-9])(?=[A-Z])")
@@ -84,7 +87,55 @@ def encode_all(args_type: type[Any], many: Sequence[Any]) -> list[bytes]:
     return texts
 
 
-def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
+def warn_of_changes(
+    kind: str, many: Sequence[Any], texts: Sequence[bytes], handler_type: type[Any] | None
+) -> None:
+    """Warn about arguments that won't arrive as they are. `handler_type` is None if unknown."""
+    args_type = type(many[0])
+    if args_type is dict:
+        if is_plain(many):
+            return
+    elif handler_type in (None, args_type) and check_of_class(args_type)(many):
+        return
+    pairs = zip(many, texts, strict=True)
+    report(kind, (one for args, text in pairs for one in _changes(args, text, handler_type)))
+
+
+def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator[Change]:
+    is_mapping = isinstance(args, Mapping)
+    try:
+        read = decoder(handler_type or (dict if is_mapping else type(args)))(text)
+    except (PydanticUserError, NameError):  # only the worker may be able to resolve the types
+        return
+    except Exception as problem:  # also from the application's validators, which ran before
+        yield _unreadable(problem)
+        return
+    if is_mapping:
+        # JSON values are the stored form, which the handler's type converts on purpose.
+        given = {k: v for k, v in args.items() if not (is_plain([v]) and has_text_keys(v))}
+        if not isinstance(read, Mapping):
+            read = {name: getattr(read, name, value) for name, value in given.items()}
+        yield from named_changes(given, read)
+    elif handler_type is None or handler_type in type(args).__mro__:
+        yield from changes(args, read)
+    else:  # the handler has a type of its own for these fields
+        yield from _changes(_fields_of(args), text, handler_type)
+
+
+def _fields_of(args: Any) -> dict[str, Any]:
+    if isinstance(args, BaseModel):
+        return args.model_dump(by_alias=True)
+    return {one.name: getattr(args, one.name) for one in dataclasses.fields(args)}
+
+
+def _unreadable(problem: Exception) -> Change:
+    where = problem.errors()[0]["loc"][:1] if isinstance(problem, pydantic.ValidationError) else ()
+    remedy = "pass the annotated type, and use one alias for reading and writing"
+    return Change("".join(map(str, where)), "in a form that the worker can't read", remedy)
+
+
+@cache
+def decoder(args_type: Any) -> Callable[[bytes | str], Any]:
     """Return a function that parses JSON into `args_type`. It raises ValueError."""
     if issubclass(args_type, BaseModel):
         return args_type.model_validate_json

@@ -16,7 +16,8 @@ from awa.core import json
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
 from awa.core.options import JobOptions, Options, check_options
-from awa.core.payload import encode, encode_all, kind_of
+from awa.core.payload import encode, encode_all, kind_of, warn_of_changes
+from awa.core.signature import SHAPE_KEY, Shape
 from awa.core.task import Concurrency, Task, Tasks
 
 A = TypeVar("A")
@@ -44,19 +45,26 @@ class Draft(Generic[A]):
 class Call(Draft[dict[str, Any]]):
     """A checked call of a function task. Its task's defaults apply wherever it is inserted."""
 
-    __slots__ = ("json", "task")
+    __slots__ = ("json", "shape", "task")
 
     task: Task[Any]
     json: bytes
+    shape: Shape | None
 
     def __init__(
-        self, task: Task[Any], args: dict[str, Any], text: bytes, options: JobOptions
+        self,
+        task: Task[Any],
+        args: dict[str, Any],
+        text: bytes,
+        options: JobOptions,
+        shape: Shape | None,
     ) -> None:
         assign = object.__setattr__
         assign(self, "task", task)
         assign(self, "args", args)
         assign(self, "json", text)
         assign(self, "options", options)
+        assign(self, "shape", shape)
 
 
 class Draftable:
@@ -91,6 +99,7 @@ def prepare(args: object, options: Options, tasks: Tasks | None = None) -> NewJo
             return prepare(args.args, options, tasks)
     task: Task[Any] | None
     if isinstance(args, Call):
+        options = _with_shape(options, args)
         kind, task, text, args = args.task.kind, args.task, args.json, args.args
     else:
         kind = options.get("kind") or _kind_for(type(args), tasks)
@@ -99,6 +108,7 @@ def prepare(args: object, options: Options, tasks: Tasks | None = None) -> NewJo
             args, text = task.signature.encode(args)
         else:
             text = encode(args)
+            warn_of_changes(kind, [args], [text], _handler_type(task))
     if len(text) > ARGS_MAX_BYTES:
         raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(text)}")
     complete = complete_options(options, kind, task)
@@ -142,10 +152,15 @@ def prepare_alike(
     args_type, first = types.pop() if len(types) == 1 else object, jobs[0]
     try:
         if args_type is Call:
-            if any(job.task is not first.task or job.options != first.options for job in jobs):
+            if any(
+                job.task is not first.task
+                or job.options != first.options
+                or job.shape != first.shape
+                for job in jobs
+            ):
                 return None
             kind, task = first.task.kind, first.task
-            options = options | check_options(first.options)
+            options = _with_shape(options | check_options(first.options), first)
         else:
             kind = options.get("kind") or _kind_for(args_type, tasks)
             task = task_of(kind, tasks)
@@ -157,7 +172,21 @@ def prepare_alike(
         texts = [job.json for job in jobs] if args_type is Call else encode_all(args_type, jobs)
     except (ValidationError, orjson.JSONEncodeError):
         return None
-    return None if max(map(len, texts)) > ARGS_MAX_BYTES else (complete, texts)
+    if max(map(len, texts)) > ARGS_MAX_BYTES:
+        return None
+    if args_type is not Call:
+        warn_of_changes(kind, jobs, texts, _handler_type(task))
+    return complete, texts
+
+
+def _with_shape(options: Options, call: Call) -> Options:
+    if call.shape is None:
+        return options
+    return options | {"metadata": options.get("metadata", {}) | {SHAPE_KEY: call.shape}}
+
+
+def _handler_type(task: Task[Any] | None) -> type[Any] | None:
+    return None if task is None or task.signature is not None else task.args_type
 
 
 def complete_options(options: Options, kind: str | None, task: Task[Any] | None) -> Options:

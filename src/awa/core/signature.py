@@ -1,6 +1,7 @@
 """Convert the calls of a function to the arguments of jobs, and back.
 
-Arguments are stored by name, including defaults, so equal calls have equal unique keys.
+Arguments are stored by name, including defaults, so equal calls have equal unique keys. If a
+wrapper of the function can tell such calls apart, the job's metadata holds the shape of the call.
 """
 
 from __future__ import annotations
@@ -8,10 +9,8 @@ from __future__ import annotations
 import inspect
 import json
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import fields, is_dataclass
-from decimal import Decimal
 from functools import cached_property
 from inspect import Parameter
 from types import FrameType, SimpleNamespace, UnionType
@@ -21,6 +20,7 @@ from typing import (
     Final,
     NewType,
     NotRequired,
+    TypeAlias,
     Union,
     get_args,
     get_origin,
@@ -32,16 +32,26 @@ from pydantic.fields import FieldInfo
 from pydantic_core import from_json, to_json
 from typing_extensions import TypedDict
 
+from awa.core import arrival
+from awa.core.arrival import are_equal, is_plain
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job
 from awa.core.json import refuse_not_finite
 from awa.core.pydantic_errors import field_problems, unknown_field
+from awa.core.stable_types import Check, check_of
+from awa.core.wrappers import POSITIONAL, VARIADIC, layers, wrapping
 
+SHAPE_KEY: Final = "_awa_call"
+# How many arguments were `positional`, and which `keywords` were passed although they are optional.
+Shape: TypeAlias = dict[str, Any]
+
+_METHOD_HINT: Final = (
+    "make it a function without `self`, or register the method of an object: "
+    "client.task(mailer.send)"
+)
 _CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _SETS: Final = frozenset({set, frozenset})
-# Types as given and as read. JSON has strings for all of them, and the conversion changes values.
-_CONFUSED: Final = frozenset({(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)})
 _HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
 
 
@@ -51,10 +61,13 @@ class Signature:
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function = function
         self.name: str = getattr(function, "__name__", type(function).__name__)
-        self._all = inspect.signature(function)
+        self._wrapping = wrapping(function)
+        self._all = self._wrapping.signature
         self._by_name = all(one.kind in _NAMED for one in self._all.parameters.values())
-        self._globals = getattr(inspect.unwrap(function), "__globals__", {})
+        self._globals = getattr(layers(function)[-1], "__globals__", {})
         self._locals = _locals_of_caller(self._globals)
+        first = next(iter(self._all.parameters.values()), None)
+        self._has_self = first is not None and first.name == "self" and _is_untyped(first)
 
     def args_type(self) -> type[Any] | None:
         """Return `A` if the only parameter is an `awa.Job[A]`, and None for a function task.
@@ -69,7 +82,7 @@ class Signature:
                     hint="write `job: awa.Job[SendEmail]`, or `@client.task(SendEmail)`",
                 )
             case [only] if "Job[" in str(only.annotation):
-                hint = self._hints[only.name]
+                hint = self._hint_of(only)
                 if get_origin(hint) is Job and (inner := get_args(hint)[0]) is not Any:
                     found: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
                     return found
@@ -90,21 +103,45 @@ class Signature:
 
     def bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return the arguments of a call by name. Raises ValidationError."""
+        if self._has_self and args and args[0] is not None:
+            raise invalid_field(
+                "self",
+                f"would receive the first argument of {self.name}",
+                hint="remove it; for the running job, add a first parameter `job: awa.Job`",
+            )
         named = dict(zip(self._positional, args, strict=False), **kwargs)
         if self._by_name and len(named) == len(args) + len(kwargs):
-            return self._with_bytes(named) if self._bytes else named
+            return named
         try:
-            return self._with_bytes(self._stored.bind(*args, **kwargs).arguments)
+            return self._stored.bind_partial(*args, **kwargs).arguments
         except TypeError as problem:
             raise invalid_field("args", f"invalid call of {self.name}: {problem}") from None
 
-    def encode(self, given: Mapping[str, Any]) -> tuple[dict[str, Any], bytes]:
-        """Return the arguments as a worker will read them, and as JSON. Raises ValidationError."""
+    def shape(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Shape | None:
+        """Return what a worker needs besides the arguments to repeat a call, or None."""
+        if not self._wrapping.sees_shape:
+            return None
+        keywords = sorted(kwargs.keys() & self._defaults.keys())
+        shape = {"positional": min(len(args), len(self._positional)), "keywords": keywords}
+        return None if shape == self._usual_shape else shape
+
+    def encode(
+        self, given: Mapping[str, Any], *, is_call: bool = False
+    ) -> tuple[dict[str, Any], bytes]:
+        """Return the arguments as a worker will read them, and as JSON. Warns if they differ.
+
+        Text for `bytes` is UTF-8 in a call, and otherwise Base64, as it is stored. Raises
+        ValidationError.
+        """
         known = self._stored.parameters
         if not given.keys() <= known.keys():
             unknown = [unknown_field(name, known) for name in given if name not in known]
             raise invalid_fields(f"arguments of {self.name}", unknown)
-        return self._round_trip(self._adapter, {**self._defaults, **given})
+        reader = self._call_adapter if is_call else self._adapter
+        read, text, changes = self._round_trip(reader, self._adapter, {**self._defaults, **given})
+        if changes:
+            arrival.report(self.name, changes)
+        return read, text
 
     def decode(self, text: bytes | str) -> dict[str, Any]:
         """Return stored arguments, without those that the function doesn't have."""
@@ -113,6 +150,8 @@ class Signature:
     def call(self, job: Job[Any]) -> Any:
         """Call the function with the arguments of a job."""
         named = job.args | dict.fromkeys(self._jobs, job) if self._jobs else job.args
+        if self._wrapping.sees_shape:
+            return self._call_as_enqueued(named, job.metadata.get(SHAPE_KEY))
         if self._by_name:
             return self.function(**named)
         bound = self._all.bind_partial()
@@ -120,16 +159,46 @@ class Signature:
         bound.apply_defaults()
         return self.function(*bound.args, **bound.kwargs)
 
-    def _with_bytes(self, named: dict[str, Any]) -> dict[str, Any]:
-        """Encode text that is passed for `bytes`, which pydantic would decode as Base64."""
-        return named | {k: named[k].encode() for k in self._bytes if isinstance(named.get(k), str)}
+    def _call_as_enqueued(self, named: Mapping[str, Any], shape: object) -> Any:
+        """Pass by position and by keyword what the caller has, and leave out the defaults."""
+        match shape:  # any program can write metadata
+            case {"positional": int(count), "keywords": list(keywords)}:
+                pass
+            case _:
+                count, keywords = self._usual_shape["positional"], []
+        passed = {
+            name: value
+            for name, value in named.items()
+            if name in keywords
+            or name in self._positional[:count]
+            or not (name in self._defaults and are_equal(value, self._defaults[name]))
+        }
+        parameters = list(self._all.parameters.values())
+        rest = {one.kind: passed.pop(one.name, ()) for one in parameters if one.kind in VARIADIC}
+        surplus = rest.get(Parameter.VAR_POSITIONAL, ())
+        leading = [one for one in parameters if one.kind in POSITIONAL]
+        by_position = {*self._positional[:count], *self._wrapping.positional}
+        while leading and not surplus:
+            last = leading[-1]
+            if last.name in passed and (last.name in by_position or last.kind not in _NAMED):
+                break
+            leading.pop()
+        args = [
+            passed.pop(one.name, one.default)
+            for one in leading
+            if one.name in passed or one.default is not one.empty  # otherwise a wrapper adds it
+        ]
+        return self.function(*args, *surplus, **passed, **dict(rest.get(Parameter.VAR_KEYWORD, ())))
 
     def _round_trip(
-        self, adapter: pydantic.TypeAdapter[Any], given: dict[str, Any]
-    ) -> tuple[dict[str, Any], bytes]:
+        self,
+        reader: pydantic.TypeAdapter[Any],
+        adapter: pydantic.TypeAdapter[Any],
+        given: dict[str, Any],
+    ) -> tuple[dict[str, Any], bytes, list[arrival.Change]]:
         """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
         try:
-            values = adapter.validator.validate_python(given)
+            values = reader.validator.validate_python(given)
             text = adapter.serializer.to_json(
                 values, by_alias=True, round_trip=True, warnings=False
             )
@@ -147,26 +216,40 @@ class Signature:
                 f"{self.name} would receive asterisks instead of a pydantic secret",
                 hint="pass the name of the secret, and look it up in the task",
             )
-        if not _equal(values, read):
-            for loss, hint in _losses(values, read):
+        if are_equal(given, read) and (
+            is_plain(given.values()) or all(self._checks[k]([v]) for k, v in given.items())
+        ):
+            return read, text, []
+        if not are_equal(values, read):
+            for loss, hint in arrival.confusions(values, read):
                 raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
         if not _SETS.isdisjoint(map(type, values.values())):
             text = _with_sorted_sets(values, text)
-        return read, text
+        changes = list(arrival.named_changes(values, read))
+        for name, value in given.items():
+            if value is not values[name]:
+                changes += arrival.losses(value, values[name], name)
+        return read, text, changes
 
     @cached_property
     def _hints(self) -> dict[str, Any]:
-        written = {
-            name: _Unannotated if one.annotation is one.empty else one.annotation
-            for name, one in self._all.parameters.items()
-        }
+        """The types of the parameters, without those that only a wrapper can fill in."""
+        hints = {}
+        for name, one in self._all.parameters.items():
+            if name not in self._wrapping.supplied or one.kind in VARIADIC:
+                hints[name] = self._hint_of(one)
+                continue
+            with suppress(ValidationError):
+                if not _is_job(hint := self._hint_of(one)):
+                    self._adapter_for({name: hint})
+                hints[name] = hint
+        return hints
+
+    def _hint_of(self, parameter: Parameter) -> Any:
+        written = _Unannotated if parameter.annotation is parameter.empty else parameter.annotation
         try:
-            return get_type_hints(
-                SimpleNamespace(__annotations__=written),
-                self._globals,
-                self._locals,
-                include_extras=True,
-            )
+            holder = SimpleNamespace(__annotations__={"it": written})
+            return get_type_hints(holder, self._globals, self._locals, include_extras=True)["it"]
         except NameError as problem:
             raise invalid_field(
                 "args",
@@ -175,8 +258,8 @@ class Signature:
             ) from problem
 
     @cached_property
-    def _bytes(self) -> list[str]:
-        return [name for name, hint in self._hints.items() if hint in (bytes, bytes | None)]
+    def _checks(self) -> dict[str, Check]:
+        return {name: check_of(hint) for name, hint in self._hints.items()}
 
     @cached_property
     def _jobs(self) -> list[str]:
@@ -186,34 +269,54 @@ class Signature:
     @cached_property
     def _stored(self) -> inspect.Signature:
         """The signature of `enqueue`."""
-        others = [one for name, one in self._all.parameters.items() if name not in self._jobs]
-        return self._all.replace(parameters=others)
+        names = [name for name in self._hints if name not in self._jobs]
+        return self._all.replace(parameters=[self._all.parameters[name] for name in names])
 
     @cached_property
     def _positional(self) -> list[str]:
-        return [name for name, one in self._stored.parameters.items() if one.kind is _NAMED[0]]
+        return [name for name, one in self._stored.parameters.items() if one.kind in POSITIONAL]
+
+    @cached_property
+    def _usual_shape(self) -> Shape:
+        """The shape of a job without one: keywords, unless a wrapper expects a position."""
+        expected = self._wrapping.positional
+        places = [n for n, name in enumerate(self._positional, 1) if name in expected]
+        return {"positional": max(places, default=0), "keywords": []}
+
+    @cached_property
+    def _fields(self) -> dict[str, Any]:
+        return {
+            name: _field(one, self._hints[name], name in self._wrapping.supplied)
+            for name, one in self._stored.parameters.items()
+        }
 
     @cached_property
     def _adapter(self) -> pydantic.TypeAdapter[Any]:
-        return self._adapter_for(*self._stored.parameters.values())
+        return self._adapter_for(self._fields)
+
+    @cached_property
+    def _call_adapter(self) -> pydantic.TypeAdapter[Any]:
+        return self._adapter_for(self._fields, pydantic.ConfigDict())
 
     @cached_property
     def _defaults(self) -> dict[str, Any]:
-        """The defaults that can be stored. Python fills in the others, such as sentinels."""
+        """The defaults that arrive unchanged. Python fills in the others, such as sentinels."""
         defaults = {}
         for name, one in self._stored.parameters.items():
             if one.default is not one.empty:
                 with suppress(ValidationError):
-                    self._round_trip(self._adapter_for(one), {name: one.default})
-                    defaults[name] = one.default
+                    adapter = self._adapter_for({name: self._fields[name]})
+                    if not self._round_trip(adapter, adapter, {name: one.default})[2]:
+                        defaults[name] = one.default
         return defaults
 
-    def _adapter_for(self, *parameters: Parameter) -> pydantic.TypeAdapter[Any]:
-        types = {one.name: _field(one, self._hints[one.name]) for one in parameters}
+    def _adapter_for(
+        self, types: dict[str, Any], config: pydantic.ConfigDict = _CONFIG
+    ) -> pydantic.TypeAdapter[Any]:
         # Without NewType, pydantic accepts no configuration for writing a TypedDict.
         arguments = NewType("arguments", TypedDict("fields", types))  # type: ignore[misc]
         try:
-            adapter = pydantic.TypeAdapter(arguments, config=_CONFIG)
+            adapter = pydantic.TypeAdapter(arguments, config=config)
             adapter.rebuild(_types_namespace=self._locals)
         except (pydantic.PydanticUserError, NameError) as problem:
             reason = str(problem).partition(". ")[0].partition("\n")[0]
@@ -225,38 +328,25 @@ class Signature:
         return adapter
 
 
-def _equal(given: object, read: object) -> bool:
-    try:
-        return given == read
-    except (TypeError, ValueError, RuntimeError):  # arrays have no truth value
-        return False
+def refuse_method(function: Any) -> None:
+    """Raise ValidationError for a method that is still in its class body, without an object."""
+    name = getattr(function, "__qualname__", "")
+    owner = name.rpartition(".")[0]
+    if not isinstance(function, classmethod):
+        if not owner or owner.endswith(">"):
+            return
+        match list(wrapping(function).signature.parameters.values()):
+            case [Parameter(name="self" | "cls") as first, *_] if _is_untyped(first):
+                pass
+            case _:
+                return
+    raise invalid_field(
+        "handler", f"{name} is a method, and a job has no object to call it on", hint=_METHOD_HINT
+    )
 
 
-def _losses(given: Any, read: Any) -> Iterator[tuple[str, str]]:
-    """Yield what pydantic has changed without an error when it read the JSON, and a hint."""
-    name = type(given).__name__
-    pairs: list[tuple[object, object]] = []
-    if isinstance(read, pydantic.BaseModel) or is_dataclass(read):
-        if not isinstance(given, type(read)):
-            yield f"{type(read).__name__} instead of {name}", "add a Literal field to each class"
-        elif isinstance(read, pydantic.BaseModel):
-            for key, field in type(read).model_fields.items():
-                pair = getattr(given, key, None), getattr(read, key)
-                if key in read.model_fields_set:
-                    pairs.append(pair)
-                elif not (field.exclude or _equal(*pair)):
-                    yield f"the default of {name}.{key}", "use one alias for reading and writing"
-        else:
-            keys = [one.name for one in fields(read) if one.init]
-            pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
-    elif (type(given), type(read)) in _CONFUSED:
-        yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
-    elif isinstance(given, dict) and isinstance(read, dict):
-        pairs = [(given[key], read[key]) for key in given if key in read]
-    elif isinstance(given, list | tuple) and isinstance(read, list | tuple):
-        pairs = list(zip(given, read, strict=False))
-    for pair in pairs:
-        yield from _losses(*pair)
+def _is_untyped(parameter: Parameter) -> bool:
+    return parameter.annotation in (parameter.empty, Any, "Any", object, "object")
 
 
 def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
@@ -268,7 +358,7 @@ def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
     return to_json(stored)
 
 
-def _field(parameter: Parameter, hint: Any) -> Any:
+def _field(parameter: Parameter, hint: Any, is_supplied: bool) -> Any:
     if get_origin(hint) in (Union, UnionType):
         # The cache of `typing` takes `A | B` for `B | A`, but pydantic reads them differently.
         hint = Annotated[hint, repr(hint)]
@@ -276,7 +366,7 @@ def _field(parameter: Parameter, hint: Any) -> Any:
         return NotRequired[tuple[hint, ...]]
     if parameter.kind is Parameter.VAR_KEYWORD:
         return NotRequired[dict[str, hint]]
-    return hint if parameter.default is parameter.empty else NotRequired[hint]
+    return hint if parameter.default is parameter.empty and not is_supplied else NotRequired[hint]
 
 
 def _is_job(hint: Any) -> bool:

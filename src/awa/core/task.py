@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import partial
 from string import Formatter
 from typing import Any, ClassVar, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack
 from uuid import UUID
@@ -20,8 +21,10 @@ from awa.core.checks import (
 from awa.core.errors import Conflict, UnknownJobKind, invalid_field, nearest, suggestion
 from awa.core.job import Job
 from awa.core.options import Options, UniqueOpts, check_options
+from awa.core.origin import Origin
 from awa.core.payload import check_args_type, decoder, kind_of
 from awa.core.signature import Signature
+from awa.core.wrappers import layers
 
 # "tenant-{tenant}", filled with a job's arguments, or a function of them. None means no key.
 KeyOf: TypeAlias = "str | Callable[[Any], str | None]"
@@ -187,7 +190,7 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
     concurrency_limit: int | None
     """How many jobs with the same key run at once, 1 by default."""
     executor: Literal["process"] | None
-    """Run the handler in a process pool. It must be defined at the top level of a module."""
+    """Run the handler in a process pool. Importing a module must define it."""
     timeout: float | None
     """Seconds after which the handler's process is killed, or an async handler is cancelled."""
 
@@ -207,8 +210,14 @@ class Task(Generic[A]):
     defaults: Options = field(default_factory=dict)
     concurrency: Concurrency | None = None
     signature: Signature | None = None  # of a function task
-    in_process: bool = False
+    origin: Origin | None = None  # of a task that runs in the process pool
     timeout_s: float | None = None
+    is_wrapped: bool = False  # so a plain call may return a coroutine
+
+    @property
+    def in_process(self) -> bool:
+        """Whether the handler runs in the process pool."""
+        return self.origin is not None
 
     @property
     def function(self) -> Callable[..., Any]:
@@ -250,12 +259,13 @@ class Tasks:
             kind = kind_of(args_type) if signature is None else signature.name
         given: Any = {name: options.get(name) for name in _JobDefaults.__annotations__}
         defaults = check_options(given)
+        function = handler if signature is None else signature.function
         task: Task[Any] = Task(
             kind=check_kind(kind),
             args_type=args_type,
             handler=handler,
             queue=defaults.get("queue"),
-            is_async=is_async(handler if signature is None else signature.function),
+            is_async=is_async(function),
             decode=decoder(args_type) if signature is None else signature.decode,
             on_completed=_callable(options.get("on_completed"), "on_completed"),
             on_failed=_callable(options.get("on_failed"), "on_failed"),
@@ -264,8 +274,9 @@ class Tasks:
                 options.get("concurrency_key"), options.get("concurrency_limit")
             ),
             signature=signature,
-            in_process=options.get("executor") == "process",
+            origin=Origin(function, kind) if options.get("executor") == "process" else None,
             timeout_s=options.get("timeout"),
+            is_wrapped=signature is not None or len(layers(function)) > 1,
         )
         _check_execution(task, options.get("executor"))
         named = {kind: task} | {one: replace(task, kind=one) for one in _aliases(options)}
@@ -276,6 +287,8 @@ class Tasks:
                 hint='use another kind for one of them: task(…, kind="…")',
             )
         self._by_kind |= named
+        if task.origin is not None:
+            task.origin.register()
         if args_type is not dict:
             self._by_type.setdefault(args_type, task)
         return task
@@ -319,12 +332,6 @@ def _check_execution(task: Task[Any], executor: object) -> None:
     name = getattr(task.function, "__qualname__", "<unnamed>")
     if inspect.isgeneratorfunction(task.function) or inspect.isasyncgenfunction(task.function):
         raise invalid_field("handler", f"{name} contains `yield`, so calling it wouldn't run it")
-    if task.in_process and ("<" in name or inspect.ismethod(task.function)):
-        raise invalid_field(
-            "executor",
-            f"another process can't import {name}",
-            hint="define the function at the top level of a module",
-        )
     if task.timeout_s is None:
         return
     if type(task.timeout_s) not in (int, float) or not task.timeout_s > 0:
@@ -354,5 +361,7 @@ def _callable(ask: Any, field: str) -> Any:
 
 def is_async(handler: Callable[..., Any]) -> bool:
     """Return whether a function or a callable object is async."""
+    while isinstance(handler, partial):
+        handler = handler.func
     call = getattr(handler, "__call__", None)  # noqa: B004 - an object whose __call__ is async
     return inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(call)

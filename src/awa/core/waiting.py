@@ -1,6 +1,24 @@
 """Wait for an event with a time limit, and poll at growing intervals."""
 
 import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+# Called when this process begins or ceases to wait for a job. The process pool has to know that.
+observers: Final[list[Callable[[int, bool], None]]] = []
+
+
+@contextmanager
+def waiting_for(job_id: int) -> Iterator[None]:
+    """Declare that the caller waits for a job during the block."""
+    for observer in observers:
+        observer(job_id, True)
+    try:
+        yield
+    finally:
+        for observer in observers:
+            observer(job_id, False)
 
 
 async def wait(event: asyncio.Event, seconds: float | None) -> bool:

@@ -12,6 +12,7 @@ from awa.core.engine.change import check_job_id
 from awa.core.errors import NotFound, invalid_field
 from awa.core.job import Job, JobFailed
 from awa.core.states import JobState
+from awa.core.waiting import waiting_for
 from awa.jobs.waiting import Waiters
 from awa.toolkit.client import ClientBase
 
@@ -41,7 +42,8 @@ class ResultMethods(ClientBase):
         if timeout is not None and not (type(timeout) in (int, float) and timeout >= 0):
             raise invalid_field("timeout", f"expected 0 or more seconds, or None, got {timeout!r}")
         await self.open()
-        ended = await self._waiters.wait(job_id, timeout)
+        with waiting_for(job_id):
+            ended = await self._waiters.wait(job_id, timeout)
         if isinstance(job, Job) and _has_taken_id(ended, job):
             raise NotFound(
                 f"job {job_id} was lost, and another job has its id now",

@@ -22,6 +22,7 @@ from awa.core.engine.claim import ClaimedJob
 from awa.core.errors import Conflict
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.options import DEFAULTS, JOB_OPTIONS, JobOptions, check_options
+from awa.core.outcome import decision_in
 from awa.core.prepare import NewJob, prepare
 from awa.core.task import Task, Tasks
 
@@ -85,22 +86,27 @@ class Recording(Tasks):
     def _called(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         def handler(job: Job[Any]) -> Any:
             self.job = job
-            self.returned = self._kept(task.handler)(job)
-            return self.returned
+            self.returned = value = self._kept(task.handler)(job)
+            if task.is_wrapped and isinstance(value, Coroutine):
+                return self._result_of(value)
+            return value
 
         return handler
 
     def _awaited(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         async def handler(job: Job[Any]) -> Any:
             self.job = job
-            try:
-                self.returned = await cast("Awaitable[object]", task.handler(job))
-            except BaseException as problem:
-                self.exception = problem
-                raise
-            return self.returned
+            return await self._result_of(self._kept(task.handler)(job))
 
         return handler
+
+    async def _result_of(self, call: Awaitable[object]) -> object:
+        try:
+            self.returned = await call
+        except BaseException as problem:
+            self.returned, self.exception = None, problem
+            raise
+        return self.returned
 
     def _kept(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         def keep(argument: Any) -> Any:
@@ -127,6 +133,8 @@ async def attempted(
         return await run_attempt(attempt, recording, threads, me)
 
     ending, busy_s = await asyncio.create_task(run(), name="awa test attempt")
+    if (decision := decision_in(recording.exception)) is not None:
+        recording.returned, recording.exception = decision, None
     # Middleware may raise or catch errors. So do a timeout and the check of the result.
     if recording.middleware or (recording.job is not None and ending.exception is not None):
         recording.exception = ending.exception

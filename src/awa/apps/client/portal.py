@@ -7,8 +7,10 @@ import threading
 from collections.abc import Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, contextmanager
+from contextvars import copy_context
 from typing import Any, TypeVar
 
+from awa.core.caller import BLOCKED_CALLER, find_caller
 from awa.core.errors import Conflict
 
 T = TypeVar("T")
@@ -91,7 +93,9 @@ class Portal:
         except Conflict:
             work.close()
             raise
-        return asyncio.run_coroutine_threadsafe(work, loop)
+        context = copy_context()
+        context.run(BLOCKED_CALLER.set, find_caller())
+        return context.run(asyncio.run_coroutine_threadsafe, work, loop)
 
     def _check_caller(self) -> None:
         """Raise Conflict if the caller would wait forever."""

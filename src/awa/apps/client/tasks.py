@@ -32,7 +32,7 @@ from awa.core.job import Job
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
 from awa.core.payload import check_args_type
 from awa.core.prepare import Call, Draft, Draftable, at_position
-from awa.core.signature import Signature
+from awa.core.signature import Signature, refuse_method
 from awa.core.task import Handler, Middleware, Task, TaskOptions, is_async
 from awa.jobs.client import JobMethods, Transaction
 
@@ -63,6 +63,8 @@ class FunctionTask(Draftable, Generic[P, R]):
 
     def __init__(self, client: TaskMethods, task: Task[Any], signature: Signature) -> None:
         update_wrapper(self, signature.function)
+        for name in vars(self).keys() & vars(FunctionTask).keys() - {"__doc__", "__module__"}:
+            del vars(self)[name]  # the attributes of a callable object must not hide methods
         self.kind = task.kind
         self._client = client
         self._task = task
@@ -182,7 +184,8 @@ class FunctionTask(Draftable, Generic[P, R]):
 
     def _call(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: JobOptions) -> Call:
         signature = self._signature
-        return Call(self._task, *signature.encode(signature.bind(args, kwargs)), options)
+        values, text = signature.encode(signature.bind(args, kwargs), is_call=True)
+        return Call(self._task, values, text, options, signature.shape(args, kwargs))
 
     def _calls(self, calls: Iterable[object]) -> list[Call]:
         options = self._options_now()
@@ -191,7 +194,8 @@ class FunctionTask(Draftable, Generic[P, R]):
             for call in calls:
                 match call:
                     case Call():
-                        draft = Call(call.task, call.args, call.json, options | call.options)
+                        own = options | call.options
+                        draft = Call(call.task, call.args, call.json, own, call.shape)
                     case tuple():
                         draft = self._call(call, {}, options)
                     case Mapping():
@@ -294,7 +298,8 @@ class TaskMethods(JobMethods):
         With `args` (a dataclass, a pydantic model, a TypedDict or dict), or if its only parameter
         is a `job: awa.Job[SendEmail]`, the function handles jobs of `insert(SendEmail(…))` instead.
         """
-        if callable(args) and not isinstance(args, type) and get_origin(args) is None:
+        is_function = callable(args) or isinstance(args, classmethod)
+        if is_function and not isinstance(args, type) and get_origin(args) is None:
             return self.task(**options)(args)
         if args is not None:
             check_args_type(args)
@@ -303,6 +308,9 @@ class TaskMethods(JobMethods):
             args_type = args
             if isinstance(function, FunctionTask):  # decorated twice
                 function = function._task.function
+            if isinstance(function, staticmethod):
+                return staticmethod(register(function.__func__))
+            refuse_method(function)
             if args_type is None:
                 signature = Signature(function)
                 if (args_type := signature.args_type()) is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextvars import Token
 from functools import partial
 from threading import get_ident
@@ -36,7 +36,7 @@ from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, tex
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.json import bounded
 from awa.core.logs import Log
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
+from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback, decision_in
 from awa.core.pydantic_errors import field_problems
 from awa.core.task import Middleware, Task, Tasks
 
@@ -110,7 +110,20 @@ def _call(
         if task.timeout_s is not None:
             return _call_with_timeout(task, job)
         return task.handler(job)  # type: ignore[return-value]
-    return threads.run(partial(_run_in_thread, attempt, task.handler), job)
+    in_thread = threads.run(partial(_run_in_thread, attempt, task.handler), job)
+    return _continue_on_loop(attempt, in_thread) if task.is_wrapped else in_thread
+
+
+async def _continue_on_loop(attempt: Attempt, in_thread: Awaitable[object]) -> object:
+    """Await what a plain wrapper of an async function returns, as a direct caller would."""
+    result = await in_thread
+    if not isinstance(result, Coroutine):
+        return result
+    if attempt.why is not None:  # while it was in the thread, which can't be cancelled
+        result.close()
+        raise asyncio.CancelledError
+    attempt.thread_id, attempt.runner = None, asyncio.current_task()
+    return await result
 
 
 async def _call_with_timeout(task: Task[Any], job: Job[Any]) -> object:
@@ -156,6 +169,7 @@ def _unreadable(problem: BaseException) -> BaseException:
 
 def decide(result: object) -> AttemptResult:
     """Return how an attempt ended, from the result or error of its handler."""
+    result = decision_in(result) or result
     match result:
         case None:
             return COMPLETED

@@ -14,12 +14,11 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from functools import partial
 from multiprocessing import spawn
-from pkgutil import resolve_name
 from queue import SimpleQueue
 from typing import Any, Final, NamedTuple, Unpack
 from uuid import UUID
@@ -27,12 +26,13 @@ from uuid import UUID
 from awa.apps.worker.exceptions import REPORT, RemoteTraceback, stored_error, without_worker
 from awa.apps.worker.follow_ups import make_follow_up
 from awa.apps.worker.stacks import stack_of_thread
-from awa.core import json
+from awa.core import json, waiting
 from awa.core.callback import CallbackToken
 from awa.core.engine.results import encode_result
 from awa.core.errors import Conflict, text_of
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
+from awa.core.origin import Address
 from awa.core.outcome import Outcome, TerminalError, checked_progress
 from awa.core.prepare import Call, Draftable
 from awa.core.signature import Signature
@@ -49,7 +49,7 @@ class Source(NamedTuple):
     """Where a process finds the handler of a kind. `main` describes the script that defines it."""
 
     kind: str
-    name: str
+    address: Address
     is_function_task: bool
     main: dict[str, Any]
     setup: list[Callable[[], object]]
@@ -60,14 +60,14 @@ class Source(NamedTuple):
         cls, task: Task[Any], setup: list[Callable[[], object]], contexts: list[ProcessContext]
     ) -> Source:
         """Return the source of a task's function."""
-        module, script = task.function.__module__, sys.modules["__main__"]
+        assert task.origin is not None
+        address, script = task.origin.address(), sys.modules["__main__"]
         main: dict[str, Any] = {"sys_argv": sys.argv}
-        if module == "__main__" and script.__spec__ is not None:
+        if address.module() == "__main__" and script.__spec__ is not None:
             main["init_main_from_name"] = script.__spec__.name
-        elif module == "__main__":
+        elif address.module() == "__main__":
             main["init_main_from_path"] = script.__file__
-        name = f"{module}:{task.function.__qualname__}"
-        return cls(task.kind, name, task.signature is not None, main, setup, contexts)
+        return cls(task.kind, address, task.signature is not None, main, setup, contexts)
 
 
 class Reply(NamedTuple):
@@ -118,42 +118,25 @@ def refuse_while_importing() -> None:
         )
 
 
-def main(socket_fd: int) -> None:
-    """Serve the worker until it disconnects."""
-    _die_with_the_worker()
-    # systemd sends SIGTERM to all processes, but the worker decides when handlers stop.
-    signal.signal(signal.SIGTERM, lambda *_: None)
+def serve(socket_fd: int) -> None:
+    """Serve the worker until it disconnects. `process_keeper` calls this."""
     os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
     os.set_inheritable(socket_fd, False)
     link = _Link(socket.socket(fileno=socket_fd))
+    waiting.observers.append(link.report_wait)
+    os.register_at_fork(after_in_child=waiting.observers.clear)
     handlers: dict[str, Callable[[Job[Any]], Any]] = {}
     with asyncio.Runner() as runner:
         while (work := link.work.get()) is not None:
             try:
                 if isinstance(work, Source):
-                    handlers[work.kind], reply = _load(work, runner), Reply(None)
+                    handlers[work.kind], reply = _load(work, runner), Reply(os.getpid())
                 else:
                     reply = Reply(copy_context().run(handlers[work.kind], work))
             except BaseException as problem:
                 reply = pack_error(problem)
             sys.stdout.flush()
-            link.job = None
-            link.send("ended", reply)
-
-
-def _die_with_the_worker() -> None:
-    """Have Linux end this process group when the worker's end of stdin closes. Unlike a thread,
-    this works while a handler holds the GIL.
-    """
-    import fcntl
-
-    pipe = os.dup(0)
-    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    if sys.platform == "linux":
-        fcntl.fcntl(pipe, fcntl.F_SETOWN, -os.getpid())
-        fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
-    # A fork that kept the pipe would hide the end of this process from asyncio.
-    os.register_at_fork(after_in_child=lambda: os.dup2(0, pipe, inheritable=False))
+            link.end(reply)
 
 
 def _load(source: Source, runner: asyncio.Runner) -> Callable[[Job[Any]], Any]:
@@ -162,7 +145,7 @@ def _load(source: Source, runner: asyncio.Runner) -> Callable[[Job[Any]], Any]:
         spawn.prepare(source.main)
         for step in source.setup:
             step()
-        function: Callable[..., Any] = resolve_name(source.name)
+        function = source.address.find()
     finally:
         _importing.clear()
     handler = Signature(function).call if source.is_function_task else function
@@ -180,12 +163,16 @@ def _run(
         for context in contexts:
             stack.enter_context(context(job))
         value = handler(job)
-        if isinstance(value, Coroutine):  # before 3.12, asyncio.iscoroutine accepts generators
-            value = runner.run(value, context=copy_context())
-        if isinstance(value, BaseException):
+        if isinstance(value, Awaitable):
+            value = runner.run(_awaited(value), context=copy_context())
+        if isinstance(value, BaseException) and not isinstance(value, Outcome):
             raise value
     # Convert to JSON values here, so that an oversized result never reaches the worker.
     return value if isinstance(value, Outcome) else json.loads(encode_result(value))
+
+
+async def _awaited(value: Awaitable[object]) -> object:
+    return await value
 
 
 class _Link:
@@ -214,6 +201,12 @@ class _Link:
             self._send_progress()
             self._socket.sendall(frame(message))
 
+    def end(self, reply: Reply) -> None:
+        """Send the last message about a job, also if its threads are still running."""
+        with self._sending:
+            self.job = None
+            self.send("ended", reply)
+
     def report(self, progress: dict[str, Any]) -> None:
         """Send the progress now or soon. A tight loop must not flood the worker."""
         with self._sending:
@@ -222,6 +215,12 @@ class _Link:
                 self._send_progress()
             elif pending is None:
                 threading.Timer(SYNC_INTERVAL_S, self._send_progress).start()
+
+    def report_wait(self, job_id: int, begins: bool) -> None:
+        """Tell the pool that the handler begins or ceases to wait for another job."""
+        with self._sending:
+            if self.job is not None and self.job.id != job_id:
+                self.send("waits", job_id, begins)
 
     def _send_progress(self) -> None:
         with self._sending:

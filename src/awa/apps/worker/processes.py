@@ -9,16 +9,16 @@ import asyncio
 import inspect
 import os
 import pickle
-import signal
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 
 from awa.apps.worker import process_child as child
+from awa.apps.worker import process_keeper as keeper
 from awa.apps.worker.attempt import Attempt, StopReason
+from awa.apps.worker.process_turns import Turn, Turns
 from awa.apps.worker.stacks import Stack
 from awa.core.formatting import describe_exit
 from awa.core.job import JOB_COLUMNS, Job
@@ -27,10 +27,6 @@ from awa.core.task import Task, Tasks
 # Importing the application doesn't count towards a task's timeout.
 IMPORT_MAX_S: Final = 120.0
 EXIT_MAX_S: Final = 1.0
-_MAIN: Final = (
-    "import sys; sys.path[:] = sys.argv[2:]; "
-    "from awa.apps.worker.process_child import main; main(int(sys.argv[1]))"
-)
 
 
 class ProcessDied(Exception):
@@ -38,12 +34,12 @@ class ProcessDied(Exception):
 
 
 class Processes:
-    """Up to `size` processes, started when needed. 0 means one for each core."""
+    """Processes for `size` handlers that work at once, started when needed. 0 is one per core."""
 
     def __init__(self, tasks: Tasks, size: int) -> None:
         child.refuse_while_importing()
         self._tasks = tasks
-        self._room = asyncio.Semaphore(size or _cores())
+        self._turns = Turns(size or _cores())
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
 
@@ -53,7 +49,7 @@ class Processes:
 
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
         """Return or raise what the handler does. Cancelling the call kills its process."""
-        async with self._room:
+        async with self._turns.take(job.id) as turn:
             if job.should_stop():  # since it began to wait for a process
                 if attempt.why is None:
                     attempt.why, attempt.stopped_s = StopReason.SHUTDOWN, monotonic()
@@ -61,11 +57,14 @@ class Processes:
             process = await self._take()
             try:
                 await process.load(task, self._tasks)
-                reply = await process.run(attempt, task, job)
+                reply = await process.run(attempt, task, job, turn)
             except BaseException:
                 process.kill()
                 raise
-            self._idle.append(process)
+            if len(self._idle) < self._turns.size:
+                self._idle.append(process)
+            else:  # it was started while other handlers waited
+                process.disconnect()
         return child.unpack(reply)
 
     async def close(self, timeout_s: float) -> None:
@@ -93,7 +92,8 @@ class _Process:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
-        self.pid = process.pid
+        self.pid = process.pid  # the keeper's, until the process has reported its own
+        self._keeper = process
         self._reader = reader
         self._writer = writer
         self._loaded: set[str] = set()
@@ -107,8 +107,8 @@ class _Process:
             reader, writer = await asyncio.open_connection(sock=ours)
             try:
                 process = await asyncio.create_subprocess_exec(
-                    *(sys.executable, "-c", _MAIN, str(theirs.fileno()), *sys.path),
-                    stdin=asyncio.subprocess.PIPE,  # see `_die_with_the_worker`
+                    *(sys.executable, "-P", keeper.__file__, str(theirs.fileno()), *sys.path),
+                    stdin=asyncio.subprocess.PIPE,
                     pass_fds=(theirs.fileno(),),
                     start_new_session=True,
                 )
@@ -128,11 +128,14 @@ class _Process:
                 _, reply = await self._receive()
         except TimeoutError:
             raise TimeoutError(f"importing the handler took over {IMPORT_MAX_S:g} s") from None
-        child.unpack(reply)
+        self.pid = child.unpack(reply)
         self._loaded.add(task.kind)
 
-    async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> child.Reply:
+    async def run(
+        self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn
+    ) -> child.Reply:
         """Run the handler, and the methods that it calls on its job."""
+        self._tell_keeper(keeper.job_begins())
         self._send("run", {name: getattr(job, name) for name in JOB_COLUMNS})
         attempt.ask_for_stack = self._ask_for_stack
         passing_on = asyncio.create_task(self._pass_on_stop(job))
@@ -141,13 +144,18 @@ class _Process:
                 while True:
                     match await self._receive():
                         case "ended", child.Reply() as reply:
+                            self._tell_keeper(keeper.JOB_ENDS)
                             return reply
                         case "progress", progress:
                             attempt.report(progress)
                         case "follow_up", prepared:
                             attempt.add_follower(prepared)
+                        case "waits", job_id, begins:
+                            turn.note_wait(job_id, begins)
                         case "call", name, args, kwargs:
+                            turn.note_wait(job.id, name == "wait_for_callback")
                             self._send("reply", await _call(getattr(job, name), args, kwargs))
+                            turn.note_wait(job.id, False)
         except TimeoutError:
             raise TimeoutError(f"killed at its timeout of {task.timeout_s:g} s") from None
         finally:
@@ -164,9 +172,11 @@ class _Process:
 
     def kill(self) -> None:
         """Kill the process, and the programs that its handlers have started."""
-        if not self.exited.done():
-            with suppress(ProcessLookupError, PermissionError):  # the latter: zombies on macOS
-                os.killpg(self.pid, signal.SIGKILL)
+        self._tell_keeper(keeper.KILL)
+
+    def _tell_keeper(self, line: bytes) -> None:
+        if (pipe := self._keeper.stdin) is not None and not pipe.is_closing():
+            pipe.write(line + b"\n")
 
     async def _exit(self, process: asyncio.subprocess.Process) -> int:
         try:

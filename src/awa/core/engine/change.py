@@ -14,6 +14,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict, NotFound, UniqueConflict
 from awa.core.job import Job, job_from_row
+from awa.core.waiting import waiting_for
 
 
 class Waiting(NamedTuple):
@@ -134,7 +135,8 @@ async def read_job(conn: Connection, job_id: int) -> Row | None:
 
 async def get_job(conn: Connection, job_id: int) -> Job[Any]:
     """Return the job with this id. Raises NotFound."""
-    row = await read_job(conn, check_job_id(job_id))
+    with waiting_for(check_job_id(job_id)):  # the caller may be polling
+        row = await read_job(conn, job_id)
     if row is None:
         raise no_job(job_id)
     return job_from_row(row)

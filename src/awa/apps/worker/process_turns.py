@@ -1,0 +1,61 @@
+"""Decide which jobs of the process pool may work.
+
+A handler that waits for another job doesn't count towards the size of the pool, because that job
+may need a process too. Awaited jobs go first, so that few processes are started just to wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+
+class Turn:
+    """A job that has or wants a process."""
+
+    def __init__(self, job_id: int, on_wait: Callable[[], None]) -> None:
+        self.job_id = job_id
+        self.begun = asyncio.Event()
+        self.awaited: Counter[int] = Counter()
+        self._on_wait = on_wait
+
+    def note_wait(self, job_id: int, begins: bool) -> None:
+        """Record that the handler begins or ceases to wait for a job."""
+        if begins:
+            self.awaited[job_id] += 1
+            self._on_wait()
+        else:
+            self.awaited -= Counter([job_id])
+
+
+class Turns:
+    """Lets `size` jobs work at once. One that has waited continues even if that makes more."""
+
+    def __init__(self, size: int) -> None:
+        self.size = size
+        self._queued: list[Turn] = []
+        self._begun: set[Turn] = set()
+
+    @asynccontextmanager
+    async def take(self, job_id: int) -> AsyncIterator[Turn]:
+        """Wait for the turn of a job, which lasts until the end of the block."""
+        turn = Turn(job_id, self._admit)
+        self._queued.append(turn)
+        try:
+            self._admit()
+            await turn.begun.wait()
+            yield turn
+        finally:
+            (self._begun if turn.begun.is_set() else self._queued).remove(turn)
+            self._admit()
+
+    def _admit(self) -> None:
+        while self._queued and sum(not one.awaited for one in self._begun) < self.size:
+            awaited = {job_id for one in self._begun for job_id in one.awaited}
+            urgent = (one for one in self._queued if one.job_id in awaited)
+            turn = next(urgent, self._queued[0])
+            self._queued.remove(turn)
+            self._begun.add(turn)
+            turn.begun.set()

@@ -1,0 +1,255 @@
+"""Find the arguments that would reach a handler with another value than the caller has passed.
+
+Most arguments are plain JSON values, which `is_plain` recognises quickly. Others are compared with
+what a worker will read. Warnings name types and parameters, but no values, which may be secret.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from gc import get_referents
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+import orjson
+from pydantic import BaseModel
+
+from awa.core.caller import warn
+
+PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict})
+_SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
+# Types as given and as read. JSON has strings for all of them, and the conversion changes values.
+_CONFUSED: Final = frozenset({(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)})
+_DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
+
+_ANNOTATE: Final = "annotate it with its type, or pass JSON values"
+
+
+class ArgumentWarning(UserWarning):
+    """An argument will reach the handler with another value than it was enqueued with."""
+
+
+class Change(NamedTuple):
+    """What arrives at a place such as `order.lines[…]`, and how to avoid it."""
+
+    place: str
+    what: str
+    remedy: str
+
+
+def report(owner: str, changes: Iterable[Change]) -> None:
+    """Warn the caller once about each of these changes."""
+    for place, what, remedy in dict.fromkeys(changes):
+        subject = f"argument {place.lstrip('.')}" if place else "the arguments"
+        warn(ArgumentWarning(f"{subject} of {owner} will arrive {what}; {remedy}"))
+
+
+def is_plain(values: Iterable[object]) -> bool:
+    """Return whether the values consist of JSON's own types. Numbers as keys go unnoticed."""
+    level = list(values)
+    for _ in range(_DEPTH_MAX_LEVELS):
+        if not PLAIN.issuperset(map(type, level)):
+            return False
+        # The items of all lists and dicts, without a loop in Python.
+        if not (level := get_referents(*level)):
+            return True
+    return False
+
+
+def has_text_keys(value: object) -> bool:
+    """Return whether a plain value certainly has only text keys."""
+    try:
+        orjson.dumps(value)
+    except orjson.JSONEncodeError:
+        return False
+    return True
+
+
+def are_equal(given: object, read: object) -> bool:
+    """Compare two values, of which one may be an array without a truth value."""
+    try:
+        return bool(given == read)
+    except (TypeError, ValueError, RuntimeError):
+        return False
+
+
+def follows_rules(moment: datetime | time) -> bool:
+    """Return whether the time zone of a value is more than a fixed offset."""
+    return moment.tzinfo is not None and moment.tzinfo.utcoffset(None) is None
+
+
+def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
+    """Yield the changes that are too grave for a warning, each with a hint."""
+    name = type(given).__name__
+    pairs: list[tuple[object, object]] = []
+    if isinstance(read, BaseModel) or dataclasses.is_dataclass(read):
+        if not isinstance(given, type(read)):
+            yield f"{type(read).__name__} instead of {name}", "add a Literal field to each class"
+        elif isinstance(read, BaseModel):
+            for key, field in type(read).model_fields.items():
+                pair = getattr(given, key, None), getattr(read, key)
+                if key in read.model_fields_set:
+                    pairs.append(pair)
+                elif not (field.exclude or are_equal(*pair)):
+                    yield f"the default of {name}.{key}", "use one alias for reading and writing"
+        else:
+            keys = [one.name for one in dataclasses.fields(read) if one.init]
+            pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
+    elif (type(given), type(read)) in _CONFUSED:
+        yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
+    elif isinstance(given, dict) and isinstance(read, dict):
+        pairs = [(given[key], read[key]) for key in given if key in read]
+    elif isinstance(given, list | tuple) and isinstance(read, list | tuple):
+        pairs = list(zip(given, read, strict=False))
+    for pair in pairs:
+        yield from confusions(*pair)
+
+
+def changes(given: Any, read: Any, place: str = "") -> Iterator[Change]:
+    """Yield the differences in type or value between an argument and what is read back."""
+    kind: Any = type(given)
+    if kind is not type(read):
+        if not (kind is int and type(read) is float and given == read):
+            yield _other_type(given, read, place)
+    elif kind in _SCALARS:
+        if given != read:
+            yield _other_value(place)
+    elif isinstance(given, datetime | time) and follows_rules(given):
+        remedy = "pass the time in UTC and the name of the zone separately"
+        yield Change(place, "with a fixed offset instead of its time zone", remedy)
+    elif (names := _compared_fields(kind)) is not None:
+        yield from _in_fields(given, read, names, place)
+    elif isinstance(given, Mapping | list | tuple | deque | set | frozenset):
+        yield from _in_collection(given, read, place)
+    elif _is_different(given, read):
+        yield _other_value(place)
+
+
+def _in_fields(given: Any, read: Any, names: Iterable[str], place: str) -> Iterator[Change]:
+    for name in names:
+        one, other = getattr(given, name, None), getattr(read, name, None)
+        if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
+            yield from changes(one, other, f"{place}.{name}")
+    if isinstance(given, BaseModel) and given.__pydantic_extra__:
+        yield from named_changes(given.__pydantic_extra__, read.__pydantic_extra__, place)
+
+
+def named_changes(
+    given: Mapping[str, Any], read: Mapping[str, Any], place: str = ""
+) -> Iterator[Change]:
+    """Yield the changes of arguments that are given by name."""
+    for name, value in given.items():
+        if name in read:
+            yield from changes(value, read[name], f"{place}.{name}")
+        else:
+            yield _other_value(f"{place}.{name}")
+
+
+def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
+    if is_plain([given]) and given == read and is_plain([read]):
+        return
+    if len(given) != len(read):
+        yield Change(place, "without some of its items", _ANNOTATE)
+        return
+    if isinstance(given, Mapping):
+        if given.keys() != read.keys() or set(map(type, given)) != set(map(type, read)):
+            remedy = "use text keys, or annotate their type, as in dict[int, str]"
+            yield Change(place, "with its keys as text", remedy)
+        elif any(isinstance(key, datetime) for key in given):
+            yield from changes(list(given), list(read), place)
+        given, read = given.values(), read.values()
+    elif isinstance(given, set | frozenset):
+        same = {item: item for item in read}
+        read = [same.get(item, next(iter(same))) for item in given]
+    inside = f"{place}[…]"
+    for one, other in zip(given, read, strict=True):
+        if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
+            yield from changes(one, other, inside)
+
+
+def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
+    """Yield what is lost when a value is converted to its annotated type.
+
+    The conversion itself, such as that of "7" to 7, is what the annotation asks for.
+    """
+    if given is converted:
+        return
+    if isinstance(converted, Iterator):
+        if not isinstance(given, Iterator):
+            yield Change(place, "as an iterator that can be read once", "annotate it as a list")
+    elif isinstance(given, Mapping):
+        yield from _losses_of_mapping(given, converted, place)
+    elif isinstance(given, list | tuple | deque) and hasattr(converted, "__len__"):
+        if len(converted) < len(given):
+            yield Change(place, "without its duplicates", "pass a set, or annotate it as a list")
+        elif isinstance(converted, list | tuple | deque):
+            for one, other in zip(given, converted, strict=False):
+                yield from losses(one, other, f"{place}[…]")
+    elif _has_lost_detail(given, converted):
+        yield _other_type(given, converted, place)
+
+
+def _has_lost_detail(given: object, converted: object) -> bool:
+    if isinstance(given, datetime):
+        return not isinstance(converted, datetime)
+    return isinstance(given, int | Decimal) and type(converted) is float and given != converted
+
+
+def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
+    if isinstance(converted, BaseModel):
+        count = len(converted.model_fields_set)
+        is_complete = len(given) <= count or bool(
+            converted.__pydantic_decorators__.model_validators
+        )
+        converted = vars(converted)
+    elif (names := _compared_fields(converted.__class__)) is not None:
+        is_complete = given.keys() <= converted.__dataclass_fields__.keys()
+        converted = {name: getattr(converted, name, None) for name in names}
+    elif isinstance(converted, Mapping):
+        is_complete = len(given) <= len(converted)
+    else:
+        return
+    if not is_complete:
+        yield Change(place, "without some of its keys", "add them to its type, or remove them")
+    for key, value in given.items():
+        if key in converted:
+            yield from losses(value, converted[key], f"{place}[…]")
+
+
+@cache
+def _compared_fields(kind: Any) -> tuple[str, ...] | None:
+    """Return the fields of a model or dataclass, without those that it declares unimportant."""
+    if issubclass(kind, BaseModel):
+        return tuple(name for name, one in kind.model_fields.items() if not one.exclude)
+    if dataclasses.is_dataclass(kind):
+        return tuple(one.name for one in dataclasses.fields(kind) if one.init or one.compare)
+    return None
+
+
+def _is_different(given: Any, read: Any) -> bool:
+    """Return whether two objects of one class differ, as far as the class can tell."""
+    kind: Any = type(given)
+    if kind.__eq__ is object.__eq__ and not isinstance(given, Enum):
+        return False
+    try:
+        return bool(given != read)
+    except (TypeError, ValueError, RuntimeError):  # arrays have no truth value
+        return False
+
+
+def _other_type(given: object, read: object, place: str) -> Change:
+    name, other = type(given).__name__, type(read).__name__
+    is_general = type(read) in PLAIN or isinstance(given, type(read))
+    remedy = _ANNOTATE if is_general else f"pass it as {other}, or annotate it as {name} only"
+    return Change(place, f"as {other} instead of {name}", remedy)
+
+
+def _other_value(place: str) -> Change:
+    remedy = "use a field that is stored in full, and that reading it again doesn't change"
+    return Change(place, "with another value", remedy)

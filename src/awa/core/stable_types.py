@@ -1,0 +1,160 @@
+"""Recognise values that certainly arrive unchanged, from their annotation and their types.
+
+Comparing each value with what is read back would make `insert_many` several times slower. These
+checks take one field of all jobs at once, mostly without a loop in Python. If one doesn't succeed,
+`arrival` compares the values.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Sequence
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from itertools import chain
+from operator import attrgetter
+from types import NoneType, UnionType
+from typing import Any, Final, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+from pydantic import BaseModel
+from pydantic.fields import FieldInfo
+
+from awa.core.arrival import PLAIN, follows_rules, has_text_keys, is_plain
+
+Check: TypeAlias = Callable[[Sequence[Any]], bool]
+
+_EXACT: Final = (str, int, bool, bytes, UUID, Decimal, date, timedelta)
+_HARMLESS_CONFIG: Final = frozenset({"frozen", "extra", "title", "validate_assignment"})
+_DECORATORS: Final = (
+    "validators",
+    "root_validators",
+    "field_validators",
+    "model_validators",
+    "field_serializers",
+    "model_serializers",
+    "computed_fields",
+)
+
+
+@cache
+def check_of_class(args_type: Any) -> Check:
+    """Return the check for the objects of a dataclass or model."""
+    return check_of(args_type)
+
+
+def check_of(hint: Any, outer: tuple[Any, ...] = ()) -> Check:
+    """Return a function that is true if values with this annotation arrive unchanged."""
+    origin, inner = get_origin(hint), get_args(hint)
+    if origin is list and inner:
+        return _collections(list, check_of(inner[0], outer))
+    if origin is dict and inner[:1] == (str,):
+        return _collections(dict, check_of(inner[1], outer))
+    if _is_plain_type(hint):
+        return _of_types(hint) if hint in _EXACT else _is_json
+    if origin in (Union, UnionType) and len(inner) == 2 and NoneType in inner:
+        present = check_of(inner[inner[0] is NoneType], outer)
+        return lambda values: present([one for one in values if one is not None])
+    if origin is not None or not isinstance(hint, type) or hint in outer:
+        return _uncertain
+    return _check_of_objects(hint, outer)
+
+
+def _check_of_objects(kind: type[Any], outer: tuple[Any, ...]) -> Check:
+    is_exact = _of_types(kind)
+    if kind is datetime:
+        return lambda values: is_exact(values) and all(map(_has_fixed_offset, values))
+    if kind in _EXACT or (issubclass(kind, Enum) and is_plain(one.value for one in kind)):
+        return is_exact
+    if (hints := _hints_of(kind)) is None:
+        return _uncertain
+    columns = [(attrgetter(name), check_of(hint, (*outer, kind))) for name, hint in hints.items()]
+
+    def check(values: Sequence[Any]) -> bool:
+        if not is_exact(values):
+            return False
+        for value_of, is_stable in columns:  # noqa: SIM110 - faster than a generator
+            if not is_stable(list(map(value_of, values))):
+                return False
+        return True
+
+    return check
+
+
+def _uncertain(values: Sequence[Any]) -> bool:
+    return not values
+
+
+def _is_json(values: Sequence[Any]) -> bool:
+    return is_plain(values) and has_text_keys(values)
+
+
+def _of_types(kind: type[Any]) -> Check:
+    allowed = frozenset({kind})
+    return lambda values: allowed.issuperset(map(type, values))
+
+
+def _collections(kind: type[Any], items: Check) -> Check:
+    is_exact, are_texts = _of_types(kind), _of_types(str)
+
+    def check(values: Sequence[Any]) -> bool:
+        if not is_exact(values):
+            return False
+        members = list(chain.from_iterable(values))
+        if kind is list:
+            return items(members)
+        return are_texts(members) and items(list(chain.from_iterable(map(dict.values, values))))
+
+    return check
+
+
+def _has_fixed_offset(moment: datetime) -> bool:
+    if moment.tzinfo is UTC or (offset := moment.utcoffset()) is None:
+        return True
+    return not follows_rules(moment) and offset.total_seconds() % 60 == 0
+
+
+def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
+    """Return the types of the fields, or None if the class has a say in how they are stored."""
+    if issubclass(kind, BaseModel):
+        if (
+            kind.model_config.keys() - _HARMLESS_CONFIG
+            or kind.model_config.get("extra") == "allow"
+            or kind.__pydantic_post_init__
+            or kind.__pydantic_custom_init__
+            or any(getattr(kind.__pydantic_decorators__, name) for name in _DECORATORS)
+            or not all(map(_is_stored_as_it_is, kind.model_fields.values()))
+        ):
+            return None
+        return {name: one.annotation for name, one in kind.model_fields.items()}
+    if not dataclasses.is_dataclass(kind) or any(
+        hasattr(kind, name)
+        for name in ("__post_init__", "__pydantic_validator__", "__pydantic_config__")
+    ):
+        return None
+    declared = dataclasses.fields(kind)
+    if any(not one.init or one.name.startswith("_") for one in declared):  # orjson omits the latter
+        return None
+    try:
+        hints = get_type_hints(kind, include_extras=True)
+    except (NameError, AttributeError, TypeError):  # only a worker has to resolve them
+        return None
+    return {one.name: hints[one.name] for one in declared}
+
+
+def _is_stored_as_it_is(field: FieldInfo) -> bool:
+    """Constraints such as `Field(gt=0)` only reject values."""
+    only_constraints = all(type(one).__module__ == "annotated_types" for one in field.metadata)
+    return only_constraints and not (field.validation_alias or field.serialization_alias)
+
+
+def _is_plain_type(hint: Any) -> bool:
+    origin = get_origin(hint)
+    if origin in (list, dict, Union, UnionType):
+        keys = get_args(hint)[:1] if origin is dict else ()
+        return keys in ((), (str,), (Any,)) and all(map(_is_plain_type, get_args(hint)))
+    if origin is Literal:
+        return is_plain(get_args(hint))
+    return hint is Any or (isinstance(hint, type) and hint in PLAIN)

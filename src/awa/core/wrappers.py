@@ -1,0 +1,226 @@
+"""Look through the decorators, partials and callable objects around a task's function.
+
+`functools.wraps` makes a wrapper report the parameters of the function inside it, even if it
+supplies some of them itself. Only its source code shows what it does with a call.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache, partial
+from inspect import Parameter, Signature
+from textwrap import dedent
+from types import CodeType, FunctionType, MethodType
+from typing import Any, Final
+
+LAYERS_MAX: Final = 100
+POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+
+
+def signature_of(function: Callable[..., Any], **options: Any) -> Signature:
+    """Return a signature, also if its annotations name something that isn't defined yet."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        options["annotation_format"] = Format.FORWARDREF
+    return inspect.signature(function, **options)
+
+
+def layers(function: Any) -> list[Any]:
+    """Return a callable and those that it wraps, the outermost first."""
+    found = [function]
+    while len(found) < LAYERS_MAX and (inner := _inside(found[-1])) is not None:
+        found.append(inner)
+    return found
+
+
+def _inside(layer: Any) -> Any:
+    if isinstance(layer, MethodType):
+        return layer.__func__
+    if isinstance(layer, partial):
+        return layer.func
+    return getattr(layer, "__wrapped__", None) or _call_method(layer)
+
+
+def _call_method(layer: object) -> MethodType | None:
+    call = inspect.getattr_static(type(layer), "__call__", None)
+    return MethodType(call, layer) if type(call) is FunctionType else None
+
+
+@dataclass(slots=True)
+class Wrapping:
+    """What the wrappers of a function do with the arguments of a call."""
+
+    signature: Signature
+    """The parameters that a caller of the outermost wrapper can pass."""
+    sees_shape: bool = False
+    """Whether it can matter which arguments are positional, and which are left out."""
+    positional: set[str] = field(default_factory=set)
+    """The parameters that a wrapper expects by position."""
+    supplied: set[str] = field(default_factory=set)
+    """The parameters that a wrapper may fill in."""
+
+
+def wrapping(function: Callable[..., Any]) -> Wrapping:
+    """Return what the wrappers of a function do. Without any, it has only its signature."""
+    *outer, innermost = layers(function)
+    found = Wrapping(signature_of(innermost))
+    for layer in reversed(outer):
+        if isinstance(layer, MethodType):
+            found.signature = signature_of(MethodType(_stand_in(found.signature), layer.__self__))
+        elif isinstance(layer, partial):
+            applied = partial(_stand_in(found.signature), *layer.args, **layer.keywords)
+            found.signature = signature_of(applied)
+            found.supplied |= layer.keywords.keys()
+        else:
+            if hasattr(layer, "__wrapped__"):
+                _add_wrapper(found, layer)
+            if isinstance(declared := getattr(layer, "__signature__", None), Signature):
+                found.signature = declared
+    return found
+
+
+def _stand_in(signature: Signature) -> Callable[..., None]:
+    def function() -> None: ...
+
+    function.__signature__ = signature  # type: ignore[attr-defined]
+    return function
+
+
+def _add_wrapper(found: Wrapping, layer: Any) -> None:
+    wrapper = layer if type(layer) is FunctionType else _call_method(layer)
+    if wrapper is None:  # written in C, like that of `functools.cache`
+        found.sees_shape = True
+        return
+    own, inner = signature_of(wrapper, follow_wrapped=False), found.signature
+    kinds = [one.kind for one in own.parameters.values()]
+    if set(kinds).isdisjoint(VARIADIC):
+        if all(one.kind not in VARIADIC for one in inner.parameters.values()):
+            found.signature = _annotated_like(own, inner)
+        return
+    use = _use_of_arguments(wrapper.__code__)
+    found.sees_shape |= tuple(kinds) != VARIADIC or not use.only_passes_on
+    found.supplied |= inner.parameters.keys() if use.adds_unnamed else use.keywords
+    named = _positional(own)
+    leading = [count for callee, count in use.leading if _is_wrapped(layer, callee)]
+    with suppress(ValueError):  # a default would precede a required parameter
+        found.signature = _seen_outside(inner, own, min(leading, default=len(named)))
+    outside = _positional(found.signature)
+    if Parameter.VAR_KEYWORD not in kinds:
+        found.positional.update(outside)
+    elif use.indexed or named != outside[: len(named)]:
+        found.positional.update(outside[: len(named) + use.indexed])
+
+
+def _positional(signature: Signature) -> list[str]:
+    return [name for name, one in signature.parameters.items() if one.kind in POSITIONAL]
+
+
+def _annotated_like(own: Signature, inner: Signature) -> Signature:
+    """Return the parameters of a wrapper that names them all, with the types of the function."""
+    known = dict(inner.parameters)
+    if len(own.parameters) == len(known):
+        known = dict(zip(own.parameters, known.values(), strict=True)) | known
+    parameters = [
+        one.replace(
+            annotation=like.annotation,
+            default=like.default if one.default is one.empty else one.default,
+        )
+        for name, one in own.parameters.items()
+        for like in [known.get(name, one)]
+    ]
+    try:
+        return own.replace(parameters=parameters)
+    except ValueError:  # a default would precede a required parameter
+        return inner
+
+
+def _seen_outside(inner: Signature, own: Signature, leading: int) -> Signature:
+    """Return the parameters of a wrapper that passes `leading` arguments before its `*args`."""
+    named = _positional(own)
+    surplus = leading - len(named)
+    filled = [name for name in _positional(inner) if name not in named][: max(surplus, 0)]
+    extra = [one for name, one in own.parameters.items() if name not in inner.parameters]
+    parameters = [
+        *[one for one in extra if one.kind in POSITIONAL][: max(-surplus, 0)],
+        *[one for name, one in inner.parameters.items() if name not in filled],
+    ]
+    if all(one.kind is not one.VAR_KEYWORD for one in parameters):
+        parameters += [one for one in extra if one.kind is one.KEYWORD_ONLY]
+    return inner.replace(parameters=parameters)
+
+
+def _is_wrapped(layer: Any, callee: str) -> bool:
+    """Return whether an expression in a wrapper names the function that it wraps."""
+    if type(layer) is not FunctionType:
+        return getattr(layer, callee.removeprefix("self."), None) is layer.__wrapped__
+    cells = dict(zip(layer.__code__.co_freevars, layer.__closure__ or (), strict=True))
+    return callee in cells and cells[callee].cell_contents is vars(layer)["__wrapped__"]
+
+
+@dataclass(slots=True)
+class _Use:
+    """What the code of a wrapper does with its `*args` and `**kwargs`."""
+
+    only_passes_on: bool = False
+    indexed: int = 0  # how many of `args` it reads by position
+    keywords: set[str] = field(default_factory=set)  # those that it adds
+    adds_unnamed: bool = False
+    # For each `callee(a, b, *args)`, the callee and the number of arguments before `*args`.
+    leading: list[tuple[str, int]] = field(default_factory=list)
+
+    def add_keyword(self, key: ast.expr) -> None:
+        if isinstance(key, ast.Constant):
+            self.keywords.add(str(key.value))
+        else:
+            self.adds_unnamed = True
+
+    def add_call(self, call: ast.Call, args: str | None, kwargs: str | None) -> None:
+        written = [ast.unparse(one) for one in (*call.args, *call.keywords)]
+        if f"*{args}" not in written and f"**{kwargs}" not in written:
+            return
+        self.keywords.update(one.arg for one in call.keywords if one.arg)
+        self.adds_unnamed |= any(one[:2] == "**" and one[2:] != kwargs for one in written)
+        if f"*{args}" in written:
+            count = written.index(f"*{args}")
+            self.leading.append((ast.unparse(call.func), count))
+            self.adds_unnamed |= count + 1 < len(call.args)
+
+
+@cache
+def _use_of_arguments(code: CodeType) -> _Use:
+    """Read the source of a wrapper. Without it, assume that the wrapper may do anything."""
+    try:
+        tree = ast.parse(dedent(inspect.getsource(code))).body[0]
+    except (OSError, SyntaxError):
+        return _Use(adds_unnamed=True)
+    if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef):
+        return _Use(adds_unnamed=True)
+    args, kwargs = (one.arg if one else None for one in (tree.args.vararg, tree.args.kwarg))
+    use, mentions, callees = _Use(), 0, []
+    for node in ast.walk(tree):
+        match node:
+            case ast.Name(name, context) if name in (args, kwargs):
+                mentions += 1
+                use.adds_unnamed |= isinstance(context, ast.Store)
+            case ast.Subscript(ast.Name(name), ast.Constant(int(index))) if name == args:
+                use.indexed = max(use.indexed, index + 1)
+            case ast.Assign([ast.Tuple(targets)], ast.Name(name)) if name == args:
+                use.indexed = max(use.indexed, sum(isinstance(one, ast.Name) for one in targets))
+            case ast.Subscript(ast.Name(name), key, ast.Store()) if name == kwargs:
+                use.add_keyword(key)
+            case ast.Call(ast.Attribute(ast.Name(name), "setdefault" | "update")) if name == kwargs:
+                use.keywords.update(one.arg for one in node.keywords if one.arg)
+                use.add_keyword(node.args[0] if node.args else ast.Constant(None))
+            case ast.Call(callee):
+                use.add_call(node, args, kwargs)
+                if ast.unparse(node) == f"{ast.unparse(callee)}(*{args}, **{kwargs})":
+                    callees.append(ast.unparse(callee))
+    use.only_passes_on = len(set(callees)) == 1 and mentions == 2 * len(callees)
+    return use
