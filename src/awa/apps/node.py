@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from time import monotonic
-from typing import Any
+from typing import Any, Final
 from uuid import UUID
 
 from awa.apps.client.client import RunMethods
@@ -14,6 +14,7 @@ from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import RESTART_S, Worker, end_tasks
 from awa.core.db.migrate import check_schema
+from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.task import Tasks
@@ -21,6 +22,9 @@ from awa.core.waiting import wait
 from awa.cron import declarations
 
 log = Log("awa.node")
+
+# How long a shutdown may spend on putting the schedules of the remaining workers in force.
+HAND_OVER_MAX_S: Final = 1.0
 
 
 class Node:
@@ -72,7 +76,11 @@ class Node:
                 self._declared[:] = await declarations.declare(conn, app, schedules)
         await self.worker.start()
         if self._declared:
-            await self._use_schedules()
+            try:
+                await self._update_schedules(lambda conn: declarations.joined(conn, self._declared))
+            except BaseException:  # a start that is cancelled must leave no worker behind
+                await self.worker.shutdown(0.0)
+                raise
         if "maintenance" in self.roles:
             self._maintenance = asyncio.create_task(self._maintain(), name="awa maintenance")
 
@@ -82,21 +90,21 @@ class Node:
         returned = await self.worker.shutdown(timeout_s)
         if self._maintenance is not None:
             await end_tasks([self._maintenance], self.worker.end_s - monotonic())
+        if self._declared:  # the leader may be of an older release, which doesn't do this
+            updating = asyncio.create_task(self._update_schedules(declarations.follow_workers))
+            await end_tasks([updating], min(HAND_OVER_MAX_S, self.worker.end_s - monotonic()))
         return returned
 
     def hurry(self) -> None:
         """End the time that a shutdown gives to running handlers."""
         self.worker.hurry()
 
-    async def _use_schedules(self) -> None:
+    async def _update_schedules(self, update: Callable[[Connection], Awaitable[object]]) -> None:
         try:
             async with self._client.connection() as conn:
-                await declarations.joined(conn, self._declared)
+                await update(conn)
         except AwaError as problem:
             log.warning("changed schedules take effect at the leader's next check: %s", problem)
-        except BaseException:  # a start that is cancelled must leave no worker behind
-            await self.worker.shutdown(0.0)
-            raise
 
     def _identity(self) -> UUID:
         return self.worker.runtime_id
