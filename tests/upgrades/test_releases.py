@@ -65,7 +65,7 @@ async def test_filled_database_of_a_release_opens_whole(
     async with await connect(url) as conn:
         await conn.execute("CREATE VIEW public.report AS SELECT id FROM awa.jobs")
         await conn.execute("UPDATE awa.runtimes SET heartbeat_at = now() - interval '1 hour'")
-        await conn.execute("UPDATE awa.leases SET expires_at = now()")
+        await conn.execute("DELETE FROM awa.leases")
         before = await contents(conn)
         assert len({job["state"] for job in before["jobs"]}) == 8
         assert await tables_read_by_migrations(url) == []

@@ -8,6 +8,7 @@ SELECT set_config('lock_timeout', %(wait_ms)s::int::text, true)
 SELECT set_config('awa.locks', ARRAY(
     SELECT c.relname FROM pg_class c
      WHERE c.relnamespace = 'awa'::regnamespace AND c.relname <> 'schema_migrations'
+       AND pg_has_role(c.relowner, 'USAGE')
        AND (c.relkind = 'v' OR c.relkind IN ('r', 'p')
             AND coalesce(c.relname = ANY (%(tables)s::text[]), NOT c.relispartition))
      ORDER BY c.relkind DESC, c.relname)::text, true)
