@@ -20,6 +20,7 @@ from awa.batch.drift import PlanDrifted
 from awa.batch.operation import OperationState
 from awa.batch.plan import PlanExpired
 from awa.core import deprecated as _deprecated
+from awa.core.arrival import ArgumentWarning
 from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
 from awa.core.errors import (
     AwaError,
@@ -52,6 +53,7 @@ FollowUp = Draft
 _deprecated.add_draft_fields(Draft)
 
 __all__ = [
+    "ArgumentWarning",
     "AsyncClient",
     "AwaError",
     "CallNext",
