@@ -80,7 +80,7 @@ def with_ignored_arguments(create_app: Callable[P, T]) -> Callable[P, T]:
 
 def add_draft_fields(draft: type[Any]) -> None:
     """Make Draft accept its options by position, and offer them as attributes."""
-    initialise = draft.__init__
+    initialise = inspect.unwrap(draft.__init__)  # the package may be reloaded
 
     @wraps(initialise)
     def by_position(self: Any, args: Any, *values: Any, **options: Any) -> None:

@@ -23,10 +23,11 @@ _FORMAT_1: Final = {
     LANES: "cab68e5a8925279bcd825c5f7cc9c9d6492fe66cf5a47fe428b8bdb128646895",
     CANONICAL: "285d8bf4be9493c9cb6a776080f77a892a5f943846cd91a58baada60c41deaa9",
 }
+_INDEX_STATEMENT: Final = r"(?m)^\w+ INDEX .*?;"
 _BLOCKING: Final = {
     "0005_roles_and_replicas": r"IF to_regclass\('awa.lane_claims'\).*?END IF;",
-    "0008_console": r"CREATE INDEX .*?;",
-    LAST_BLOCKING: r"(DROP|CREATE) INDEX .*?;",
+    "0008_console": _INDEX_STATEMENT,
+    LAST_BLOCKING: _INDEX_STATEMENT,
 }
 
 
