@@ -9,6 +9,7 @@ heartbeat leaves out are stranded, and the leader rescues them.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from datetime import datetime
 from time import monotonic
 from typing import Any, Final, NamedTuple
@@ -81,6 +82,13 @@ class Heartbeat:
                 self._soon.set()
             else:
                 self._retry.succeeded()
+
+    async def close(self, timeout_s: float) -> None:
+        """Hand back the jobs of claims without a response. If that fails, they are rescued."""
+        if self._worker.ledger.unanswered_since is not None:
+            with suppress(AwaError, TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await self.settle_unanswered(self._worker.ledger)
 
     async def beat(self) -> None:
         """Send one heartbeat. Raises AwaError if the database can't be reached."""

@@ -9,14 +9,14 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from importlib.metadata import PackageNotFoundError, version
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 from uuid import UUID, uuid4
 
 from awa.apps.worker.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.callbacks import CallbackClient
 from awa.apps.worker.cancellation import cancelled_in, drop, read_control, stop
+from awa.apps.worker.exceptions import only_exceptions
 from awa.apps.worker.execution import past_deadline
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.heartbeat import Heartbeat
@@ -32,7 +32,6 @@ from awa.apps.worker.pending_follow_ups import (
 )
 from awa.apps.worker.processes import Processes
 from awa.apps.worker.queue_loop import QueueLoop
-from awa.apps.worker.services import RESTART_S, end_tasks, kept_alive
 from awa.apps.worker.slots import SharedSlots
 from awa.apps.worker.status import WorkerStatus
 from awa.apps.worker.threads import Threads
@@ -47,11 +46,11 @@ from awa.core.logs import Log, enable_loggers
 from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
 
-__all__ = ["FINAL_REPORT_S", "RESTART_S", "Worker", "end_tasks"]
-
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
 # after the default timeout.
 FINAL_REPORT_S: Final = 2.0
+RESTART_S: Final = 1.0
+CANCEL_AGAIN_S: Final = 0.2
 # Connections for simultaneous claims, and for the finisher, the heartbeat and progress reports.
 CLAIM_CONNECTIONS: Final = 8
 CONNECTIONS_BESIDE: Final = 3
@@ -201,7 +200,7 @@ class Worker:
             self.hooks.close()
             # Leave time to unregister.
             await end_tasks(self._calling_hooks, self.end_s - FINAL_REPORT_S / 2 - monotonic())
-        await self._hand_back_unanswered()
+        await self.heartbeat.close((self.end_s - monotonic()) / 2)
         self.watchdog.stop()
         await self._unregister(self.runtime_id, self.end_s - monotonic())
         await end_tasks([*self._beating, *self._services], 0.0)
@@ -283,7 +282,7 @@ class Worker:
                 runtime_id,
                 self.roles,
                 queues,
-                _version(),
+                runtimes.installed_version(),
                 app=app,
                 schedules=schedules,
                 on_failed=on_failed,
@@ -320,13 +319,6 @@ class Worker:
             await asyncio.gather(*joining)
         for attempt in running:
             self.finisher.end(attempt, RETURNED, 0.0)
-
-    async def _hand_back_unanswered(self) -> None:
-        """Hand back the jobs of claims without a response. If that fails, they are rescued."""
-        if self.ledger.unanswered_since is not None:
-            with contextlib.suppress(AwaError, TimeoutError):
-                async with asyncio.timeout((self.end_s - monotonic()) / 2):
-                    await self.heartbeat.settle_unanswered(self.ledger)
 
     async def _unregister(self, runtime_id: UUID, timeout_s: float) -> None:
         """Unregister. If that fails, a rescue ends the runtime later."""
@@ -373,13 +365,32 @@ class Worker:
             if task.cancelled() and not self.stopping and tasks is not self._services:
                 task.get_loop().call_later(RESTART_S, restart)
 
-        tasks.append(asyncio.create_task(kept_alive(name, run), name=f"awa {name}"))
+        tasks.append(asyncio.create_task(_kept_alive(name, run), name=f"awa {name}"))
         tasks[-1].add_done_callback(ended)
 
 
-def _version() -> str:
-    """Return the installed version, or "" for a source tree that isn't installed."""
-    try:
-        return version("awa-jobs")
-    except PackageNotFoundError:
-        return ""
+async def _kept_alive(name: str, run: Callable[[], Awaitable[None]]) -> None:
+    """Run until it returns. After an unexpected error, log it and start again."""
+    while True:
+        try:
+            with only_exceptions():
+                await run()
+            return
+        except Exception:
+            log.exception("%s failed unexpectedly, restarting in %g s", name, RESTART_S)
+            await asyncio.sleep(RESTART_S)
+
+
+async def end_tasks(tasks: Sequence[asyncio.Task[Any]], timeout_s: float) -> None:
+    """Wait for tasks to end, then cancel them.
+
+    Cancel repeatedly if necessary: the pool ignores a cancellation that arrives together with the
+    connection that it waited for.
+    """
+    late = set(tasks)
+    if late:
+        _, late = await asyncio.wait(late, timeout=max(timeout_s, 0.0))
+    while late:
+        for task in late:
+            task.cancel()
+        _, late = await asyncio.wait(late, timeout=CANCEL_AGAIN_S)

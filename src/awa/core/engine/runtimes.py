@@ -4,6 +4,7 @@ import os
 import socket
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from importlib.metadata import PackageNotFoundError, version
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
@@ -141,6 +142,14 @@ async def register(
     )
     assert isinstance(found, datetime)
     return found
+
+
+def installed_version() -> str:
+    """Return the installed version, or "" for a source tree that isn't installed."""
+    try:
+        return version("awa-jobs")
+    except PackageNotFoundError:
+        return ""
 
 
 async def heartbeat(
