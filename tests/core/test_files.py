@@ -211,6 +211,14 @@ def test_context_may_be_a_pipe_and_unknown_keys_are_named_once(monkeypatch, capl
     assert caplog.text.count("did you mean 'databases'?") == 1
 
 
+def test_empty_file_of_tokens_or_settings_is_named(save, monkeypatch, caplog):
+    path = save("# to do\n")
+    monkeypatch.setenv("AWA_CONTEXT", path)
+    assert not config.read_context()
+    assert not tokens_from_environment({"AWA_API_TOKENS_FILE": path})
+    assert caplog.text.count(path) == 2
+
+
 def test_digest_in_capitals_is_not_taken_for_the_token(save):
     path = save(f"ada:admin:SHA256:{hash_token(TOKEN).hex().upper()}")
     assert tokens_from_environment({"AWA_API_TOKENS_FILE": path}).find(TOKEN).actor.name == "ada"

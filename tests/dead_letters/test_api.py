@@ -47,6 +47,7 @@ async def test_dead_letter_can_be_retried_in_another_queue(
 ) -> None:
     path = f"/api/dlq/{letters[0]}/retry"
     response = (await api.post(path, json={"queue": "quarantine", "priority": 4})).json()
+    assert "quarantine" in response.pop("warnings")[0]
     assert response == {"id": letters[0], "state": "available", "queue": "quarantine"}
     error = error_of(await api.post(path), 409, "conflict")
     assert error["details"] == {"state": "available"}
@@ -59,11 +60,9 @@ async def test_dead_letters_of_one_cause_can_be_retried_and_others_purged(
 ) -> None:
     causes = (await api.get("/api/dlq/depth")).json()["causes"]
     chosen = {"fingerprint": causes[0]["fingerprint"], "to_queue": "again"}
-    assert (await api.post("/api/dlq/retry", json=chosen)).json() == {
-        "jobs": 3,
-        "more": False,
-        "kept": 0,
-    }
+    retried = (await api.post("/api/dlq/retry", json=chosen)).json()
+    assert "again" in retried.pop("warnings")[0]
+    assert retried == {"jobs": 3, "more": False, "kept": 0}
     monkeypatch.setattr(dead_letters_api, "WORK_MAX_S", -1.0)
     purged = (await api.post("/api/dlq/purge", json={"all": True})).json()
     assert purged == {"jobs": 0, "more": True}
@@ -86,6 +85,7 @@ async def test_request_for_all_dead_letters_must_be_explicit(
 
 async def test_dead_letters_can_be_enabled_by_queue(api: httpx.AsyncClient) -> None:
     on = (await api.put("/api/dlq/queues/a%2Fb")).json()
+    assert "new" in on.pop("warnings")[0]
     assert on == {"queue": "a/b", "dlq_enabled": True}
     assert (await api.delete("/api/dlq/queues/a%2Fb")).json()["dlq_enabled"] is False
 

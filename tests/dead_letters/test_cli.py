@@ -33,7 +33,9 @@ def letters(database_url: str) -> Callable[[str, int], None]:
 
 
 def test_dead_letters_can_be_enabled_by_queue(awa: Awa) -> None:
-    assert awa("--json", "dlq", "keep", "mail").document == {"queue": "mail", "dlq_enabled": True}
+    on = awa("--json", "dlq", "keep", "mail").document
+    assert "new" in on.pop("warnings")[0]
+    assert on == {"queue": "mail", "dlq_enabled": True}
     off = awa("--json", "dlq", "keep", "mail", "--off")
     assert off.document == {"queue": "mail", "dlq_enabled": False}
 

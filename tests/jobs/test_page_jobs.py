@@ -86,7 +86,7 @@ async def test_all_matches_become_an_operation_on_the_search(console: Visitor) -
 
 
 async def test_empty_selection_is_reported(console: Visitor) -> None:
-    back = await console.get("/jobs/change", q="queue:email", status=303)
+    back = await console.get("/jobs/change", q="tag:email", status=303)
     assert (await console.get(back.location)).one(class_="notice").text
     # The notice appears only once.
     assert list((await console.get(back.location)).all(class_="notice")) == []

@@ -127,7 +127,7 @@ def with_known_names(given: Mapping[str, Any], known: Collection[str]) -> dict[s
 
     Other keys stay as they are. Raises ValidationError if two keys mean the same.
     """
-    if all(key in known for key in given):
+    if all(map(known.__contains__, given)):
         return dict(given)
     names = {_letters(name): name for name in known}
     typed: dict[str, str] = {}

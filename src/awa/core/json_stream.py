@@ -15,6 +15,8 @@ from awa.core.files import BLOCK_BYTES, MARK, File
 from awa.core.json import STRICT, Unfaithful
 
 _BLANK: Final = re.compile(rf"[\s{MARK}\x1a]*")  # DOS programs end a file with Ctrl-Z
+_NEXT_IN_FILE: Final = re.compile(r"\s*(?=\{)")
+_NEXT_IN_ARRAY: Final = re.compile(r"\s*,\s*(?=\{)")
 # An error this close to the end of the text that was read may come from a value that is cut off.
 _CUT_MAX_CHARS: Final = 16
 _GROWTH: Final = 8
@@ -41,6 +43,8 @@ def objects_of(
                     raise reader.error(f'expected "}}", because "{wrapper}" must be the only key')
             else:
                 yield reader.line, reader.next_object()
+                if not has_arrays:
+                    yield from reader.following(_NEXT_IN_FILE)
             reader.skip(",")
 
 
@@ -84,8 +88,21 @@ class _Reader:
             if not self.next_char():
                 raise self.error('not JSON: the file ends before the "]" of its array')
             yield self.line, self.next_object()
+            yield from self.following(_NEXT_IN_ARRAY)
             if not self.skip(",") and self.next_char() not in ("]", ""):
                 raise self.error('not JSON: expected "," or "]" after an item of the array')
+
+    def following(self, separator: re.Pattern[str]) -> Iterator[tuple[int, dict[str, Any]]]:
+        """Yield the next objects quickly, and leave anything unusual to `next_object`."""
+        text = self._text
+        while self._left() <= 2 * BLOCK_BYTES and (found := separator.match(text, self._at)):
+            try:
+                value, end = STRICT.raw_decode(text, found.end())
+            except (ValueError, RecursionError):
+                return
+            line = self.line + found[0].count("\n")
+            self._advance(end)
+            yield line, value
 
     def next_object(self) -> dict[str, Any]:
         if self.next_char() != "{":
@@ -96,13 +113,7 @@ class _Reader:
                 self._read_whole_value()
                 found = STRICT.raw_decode(self._text, self._at)
         except json.JSONDecodeError as error:
-            line = self.line + self._text.count("\n", self._at, error.pos)
-            where = "" if line == self.line else f" in line {line}"
-            if not self._has_more and not self._text[error.pos :].strip():
-                raise self.error("not JSON: the file ends inside this object") from None
-            near = self._text[max(self._at, error.pos - 20) : error.pos].strip()[-20:]
-            reason = error.msg.removesuffix(" at").removesuffix(" starting")
-            raise self.error(f"not JSON: {reason}{where} after {near!r}") from None
+            raise self._syntax_error(error) from None
         except Unfaithful as error:
             raise self._file.error(f"it has a {error}", line=self.line) from None
         except ValueError:
@@ -114,6 +125,15 @@ class _Reader:
         value: dict[str, Any] = found[0]
         self._advance(found[1])
         return value
+
+    def _syntax_error(self, error: json.JSONDecodeError) -> ValidationError:
+        if not self._has_more and not self._text[error.pos :].strip():
+            return self.error("not JSON: the file ends inside this object")
+        lines = self._text.count("\n", self._at, error.pos)
+        where = f"line {self.line + lines}, column {error.colno}"
+        if not lines:
+            where = f"character {error.pos - self._at + 1} of the object"
+        return self.error(f"not JSON: {error.msg.removesuffix(' at')} at {where}")
 
     def _read_whole_value(self) -> None:
         while (found := self._decode(_SKIMMER)) is None and self._left() <= self._max_chars:

@@ -132,7 +132,8 @@ async def depth(request: Request, queue: Text = None) -> Response:
     async with reading(request) as conn:
         queues = [row for row in await service.depth(conn) if queue in (None, row["queue"])]
         causes = await service.groups(conn, queue=queue)
-    return with_etag(request, {"queues": queues, "causes": causes})
+        warnings = await remarks.about(conn, DeadLetterFilter(queue).for_jobs())
+    return with_etag(request, remarks.added({"queues": queues, "causes": causes}, warnings))
 
 
 @router.put(

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Request, Response
 from awa.core import formatting
 from awa.core.checks import check_queue
 from awa.core.options import check_run_at
+from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
@@ -58,12 +59,14 @@ async def letters(
             conn, chosen, limit=page_rows(request), cursor=cursor
         )
         total = await service.count(conn, chosen)
+        warnings = [] if total else await remarks.about(conn, chosen.for_jobs())
     return render(
         request,
         "dead_letters/dead_letters_list.html",
         rows=rows,
         chosen=chosen,
         total=total,
+        warnings=warnings,
         cursor=cursor,
         next_cursor=next_cursor,
     )

@@ -60,6 +60,7 @@ async def test_submit_and_get_return_the_same_document(api: httpx.AsyncClient) -
     found = await submitted(api)
     response = await api.get(f"/api/batch-ops/{found['id']}")
     assert response.status_code == 200
+    assert "escalations" in found.pop("warnings")[0]
     assert response.json() == found
 
 

@@ -1,5 +1,7 @@
 """Remarks about queues, kinds and ids that don't exist, in every interface."""
 
+from contextlib import nullcontext
+
 import pytest
 
 import awa as package
@@ -85,6 +87,7 @@ async def test_api_suggests_the_queue(api, job):
     for method, path, body in [
         ("GET", "/api/jobs?queue=mial", None),
         ("GET", "/api/dlq?queue=mial", None),
+        ("GET", "/api/dlq/depth?queue=mial", None),
         ("POST", "/api/batch-ops/preview", move),
         ("POST", "/api/batch-ops", move),
         ("POST", "/api/dlq/purge", {"queue": "mial"}),
@@ -112,6 +115,28 @@ async def test_client_logs_the_suggestion(database_url, job, caplog):
             caplog.clear()
             await call()
             assert caplog.text.count(MEANT) == 1
+
+
+async def test_slow_search_claims_less_and_keeps_the_transaction(conn, job, connect, monkeypatch):
+    monkeypatch.setattr("awa.core.db.reading.QUERY_MAX_MS", 50)
+    blocker = await connect()
+    async with blocker.transaction(), conn.transaction():
+        await blocker.execute("LOCK TABLE awa.finished_jobs")
+        (remark,) = await remarks.about(conn, {"ids": [job, 777]})
+        assert "too long" in remark
+        assert await (await conn.execute("SHOW statement_timeout")).fetchone() == ("0",)
+
+
+async def test_fleet_needs_a_filter_name_once_and_the_target_everywhere(
+    conn, job, empty_database_url
+):
+    async with package.AsyncClient(empty_database_url) as other:
+        await other.migrate()
+        databases = {"eu": lambda: nullcontext(conn), "us": other.connection}
+        assert await remarks.about(databases, {"queue": "mail", "kind": "send", "ids": [job]}) == []
+        target, queue = await remarks.about(databases, {"queue": "mial"}, {"queue": "mail"})
+    assert target.startswith("us: ")
+    assert MEANT in queue
 
 
 async def test_console_suggests_the_queue(console, job):

@@ -97,6 +97,8 @@ def _parsed(path: Path, text: str) -> dict[str, Any]:
     except (ValueError, RecursionError) as error:
         hint = 'expected database_url = "postgresql://…", or a table [databases]'
         raise _file(path).error(f"it is not TOML: {error}", hint=hint) from None
+    if not context:
+        Log(NAME).warning("there are no settings in the context file %s", path)
     for key in context:
         if key not in _CONTEXT_KEYS:
             name = repr(key) if _NAME.fullmatch(key) else "a key"

@@ -6,7 +6,7 @@ Files are added in one transaction. An invalid job is reported with its line, an
 import inspect
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from datetime import datetime
 from functools import partial
@@ -126,23 +126,31 @@ def enqueue(
         )
     else:
         with closing(CheckedJobs()) as jobs:
-            _read(Output(as_json=options_of(context).as_json), file, defaults, jobs)
-            work = partial(_enqueue_all, jobs=jobs, count=jobs.count, times=times)
+            began = time.monotonic()
+            empty = _read(Output(as_json=options_of(context).as_json), file, defaults, jobs)
+            read_s = time.monotonic() - began
+            work = partial(
+                _enqueue_all, jobs=jobs, count=jobs.count, times=times, empty=empty, read_s=read_s
+            )
             run(context, work, JobMethods, Scope.CHOSEN)
 
 
-def _read(out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs) -> None:
-    """Read and check all files."""
+def _read(out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs) -> list[str]:
+    """Read and check all files. Returns a warning for each empty one."""
+    warnings = []
     try:
         with progress(out, "Reading", None, "jobs") as bar:
-            for chunk in chunks(
-                job for path in paths for job in jobs_of(File(path, "file"), defaults)
-            ):
-                jobs.add(chunk)
-                bar.at(jobs.count)
+            for file in (File(path, "file") for path in paths):
+                before = jobs.count
+                for chunk in chunks(jobs_of(file, defaults)):
+                    jobs.add(chunk)
+                    bar.at(jobs.count)
+                if jobs.count == before:
+                    warnings.append(f"There are no jobs in {file.name}.")
             bar.at(jobs.count, total=jobs.count)
     except KeyboardInterrupt:
         raise Interrupted(_INTERRUPTED) from None
+    return warnings
 
 
 def _check(options: JobOptions) -> None:
@@ -195,13 +203,21 @@ async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
 
 
 async def _enqueue_all(
-    session: Session[JobMethods], jobs: Iterable[NewJob], count: int, times: int
+    session: Session[JobMethods],
+    jobs: Iterable[NewJob],
+    count: int,
+    times: int,
+    *,
+    empty: Sequence[str] = (),
+    read_s: float = 0.0,
 ) -> None:
-    """Add all jobs in one transaction, in parts, to limit memory."""
+    """Add all jobs in one transaction, in parts, to limit memory. `empty` are the warnings from
+    reading them, and `read_s` is how long that took.
+    """
     session.if_interrupted = _INTERRUPTED
-    began = time.monotonic()
+    began = time.monotonic() - read_s
     states: Counter[str] = Counter()
-    typos, warnings = _Typos(), [] if count else ["The input has no jobs."]
+    typos, warnings = _Typos(), list(empty)
     with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
         async with session.client.connection() as conn, conn.transaction():
             for chunk in chunks(chain.from_iterable(repeat(jobs, times))):

@@ -3,6 +3,7 @@
 import pickle
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import starmap
 from tempfile import SpooledTemporaryFile
 from typing import Any, Final, cast
 
@@ -93,7 +94,9 @@ class CheckedJobs:
     def add(self, chunk: list[NewJob]) -> None:
         """Keep more jobs."""
         try:
-            self._sizes.append(self._store.write(zlib.compress(pickle.dumps(chunk), 1)))
+            self._sizes.append(
+                self._store.write(zlib.compress(pickle.dumps(list(map(tuple, chunk))), 1))
+            )
         except OSError as error:
             raise AwaError(
                 f"can't keep the jobs in a temporary file: {error.strerror}; nothing was enqueued",
@@ -104,7 +107,7 @@ class CheckedJobs:
     def __iter__(self) -> Iterator[NewJob]:
         self._store.seek(0)
         for size in self._sizes:
-            yield from pickle.loads(zlib.decompress(self._store.read(size)))
+            yield from starmap(NewJob, pickle.loads(zlib.decompress(self._store.read(size))))
 
     def close(self) -> None:
         """Delete the temporary file."""

@@ -25,7 +25,7 @@ from pathlib import Path
 
 from awa.core.errors import FieldProblem, Unauthorized, ValidationError
 from awa.core.files import File
-from awa.core.logs import warn_if_exposed
+from awa.core.logs import NAME, Log, warn_if_exposed
 
 TOKEN_MIN_CHARS = 16
 TOKEN_MAX_CHARS = 1_000
@@ -143,7 +143,10 @@ def _read_file(path: str) -> TokenTable:
     name = f"{path} (AWA_API_TOKENS_FILE)" if is_path else "AWA_API_TOKENS_FILE"
     text = File(path, "AWA_API_TOKENS_FILE", name=name).text(TOKENS_FILE_MAX_CHARS)
     warn_if_exposed(Path(path), "the API tokens")
-    return parse_tokens(text.rstrip("\x1a").split("\n"), source=name)
+    table = parse_tokens(text.rstrip("\x1a").split("\n"), source=name)
+    if not table:
+        Log(NAME).warning("there are no tokens in %s", name)
+    return table
 
 
 def _parse_line(text: str, where: str) -> Token:
