@@ -32,4 +32,4 @@ def check_command(words: Sequence[str]) -> None:
     assert path, f"no such command: {' '.join(words)}"
     options = {o for p in known[path].params for o in (*p.opts, *p.secondary_opts)}
     given = {word.partition("=")[0] for word in plain if word.startswith("-")}
-    assert given - options - {"--help"} == set(), words
+    assert given - options - {"--help", "-"} == set(), words

@@ -89,7 +89,7 @@ def test_token_table_may_be_empty() -> None:
     assert not tokens_from_environment({})
 
 
-@pytest.mark.parametrize("content", [None, b"\xff\xfe"])
+@pytest.mark.parametrize("content", [None, b"\xff\xfe\xff"])
 def test_unreadable_token_file_is_an_error(tmp_path: Path, content: bytes | None) -> None:
     file = tmp_path / "tokens"
     if content is not None:

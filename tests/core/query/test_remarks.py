@@ -141,6 +141,7 @@ async def test_fleet_needs_a_filter_name_once_and_the_target_everywhere(
 
 async def test_console_suggests_the_queue(console, job):
     assert (await console.get("/jobs?q=queue:mial")).says(MEANT)
+    assert (await console.get("/dead-letters/list?queue=mial")).says(MEANT)
     await console.send(await console.get(f"/jobs/{job}"), "/move", queue="mial")
     moved = await console.get(f"/jobs/{job}")
     assert MEANT in moved.one(class_="warn").text
