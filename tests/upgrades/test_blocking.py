@@ -55,7 +55,7 @@ async def test_each_kind_of_blocking_statement_is_noticed(database_url, monkeypa
         "finished_jobs": "ALTER TABLE awa.finished_jobs ADD COLUMN x float8 DEFAULT random()",
         "unique_keys": "ALTER TABLE awa.unique_keys ADD CHECK (job_id > 0)",
     }
-    harmless = "ALTER TABLE awa.ready_entries ADD COLUMN x int NOT NULL DEFAULT 0"
+    harmless = "ALTER TABLE awa.job_results ADD COLUMN x int NOT NULL DEFAULT 0"
     new, released = ("9000_new", ";".join([*blocking.values(), harmless])), catalog.migrations
     monkeypatch.setattr(catalog, "migrations", lambda storage=LANES: (*released(storage), new))
     assert await tables_read_by_migrations(database_url) == list(blocking)
