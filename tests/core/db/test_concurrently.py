@@ -175,16 +175,16 @@ async def test_empty_database_gets_the_same_indexes_in_one_transaction(conn, add
 
 @pytest.mark.parametrize("long", ["SELECT awa.enqueue('k', queue => 'q')", "TABLE awa.jobs"])
 async def test_migration_behind_a_long_transaction_lets_others_pass(
-    conn, connect, client, add, long
+    connect, client, add, *, long, monkeypatch, caplog
 ):
+    monkeypatch.setattr(schema_locks, "LOCK_WAIT_MAX_MS", 300)
     blocker = await connect(autocommit=False)
     await blocker.execute(long)
-    await client.start(roles=["maintenance"])
     add("ALTER TABLE awa.ready_entries ADD COLUMN colour text")
     migration = asyncio.create_task(migrate(await connect()))
-    await until_waiting(conn, "relation")
-    job = await client.insert({}, kind="k")
-    assert (await client.get_job(job.id)).state == "available"
+    while f"process {blocker.info.backend_pid}" not in caplog.text:
+        job = await client.insert({}, kind="k")
+        assert (await client.get_job(job.id)).state == "available"
     assert not migration.done()
     await blocker.commit()
     assert await migration == ["9000_new"]
