@@ -46,7 +46,7 @@ _SIZE_CHECK = rf"""CASE WHEN CASE WHEN {_KIB} IS NULL THEN false
 _PACKAGE = files("awa")
 _SCHEMA = _PACKAGE.joinpath("core", "schema")
 _NUMBERED = re.compile(r"\d{3}_\w+\.sql")
-_KEPT = re.compile(r"(\w+\.)?\bkept_columns\b")
+_KEPT = re.compile(r"\b(\w+\.)?kept_columns\b")
 _NAME = re.compile(r"^-- name: (\w+)\n", re.M)
 _ROUTINE = re.compile(
     r"^CREATE (?:OR REPLACE )?(FUNCTION|PROCEDURE) awa\.(\w+)\s*\((.*?)\)\s+(?:RETURNS|LANGUAGE)",
@@ -161,9 +161,11 @@ def _in_order(found: list[Traversable]) -> tuple[tuple[str, str], ...]:
 
 def _read(file: Traversable) -> str:
     """Return the text of an SQL file, with the names of the kept columns."""
+    source = file.read_text(encoding="utf-8")
+    if "kept_columns" not in source:  # the pattern is slow, and every program reads all files
+        return source
     return _KEPT.sub(
-        lambda found: ", ".join((found[1] or "") + column for column in KEPT_COLUMNS),
-        file.read_text(encoding="utf-8"),
+        lambda found: ", ".join((found[1] or "") + column for column in KEPT_COLUMNS), source
     )
 
 
