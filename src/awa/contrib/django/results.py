@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from inspect import signature
 from traceback import format_exception
 from typing import Any, Final
 
@@ -17,6 +16,7 @@ from awa.contrib.django.library import Task, TaskError, TaskResult, TaskResultSt
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
 from awa.core.states import JobState
+from awa.core.wrappers import signature_of
 
 UNKNOWN_WORKER: Final = "unknown"
 
@@ -50,7 +50,7 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
 
     `positional` lists these names in order, and `args` contains the values that have no name.
     """
-    parameters = list(signature(task.func).parameters.values())[int(task.takes_context) :]
+    parameters = list(signature_of(task.func).parameters.values())[int(task.takes_context) :]
     named = {}
     for parameter, value in zip(parameters, args, strict=False):
         if parameter.kind > parameter.POSITIONAL_OR_KEYWORD or parameter.name in kwargs:

@@ -24,7 +24,7 @@ from awa.contrib.django.results import error_of, find_task, result_of, task_as_e
 from awa.core.engine.results import encode_result
 from awa.core.errors import text_of
 from awa.core.job import Job
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
+from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, decision_in
 from awa.core.payload import decoder
 from awa.core.task import Handler, Task, Tasks
 
@@ -160,7 +160,7 @@ class _Call:
     def raised(self, problem: BaseException) -> bool:
         """Return whether this was the last attempt."""
         last = isinstance(problem, TerminalError) or self._job.attempt >= self._job.max_attempts
-        if not (last and isinstance(problem, Exception)):
+        if not (last and isinstance(problem, Exception)) or decision_in(problem):
             return False
         self.result.errors.append(error_of(problem))
         self._ended(TaskResultStatus.FAILED)
