@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-import warnings
 from datetime import timedelta
 from functools import cached_property
 from typing import Any, Unpack
 
+from awa.core.caller import warn
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict
@@ -70,8 +69,7 @@ class CronMethods(ClientBase):
                 f"there is a schedule {name!r} already", hint="give one of them another name"
             )
         for pitfall in pitfalls(schedule.cron_expr):
-            message = f"the schedule {name!r} ({cron_expr}): {pitfall}"
-            warnings.warn(message, stacklevel=_level_of_caller())
+            warn(UserWarning(f"the schedule {name!r} ({cron_expr}): {pitfall}"))
         self.schedules[name] = schedule
 
     async def list_cron_jobs(
@@ -116,11 +114,3 @@ class CronMethods(ClientBase):
         if self.app == APP_DEFAULT and name not in self.schedules:
             return name  # a tool such as the command line, which means the names that are listed
         return await service.own_name(conn, name, self.app)
-
-
-def _level_of_caller() -> int:
-    """Return the `stacklevel` of the first caller outside of Awa."""
-    level, frame = 1, sys._getframe(1)
-    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("awa."):
-        level, frame = level + 1, frame.f_back
-    return level
