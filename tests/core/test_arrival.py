@@ -18,7 +18,7 @@ import pydantic
 import pytest
 
 import awa
-from awa.core.arrival import ArgumentWarning
+from awa import ArgumentWarning
 from awa.core.payload import decoder
 from awa.core.prepare import prepare
 

@@ -1,6 +1,8 @@
 """Methods for single jobs and queues; a change that the present state forbids is rejected."""
 
 import asyncio
+import json
+import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -134,7 +136,9 @@ async def test_list_jobs_returns_arguments_that_python_cannot_parse(
     for args in ('{"n": 1e400}', deep, "{}"):
         await conn.execute("SELECT awa.enqueue('k', %s)", [args])
     listed = [job.args for job in await client.list_jobs()]
-    assert listed == [{}, deep, {"n": float("inf")}]
+    assert listed[::2] == [{}, {"n": float("inf")}]
+    # Python 3.14 limits the depth by the size of the stack, so it can parse this.
+    assert listed[1] == deep or (sys.version_info >= (3, 14) and json.dumps(listed[1]) == deep)
 
 
 @pytest.mark.parametrize("run_at", [None, LATER])
