@@ -8,7 +8,15 @@ import psycopg
 import pytest
 from psycopg import sql
 
+from tests.docs.fork_server import fork_server
 from tests.docs.sandbox import Sandbox
+
+
+@pytest.fixture(scope="session")
+def quick_awa() -> Iterator[Path]:
+    """A folder with an `awa` that starts at once."""
+    with fork_server() as folder:
+        yield folder
 
 
 @pytest.fixture
@@ -24,7 +32,9 @@ def roles(server_url: str) -> Iterator[None]:
 
 @pytest.fixture
 async def sandbox(
+    *,
     roles: None,
+    quick_awa: Path,
     empty_database_url: str,
     database_url: str,
     tmp_path: Path,
@@ -42,7 +52,7 @@ async def sandbox(
     for name, url in variables.items():
         monkeypatch.setenv(name, url)
     monkeypatch.chdir(tmp_path)
-    sandbox = Sandbox(tmp_path, empty_database_url, variables)
+    sandbox = Sandbox(tmp_path, empty_database_url, variables, quick_awa)
     yield sandbox
     await sandbox.close()
 

@@ -21,6 +21,7 @@ import psycopg
 import pytest
 import yaml
 
+from tests.docs.fork_server import ENVIRONMENT
 from tests.docs.pages import Block
 
 COMMAND_TIMEOUT_S = 120
@@ -31,7 +32,10 @@ LEFT_OUT = "…"
 class Sandbox:
     """Runs the code blocks of one page. `close` stops the processes that it has started."""
 
-    def __init__(self, folder: Path, database_url: str, variables: Mapping[str, str]) -> None:
+    def __init__(
+        self, folder: Path, database_url: str, variables: Mapping[str, str], quick_awa: Path
+    ) -> None:
+        self._quick_awa = quick_awa
         self._folder = folder
         self._url = database_url
         self._variables = variables
@@ -128,21 +132,22 @@ class Sandbox:
         return await asyncio.create_subprocess_exec(
             *("bash", "-euo", "pipefail", "-c", script),
             cwd=self._folder,
-            env=self._environment(),
+            env=self._environment(block),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             # The logs of background processes appear in the output of the test.
             stderr=None if block.verb == "background" else asyncio.subprocess.PIPE,
         )
 
-    def _environment(self) -> dict[str, str]:
-        programs = Path(sys.executable).parent
+    def _environment(self, block: Block) -> dict[str, str]:
+        programs = str(Path(sys.executable).parent)
+        # Background commands get signals, and the README shows that the installed program works.
+        if block.verb != "background" and block.page != "README.md":
+            programs = f"{self._quick_awa}:{programs}"
         return {
             "PATH": f"{programs}:{os.environ['PATH']}",
             "HOME": str(self._folder),
-            "LC_ALL": "C.UTF-8",
-            "TZ": "UTC",
-            "PYTHONUNBUFFERED": "1",
+            **ENVIRONMENT,
             **self._variables,
         }
 

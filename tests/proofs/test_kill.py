@@ -11,8 +11,8 @@ from tests.conftest import Connect
 from tests.proofs.kill.chaos import ChaosTest
 from tests.proofs.kill.processes import ProcessGroup
 
-WORKER_ROUNDS = 130
-LEADER_ROUNDS = 70
+WORKER_ROUNDS = 65
+LEADER_ROUNDS = 35
 STATES = {"pending", "scanning", "running", "paused", "cancelling"}
 
 

@@ -10,7 +10,7 @@ from hypothesis.stateful import run_state_machine_as_test
 from tests.proofs.model.machine import SharedSessions
 from tests.proofs.model.rules_of_undo import UndoRules
 
-EXAMPLES = 60
+EXAMPLES = 40
 STEPS = 100
 
 

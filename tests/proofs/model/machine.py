@@ -55,13 +55,13 @@ RESET = "; ".join(
 NAMES = ("producer 1", "producer 2", "worker 1", "worker 2", "mover 1", "mover 2")
 NEVER_HANG = "-c statement_timeout=120000"
 # A job that holds a place of its concurrency key is available or running, has no other place, and
-# is within the limit.
-PLACES_WRONG = """
-    SELECT coalesce(array_agg(DISTINCT a.job_id), '{}')
+# is within the limit. The query has no parameter, so that the server plans it only once.
+PLACES_WRONG = f"""
+    SELECT coalesce(array_agg(DISTINCT a.job_id), '{{}}')
       FROM awa.concurrency_admissions a
       LEFT JOIN awa.jobs j ON j.id = a.job_id
      WHERE j.state IS NULL OR j.state NOT IN ('available', 'running')
-         OR a.place > (%s::jsonb ->> a.key)::int
+         OR a.place > ('{json.dumps(PLACES)}'::jsonb ->> a.key)::int
         OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.job_id = a.job_id)
         OR EXISTS (SELECT FROM awa.concurrency_admissions b WHERE b.job_id = a.job_id
             AND b.place <> a.place)
@@ -210,8 +210,7 @@ class Machine(RuleBasedStateMachine):
             self.is_sound = True
 
     async def _check_places(self) -> None:
-        limits = json.dumps(PLACES)
-        assert await self.operator.fetch(PLACES_WRONG, limits) == ([],)
+        assert await self.operator.fetch(PLACES_WRONG) == ([],)
         assert await self.operator.fetch(PLACES_MISSING) == ([],)
         for key, running in self.model.running_of_keys().items():
             assert running <= PLACES[key], f"{running} jobs of the key {key} run"
