@@ -11,7 +11,7 @@ import asyncio
 import gc
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
@@ -30,10 +30,8 @@ from awa.embedded.temporary import memory_base, temporary_server
 
 Connect = Callable[..., Awaitable[AsyncConnection[Any]]]
 
-pytest_plugins = [
-    f"tests.fixtures.{name}"
-    for name in ("api", "browser", "commands", "database", "mixed", "pages", "two_databases")
-]
+PLUGINS = ("api", "browser", "commands", "database", "mixed", "pages", "passes", "two_databases")
+pytest_plugins = [f"tests.fixtures.{name}" for name in PLUGINS]
 
 TEST_SETTINGS = {
     "fsync": "off",
@@ -100,9 +98,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = kept
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
     """Keep the garbage collector from scanning all modules and tests again and again."""
-    gc.freeze()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.fixture(autouse=True)
