@@ -6,6 +6,7 @@ import pytest
 
 import awa as package
 from awa.core.query import remarks
+from awa.queues import service as queues
 from tests.fixtures.engine import World
 
 MEANT = "Did you mean 'mail'?"
@@ -118,12 +119,14 @@ async def test_client_logs_the_suggestion(database_url, job, caplog):
 
 
 async def test_slow_search_claims_less_and_keeps_the_transaction(conn, job, connect, monkeypatch):
-    monkeypatch.setattr("awa.core.db.reading.QUERY_MAX_MS", 50)
+    monkeypatch.setattr(remarks, "IDS_MAX_MS", 50)
+    monkeypatch.setattr(remarks, "NAMES_MAX_MS", 50)
     blocker = await connect()
     async with blocker.transaction(), conn.transaction():
-        await blocker.execute("LOCK TABLE awa.finished_jobs")
+        await blocker.execute("LOCK TABLE awa.deferred_jobs")
         (remark,) = await remarks.about(conn, {"ids": [job, 777]})
         assert "too long" in remark
+        assert (await queues.pause(conn, "mail"))["paused"]
         assert await (await conn.execute("SHOW statement_timeout")).fetchone() == ("0",)
 
 

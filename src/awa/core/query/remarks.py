@@ -18,6 +18,8 @@ from awa.core.logs import NAME, Log
 from awa.core.query.filter import JobFilter
 
 KNOWN_MAX_ROWS: Final = 5_000
+NAMES_MAX_MS: Final = 2_000
+IDS_MAX_MS: Final = 10_000
 SHOWN_MAX_COUNT: Final = 10
 NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
 
@@ -110,7 +112,11 @@ async def about_target(conn: Connection, queue: str, *, needs_worker: bool = Fal
 
 async def about_setting(conn: Connection, queue: str) -> list[str]:
     """Return a remark if changing a setting would create the queue."""
-    unknown = await _unknown_names(conn, "queue", [queue])
+    try:
+        async with bounded(conn, "looking up the queue", "try again", max_ms=NAMES_MAX_MS):
+            unknown = await _unknown_names(conn, "queue", [queue])
+    except TooSlow:  # a pause must not wait for a lock on the jobs
+        return [f"Checking that the queue {queue} exists took too long."]
     return [f"This queue is new: {name}.{unknown.hint(name)}" for name in unknown.values]
 
 
@@ -177,19 +183,19 @@ async def _unknown_names(
         others = [name for name in others if nearest(name, known)]
     if not others:
         return _Unknown()
-    found = await _if_quick(conn, f"query/unknown_{noun}s", {"names": others})
+    found = await _if_quick(conn, f"query/unknown_{noun}s", {"names": others}, NAMES_MAX_MS)
     return _Unknown(others if found is None else found, known, is_sure=found is not None)
 
 
 async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
-    found = await _if_quick(conn, "query/unknown_ids", {"ids": ids}) if ids else []
+    found = await _if_quick(conn, "query/unknown_ids", {"ids": ids}, IDS_MAX_MS) if ids else []
     return _Unknown(ids if found is None else found, is_sure=found is not None)
 
 
-async def _if_quick(conn: Connection, statement: str, params: Row) -> list[Any] | None:
+async def _if_quick(conn: Connection, statement: str, params: Row, max_ms: int) -> list[Any] | None:
     """Return the only column of a statement, or None if it takes too long."""
     try:
-        async with bounded(conn, "looking up the names", "try again"):
+        async with bounded(conn, "looking up the names", "try again", max_ms=max_ms):
             return [value for (value,) in await run.tuples(conn, statement, params)]
     except TooSlow:
         return None
