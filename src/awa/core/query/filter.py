@@ -176,7 +176,7 @@ class JobFilter(BaseModel):
             return cls()
         if not isinstance(given, Mapping):
             seen = type(given).__name__
-            if type(given) in (list, tuple, set):
+            if seen in ("list", "tuple", "set"):
                 seen += '; to select jobs by their ids, write {"ids": [1, 2]}'
             raise invalid_fields(
                 "filter", [FieldProblem("filter", f"expected an object, got {seen}")]
