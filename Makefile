@@ -31,6 +31,8 @@ help: ## List all targets
 $(BIN)/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "awa needs Python 3.11 or newer; name one: make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1; }
 	@$(PYTHON) -m venv $(VENV) || { echo "no venv module; on Debian: apt-get install python3-venv" >&2; exit 1; }
+	@# Older versions take twice as long to install the rest.
+	$(INSTALL) 'pip>=26'
 
 $(DEMO_STAMP): pyproject.toml constraints.txt | $(BIN)/pip
 	$(INSTALL) -e '.[embedded]'
@@ -54,11 +56,11 @@ dev: $(STAMP) ## Start a server, a worker and the console with example jobs
 .PHONY: test
 test: $(STAMP) ## Check style, types and imports, and run all tests
 	@$(MAKE) --no-print-directory -j2 types lint collect
-	$(PYTEST)
+	$(PYTEST) $(ARGS)
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
-	@$(BIN)/python -m pytest --collect-only -q | tail -n 1 || $(BIN)/python -m pytest --collect-only -qq
+	@printed=$$($(BIN)/python -m pytest --collect-only -qq) || { echo "$$printed"; exit 1; }
 
 .PHONY: unit
 unit: $(STAMP) ## Run tests: make unit ARGS="tests/cron -k pause"

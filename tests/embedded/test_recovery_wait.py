@@ -83,7 +83,7 @@ def test_start_fails_if_the_log_shows_no_progress(
         start_server(
             data_dir,
             settings=QUICK,
-            binaries=slow_binaries("exec cat /dev/zero > /dev/null"),
+            binaries=slow_binaries("exec sleep 600"),
             start_timeout_s=0.2,
         )
     assert {child for child in process._children if child.poll() is None} <= before
