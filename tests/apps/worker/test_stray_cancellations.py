@@ -43,7 +43,8 @@ async def test_stray_cancellation_does_not_fail_the_next_job(client, leave, susp
         await asyncio.sleep(0.1)  # outlasts the timer
 
     jobs = [await careless.enqueue(), await innocent.enqueue()]
-    await client.start([("default", 1)], roles=["worker"])
+    # One runner takes both jobs: with one slot, or at once if the first never waits.
+    await client.start([("default", 1 if suspends else 2)], roles=["worker"])
     await assert_first_attempts_complete(client, jobs)
 
 

@@ -54,12 +54,43 @@ async def test_shutdown_hands_back_the_jobs_of_a_claim_that_it_interrupts(client
     assert (seen.state, seen.attempt) == ("available", 0)
 
 
+@pytest.fixture
+def search_often(monkeypatch):
+    monkeypatch.setattr("awa.core.engine.stranded.INTERVAL_MAX_S", 0.1)
+    monkeypatch.setattr("awa.apps.maintenance.rounds.QUIET_INTERVAL_S", 0.1)
+
+
+@pytest.mark.usefixtures("search_often")
+async def test_reported_attempt_is_rescued_once_it_is_lost_but_not_while_its_result_waits(
+    client, monkeypatch
+):
+    send, release = finisher._send_endings, asyncio.Event()
+
+    async def slow(*args):
+        await release.wait()
+        return await send(*args)
+
+    monkeypatch.setattr(finisher, "_send_endings", slow)
+
+    @client.task
+    async def work(is_lost: bool):
+        await awa.current_job().flush_progress()
+        awa.current_job()._attempt.ended = is_lost  # the finisher then ignores it
+
+    waits, lost = [await work.options(max_attempts=1).enqueue(one) for one in (False, True)]
+    await client.start([("default", 2)])
+    try:
+        assert (await client.wait_job(lost, timeout=20)).errors[0]["kind"] == "Stranded"
+    finally:
+        release.set()
+    assert (await client.wait_job(waits, timeout=20)).state == "completed"
+
+
+@pytest.mark.usefixtures("search_often")
 async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(
     client, monkeypatch, eventually
 ):
     monkeypatch.setattr("awa.apps.worker.attempt.CLAIM_MAX_S", 0.3)
-    monkeypatch.setattr("awa.core.engine.stranded.INTERVAL_MAX_S", 0.1)
-    monkeypatch.setattr("awa.apps.maintenance.rounds.QUIET_INTERVAL_S", 0.1)
     release, ran = asyncio.Event(), []
     lose_first_claim(monkeypatch, release.wait)
 
