@@ -23,37 +23,37 @@ async def by_force(world: World, given: dict[str, Any]) -> Counter[str]:
     return Counter(row[0] for row in await cursor.fetchall())
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
-async def test_counts_by_state_agree_with_the_view_of_all_jobs(
-    mixed: World, given: dict[str, Any]
-) -> None:
+async def test_counts_by_state_agree_with_the_view_of_all_jobs(mixed: World) -> None:
     await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
-    wanted = await by_force(mixed, given)
-    seen = await query_count.counts_by_state(mixed.conn, JobFilter.parse(given))
-    assert list(seen) == list(STATES)
-    assert {state: count.jobs for state, count in seen.items()} == {
-        state: wanted[state] for state in STATES
-    }
-    for state, count in seen.items():
-        assert count.bound == "exact" or state == "completed", (state, count)
+    for given in FILTERS:
+        wanted = await by_force(mixed, given)
+        seen = await query_count.counts_by_state(mixed.conn, JobFilter.parse(given))
+        assert list(seen) == list(STATES), given
+        assert {state: count.jobs for state, count in seen.items()} == {
+            state: wanted[state] for state in STATES
+        }, given
+        for state, count in seen.items():
+            assert count.bound == "exact" or state == "completed", (given, state, count)
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
 async def test_counts_reuse_the_number_of_waiting_jobs_from_the_page(
-    mixed: World, given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(walk, "NEWEST_FEW_ROWS", 1)
     await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
-    wanted = JobFilter.parse(given)
-    counts = await query_count.counts_by_state(mixed.conn, wanted)
-    cursor = None
-    for _ in range(2):
-        page = await jobs.list_jobs(mixed.conn, wanted, limit=2, cursor=cursor)
-        assert page.waiting in {None, counts["available"].jobs}
-        assert counts == await query_count.counts_by_state(mixed.conn, wanted, waiting=page.waiting)
-        cursor = page.next_cursor
-        if cursor is None:
-            break
+    for given in FILTERS:
+        wanted = JobFilter.parse(given)
+        counts = await query_count.counts_by_state(mixed.conn, wanted)
+        cursor = None
+        for _ in range(2):
+            page = await jobs.list_jobs(mixed.conn, wanted, limit=2, cursor=cursor)
+            assert page.waiting in {None, counts["available"].jobs}, given
+            assert counts == await query_count.counts_by_state(
+                mixed.conn, wanted, waiting=page.waiting
+            ), given
+            cursor = page.next_cursor
+            if cursor is None:
+                break
 
 
 async def test_page_that_read_the_whole_backlog_returns_the_number_of_matching_jobs(
@@ -67,11 +67,11 @@ async def test_page_that_read_the_whole_backlog_returns_the_number_of_matching_j
         assert page.waiting == len(await truth(world, given))
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
-async def test_count_agrees_with_the_filter(mixed: World, given: dict[str, Any]) -> None:
+async def test_count_agrees_with_the_filter(mixed: World) -> None:
     await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
-    count = await query_count.count(mixed.conn, JobFilter.parse(given))
-    assert count.jobs == len(await truth(mixed, given))
+    for given in FILTERS:
+        count = await query_count.count(mixed.conn, JobFilter.parse(given))
+        assert count.jobs == len(await truth(mixed, given)), given
 
 
 @pytest.mark.parametrize("outcome", ["completed", "recorded"])

@@ -64,18 +64,15 @@ async def all_pages(world: World, given: Mapping[str, Any], limit: int) -> list[
             return ids
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
-async def test_pages_contain_exactly_the_jobs_of_the_filter(
-    mixed: World, given: dict[str, Any]
-) -> None:
-    wanted = await truth(mixed, given)
-    assert await all_pages(mixed, given, 1_000) == wanted
-    assert await all_pages(mixed, given, 3) == wanted
+async def test_pages_contain_exactly_the_jobs_of_the_filter(mixed: World) -> None:
+    for given in FILTERS:
+        wanted = await truth(mixed, given)
+        assert await all_pages(mixed, given, 1_000) == wanted, given
+        assert await all_pages(mixed, given, 3) == wanted, given
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
 async def test_search_that_runs_out_of_time_continues_on_the_next_page(
-    mixed: World, given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each range has five ids and uses up the time limit.
 
@@ -88,12 +85,12 @@ async def test_search_that_runs_out_of_time_continues_on_the_next_page(
     monkeypatch.setattr(walk, "FEW_WAITING_JOBS", 0)
     clock = iter(range(10**9))
     monkeypatch.setattr(walk, "monotonic", lambda: next(clock))
-    assert await all_pages(mixed, given, 4) == await truth(mixed, given)
+    for given in FILTERS:
+        assert await all_pages(mixed, given, 4) == await truth(mixed, given), given
 
 
-@pytest.mark.parametrize("given", FILTERS, ids=str)
 async def test_pages_are_complete_if_many_jobs_were_moved_between_lanes(
-    mixed: World, given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whole lanes were moved back and forth, and cursors have passed the tombstones."""
     monkeypatch.setattr(walk, "NEWEST_FEW_ROWS", 2)
@@ -102,12 +99,14 @@ async def test_pages_are_complete_if_many_jobs_were_moved_between_lanes(
         await mixed.advance()
     await mixed.finish(await mixed.claim(3, "b"), "retried", delay_s=0.0)
     await mixed.promote()
-    wanted = await truth(mixed, given)
-    assert await all_pages(mixed, given, 1_000) == wanted
-    assert await all_pages(mixed, given, 3) == wanted
-    # If more jobs were claimed than the query reads at once, it searches by id instead.
-    monkeypatch.setattr(walk, "PASSED_MAX_JOBS", 1)
-    assert await all_pages(mixed, given, 3) == wanted
+    for given in FILTERS:
+        wanted = await truth(mixed, given)
+        assert await all_pages(mixed, given, 1_000) == wanted, given
+        assert await all_pages(mixed, given, 3) == wanted, given
+        # If more jobs were claimed than the query reads at once, it searches by id instead.
+        with monkeypatch.context() as patch:
+            patch.setattr(walk, "PASSED_MAX_JOBS", 1)
+            assert await all_pages(mixed, given, 3) == wanted, given
 
 
 async def test_page_reads_no_further_than_its_last_job(world: World) -> None:
