@@ -175,6 +175,7 @@ def test_conversion_to_the_annotated_type_does_not_warn(hint, value, arrives):
         (dict, {"hunter2": Decimal(1)}, "str instead of Decimal; annotate"),
         (date, datetime(2027, 1, 1, tzinfo=UTC), "date instead of datetime"),
         (float, 2**62 + 1, "float instead of int"),
+        (datetime, BERLIN.replace(tzinfo=None, fold=1), "fold"),
         (set[int], [1, 1], "duplicates"),
         (Line, {"count": 1, "note": "hunter2"}, "without some of its keys"),
         (Iterable[int], [1], "iterator"),

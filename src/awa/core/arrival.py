@@ -8,19 +8,21 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import cache
 from gc import get_referents
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 from uuid import UUID
 
 import orjson
 from pydantic import BaseModel
 
 from awa.core.caller import warn
+
+T = TypeVar("T")
 
 PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict})
 _SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
@@ -41,6 +43,11 @@ class Change(NamedTuple):
     place: str
     what: str
     remedy: str
+
+
+def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
+    """Cache a function of a class. mypy doesn't accept classes as arguments of `cache`."""
+    return cache(function)
 
 
 def report(owner: str, changes: Iterable[Change]) -> None:
@@ -123,6 +130,8 @@ def changes(given: Any, read: Any, place: str = "") -> Iterator[Change]:
     elif isinstance(given, datetime | time) and follows_rules(given):
         remedy = "pass the time in UTC and the name of the zone separately"
         yield Change(place, "with a fixed offset instead of its time zone", remedy)
+    elif isinstance(given, datetime) and given.fold and given.tzinfo is None:
+        yield Change(place, "without its fold", "pass the time in UTC")
     elif (names := _compared_fields(kind)) is not None:
         yield from _in_fields(given, read, names, place)
     elif isinstance(given, Mapping | list | tuple | deque | set | frozenset):
@@ -208,7 +217,7 @@ def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> 
             converted.__pydantic_decorators__.model_validators
         )
         converted = vars(converted)
-    elif (names := _compared_fields(converted.__class__)) is not None:
+    elif (names := _compared_fields(type(converted))) is not None:
         is_complete = given.keys() <= converted.__dataclass_fields__.keys()
         converted = {name: getattr(converted, name, None) for name in names}
     elif isinstance(converted, Mapping):
@@ -222,8 +231,8 @@ def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> 
             yield from losses(value, converted[key], f"{place}[…]")
 
 
-@cache
-def _compared_fields(kind: Any) -> tuple[str, ...] | None:
+@per_class
+def _compared_fields(kind: type[Any]) -> tuple[str, ...] | None:
     """Return the fields of a model or dataclass, without those that it declares unimportant."""
     if issubclass(kind, BaseModel):
         return tuple(name for name, one in kind.model_fields.items() if not one.exclude)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cache, partial
+from functools import partial
 from operator import itemgetter
 from typing import Any
 
@@ -19,7 +19,15 @@ from pydantic import BaseModel, TypeAdapter
 from pydantic.errors import PydanticUserError
 
 from awa.core import json
-from awa.core.arrival import Change, changes, has_text_keys, is_plain, named_changes, report
+from awa.core.arrival import (
+    Change,
+    changes,
+    has_text_keys,
+    is_plain,
+    named_changes,
+    per_class,
+    report,
+)
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.stable_types import check_of_class
 
@@ -134,8 +142,8 @@ def _unreadable(problem: Exception) -> Change:
     return Change("".join(map(str, where)), "in a form that the worker can't read", remedy)
 
 
-@cache
-def decoder(args_type: Any) -> Callable[[bytes | str], Any]:
+@per_class
+def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
     """Return a function that parses JSON into `args_type`. It raises ValueError."""
     if issubclass(args_type, BaseModel):
         return args_type.model_validate_json

@@ -12,7 +12,6 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
-from functools import cache
 from itertools import chain
 from operator import attrgetter
 from types import NoneType, UnionType
@@ -22,7 +21,7 @@ from uuid import UUID
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from awa.core.arrival import PLAIN, follows_rules, has_text_keys, is_plain
+from awa.core.arrival import PLAIN, follows_rules, has_text_keys, is_plain, per_class
 
 Check: TypeAlias = Callable[[Sequence[Any]], bool]
 
@@ -39,8 +38,8 @@ _DECORATORS: Final = (
 )
 
 
-@cache
-def check_of_class(args_type: Any) -> Check:
+@per_class
+def check_of_class(args_type: type[Any]) -> Check:
     """Return the check for the objects of a dataclass or model."""
     return check_of(args_type)
 
@@ -111,8 +110,10 @@ def _collections(kind: type[Any], items: Check) -> Check:
 
 
 def _has_fixed_offset(moment: datetime) -> bool:
-    if moment.tzinfo is UTC or (offset := moment.utcoffset()) is None:
+    if moment.tzinfo is UTC:
         return True
+    if (offset := moment.utcoffset()) is None:
+        return not moment.fold
     return not follows_rules(moment) and offset.total_seconds() % 60 == 0
 
 
