@@ -31,6 +31,7 @@ from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import aware_time, checked_object
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
+_IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa batch-ops list"
 
 OpKind = Annotated[
     str, typer.Option("--op-kind", metavar="KIND", help=f"One of {', '.join(KINDS)}.")
@@ -188,22 +189,27 @@ async def confirm_and_submit(
     the progress until the operation ends.
     """
     out = session.out
-    session.if_interrupted = "Interrupted. Nothing was submitted."
+    session.if_interrupted = before = "Interrupted. Nothing was submitted."
+
+    async def send(token: str | None) -> dict[str, Any]:
+        session.if_interrupted = _IN_DOUBT
+        return await submit(plan_token=token)
+
     if yes:
         if not out.as_json:
             out.show(preview_page(service.with_limit(await preview(), max_jobs)))
-        row = await submit(plan_token=plan)
+        row = await send(plan)
     else:
         token = _confirm(out, await preview(), planned, max_jobs)
         try:
-            row = await submit(plan_token=plan or token)
+            row = await send(plan or token)
         except PlanDrifted as refused:
-            drift = refused.drift
+            session.if_interrupted, drift = before, refused.drift
             if not 0 < drift.now.changing < drift.planned.changing:
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.databases else drift.planned
-            row = await submit(plan_token=_confirm(out, await preview(), planned, max_jobs))
+            row = await send(_confirm(out, await preview(), planned, max_jobs))
     submitted = f"Submitted as {row['id']}."
     if follow:
         out.say(submitted)

@@ -179,6 +179,7 @@ def _one(defaults: JobOptions, args: str | None) -> NewJob:
 
 
 _INTERRUPTED: Final = "Interrupted. Nothing was enqueued."
+_IN_DOUBT: Final = "Interrupted. The jobs may have been enqueued; check with: awa job list"
 _HELD: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
 
 
@@ -187,6 +188,7 @@ async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
     queue = job.options["queue"]
     async with session.client.connection() as conn:
         warnings = await _Typos().of(conn, [job])
+        session.if_interrupted = _IN_DOUBT
         try:
             done = await enqueue_one(conn, job)
         except UniqueConflict as conflict:
@@ -225,6 +227,7 @@ async def _enqueue_all(
                 done = await _insert(conn, chunk, states.total())
                 states.update(job.state or job.insertion for job in done)
                 bar.at(states.total())
+            session.if_interrupted = _IN_DOUBT  # the commit follows
     seconds = time.monotonic() - began
     held = {insertion: states[insertion] for insertion in _HELD if states[insertion]}
     enqueued = states.total() - sum(held.values())
