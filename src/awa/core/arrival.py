@@ -24,7 +24,8 @@ from awa.core.caller import warn
 
 T = TypeVar("T")
 
-PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict})
+# A fragment is JSON already, such as a long integer from a file.
+PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict, orjson.Fragment})
 _SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
 # Types as given and as read. JSON has strings for all of them, and the conversion changes values.
 _CONFUSED: Final = frozenset({(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)})
@@ -47,7 +48,7 @@ class Change(NamedTuple):
 
 def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
     """Cache a function of a class. mypy doesn't accept classes as arguments of `cache`."""
-    return cache(function)
+    return cache(function)  # type: ignore[return-value]
 
 
 def report(owner: str, changes: Iterable[Change]) -> None:
