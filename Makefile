@@ -16,7 +16,7 @@ WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 TASK_TESTS = tests/apps/client tests/testing tests/contrib/test_django_tasks.py \
 	$(addprefix tests/core/test_, arrival.py exact.py) \
-	$(wildcard $(addprefix tests/apps/worker/test_, tasks.py *outcomes.py process_*.py))
+	$(wildcard $(addprefix tests/apps/worker/test_, tasks.py *outcomes.py process_*.py runners.py stray_*.py))
 PG15_BIN ?= /usr/lib/postgresql/15/bin
 
 unexport PYTHONDONTWRITEBYTECODE
