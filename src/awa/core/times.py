@@ -35,7 +35,9 @@ class InvalidTime(ValueError):
 
     def __init__(self, problem: str, *forms: str) -> None:
         self.problem, self.forms = problem, forms
-        self.hint = f"write {' or '.join(forms)}" if forms else f"use the form {EXAMPLE}"
+        self.hint = (
+            f"write {' or '.join(forms)}" if forms else f"write a datetime such as {EXAMPLE}"
+        )
         super().__init__(f"{problem}; {self.hint}")
 
 
