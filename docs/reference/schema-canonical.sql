@@ -81,6 +81,7 @@ CREATE TABLE awa.batch_operations (
     purge_began_at timestamp with time zone,
     throttle jsonb,
     spread_from timestamp with time zone,
+    hold_jobs boolean DEFAULT false NOT NULL,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -179,9 +180,9 @@ CREATE TABLE awa.deferred_jobs (
     concurrency_limit smallint,
     unknown_until timestamp with time zone,
     first_deferred_at timestamp with time zone,
+    held_by uuid,
     CONSTRAINT deferred_jobs_callback_check CHECK (((state = 'waiting_external'::text) = (callback_id IS NOT NULL))),
     CONSTRAINT deferred_jobs_concurrency_check CHECK (((concurrency_key IS NULL) = (concurrency_limit IS NULL))),
-    CONSTRAINT deferred_jobs_parked_check CHECK (((state <> 'available'::text) OR (concurrency_key IS NOT NULL))),
     CONSTRAINT deferred_jobs_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
     CONSTRAINT deferred_jobs_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200))),
     CONSTRAINT deferred_jobs_state_check CHECK ((state = ANY (ARRAY['scheduled'::text, 'retryable'::text, 'waiting_external'::text, 'available'::text])))
@@ -203,6 +204,20 @@ CREATE TABLE awa.batch_operation_items (
     CONSTRAINT batch_operation_items_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
 )
 WITH (fillfactor='40');
+CREATE TABLE awa.rule_jobs (
+    rule_id uuid NOT NULL,
+    job_id bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    outcome text NOT NULL,
+    problem text,
+    attempt smallint,
+    held_from int8multirange,
+    lane_id integer,
+    lane_seq bigint,
+    slot smallint,
+    before jsonb,
+    CONSTRAINT rule_jobs_outcome_check CHECK ((outcome = ANY (ARRAY['held'::text, 'let_through'::text, 'changed'::text, 'left_alone'::text])))
+);
 CREATE TABLE awa.cron_jobs (
     name text NOT NULL,
     app text NOT NULL,
@@ -223,6 +238,9 @@ CREATE TABLE awa.cron_jobs (
     created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     skipped_count bigint DEFAULT 0 NOT NULL,
     options jsonb NOT NULL,
+    version text DEFAULT ''::text NOT NULL,
+    every_s integer,
+    CONSTRAINT cron_jobs_every_s_check CHECK ((every_s > 0)),
     CONSTRAINT cron_jobs_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text]))),
     CONSTRAINT cron_jobs_name_check CHECK (((length(name) >= 1) AND (length(name) <= 200)))
 );
@@ -422,6 +440,50 @@ CREATE VIEW awa.lane_entries AS
     ready_at
    FROM awa.ready_entries r
   WHERE (claim_id IS NULL);
+CREATE TABLE awa.rules (
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    action text NOT NULL,
+    spec jsonb NOT NULL,
+    filter jsonb NOT NULL,
+    queues text[],
+    reason text,
+    created_by text DEFAULT SESSION_USER NOT NULL,
+    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    expires_at timestamp with time zone,
+    swept_at timestamp with time zone,
+    ended_at timestamp with time zone,
+    ended_by text,
+    ended_reason text,
+    release_gap_s double precision,
+    release_at timestamp with time zone,
+    closed_at timestamp with time zone,
+    databases text[],
+    guards_up_to bigint,
+    job_ids int8multirange
+)
+WITH (fillfactor='50');
+CREATE VIEW awa.active_rules AS
+ SELECT id,
+    action,
+    spec,
+    filter,
+    queues,
+    reason,
+    created_by,
+    created_at,
+    expires_at,
+    swept_at,
+    ended_at,
+    ended_by,
+    ended_reason,
+    release_gap_s,
+    release_at,
+    closed_at,
+    databases,
+    guards_up_to,
+    job_ids
+   FROM awa.rules r
+  WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())));
 CREATE TABLE awa.activity (
     at timestamp with time zone NOT NULL,
     scope text NOT NULL,
@@ -510,6 +572,12 @@ CREATE TABLE awa.bypassed_locks (
     key integer NOT NULL,
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+CREATE TABLE awa.checked_claims (
+    lane_id integer NOT NULL,
+    claim_no bigint NOT NULL,
+    open_nos bigint[] NOT NULL
+)
+WITH (fillfactor='50');
 CREATE SEQUENCE awa.claim_numbers
     START WITH 1
     INCREMENT BY 1
@@ -523,6 +591,21 @@ CREATE TABLE awa.concurrency_admissions (
     CONSTRAINT concurrency_admissions_place_check CHECK ((place >= 1))
 )
 WITH (fillfactor='70', autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.cron_declarations (
+    name text NOT NULL,
+    app text NOT NULL,
+    version text NOT NULL,
+    cron_expr text NOT NULL,
+    every_s integer,
+    timezone text NOT NULL,
+    missed text NOT NULL,
+    args json NOT NULL,
+    options jsonb NOT NULL,
+    first_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    last_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT cron_declarations_every_s_check CHECK ((every_s > 0)),
+    CONSTRAINT cron_declarations_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text])))
+);
 CREATE TABLE awa.dlq_entries (
     job_id bigint NOT NULL,
     dlq_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -582,6 +665,12 @@ CREATE TABLE awa.job_results (
     value json NOT NULL
 )
 PARTITION BY LIST (slot);
+CREATE TABLE awa.kept_unique_keys (
+    job_id bigint NOT NULL,
+    key bytea NOT NULL,
+    state text NOT NULL,
+    kept_until timestamp with time zone NOT NULL
+);
 CREATE VIEW awa.lane_backlog AS
  SELECT id,
     kind,
@@ -745,6 +834,13 @@ ALTER TABLE awa.owed_follow_ups ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY
     NO MAXVALUE
     CACHE 1
 );
+CREATE VIEW awa.parked_jobs AS
+ SELECT job_id,
+    priority,
+    concurrency_key,
+    concurrency_limit
+   FROM awa.deferred_jobs d
+  WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE TABLE awa.past_places (
     job_id bigint NOT NULL,
     lane_seq bigint NOT NULL,
@@ -820,6 +916,50 @@ CREATE TABLE awa.ring (
     last_txid xid8 NOT NULL,
     CONSTRAINT ring_one_check CHECK (one)
 );
+CREATE TABLE awa.rule_attempts (
+    rule_id uuid NOT NULL,
+    lane_seq bigint NOT NULL,
+    claim_no bigint NOT NULL,
+    lane_id integer NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.rule_confirmations (
+    rule_id uuid NOT NULL,
+    runtime_id uuid NOT NULL
+);
+CREATE TABLE awa.rule_events (
+    id bigint NOT NULL,
+    rule_id uuid NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    event text NOT NULL,
+    actor text NOT NULL,
+    login text DEFAULT SESSION_USER NOT NULL,
+    reason text,
+    changes jsonb
+);
+ALTER TABLE awa.rule_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME awa.rule_events_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+CREATE TABLE awa.rule_starts (
+    rule_id uuid NOT NULL,
+    total bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    jobs integer NOT NULL
+);
+CREATE TABLE awa.rule_sweep (
+    one boolean DEFAULT true NOT NULL,
+    positions jsonb DEFAULT '{}'::jsonb NOT NULL,
+    rules uuid[] DEFAULT '{}'::uuid[] NOT NULL,
+    began_at timestamp with time zone,
+    ended_at timestamp with time zone,
+    CONSTRAINT rule_sweep_one_check CHECK (one)
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.runtimes (
     id uuid NOT NULL,
     state text DEFAULT 'alive'::text NOT NULL,
@@ -842,6 +982,7 @@ CREATE TABLE awa.runtimes (
     lost_kinds text[] DEFAULT '{}'::text[] NOT NULL,
     blocked_s double precision DEFAULT 0 NOT NULL,
     blocked_by text,
+    held bigint[],
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');
@@ -914,6 +1055,12 @@ CREATE TABLE awa.schema_objects (
     name text NOT NULL,
     digest text NOT NULL,
     server integer NOT NULL
+);
+CREATE TABLE awa.stranded_attempts (
+    lane_seq bigint NOT NULL,
+    open_since timestamp with time zone,
+    job_id bigint,
+    rescued_at timestamp with time zone
 );
 CREATE TABLE awa.unique_keys (
     key bytea NOT NULL,
@@ -1046,10 +1193,16 @@ ALTER TABLE ONLY awa.bypassed_locks
     ADD CONSTRAINT bypassed_locks_pkey PRIMARY KEY (class, key);
 ALTER TABLE ONLY awa.callbacks
     ADD CONSTRAINT callbacks_pkey PRIMARY KEY (callback_id);
+ALTER TABLE ONLY awa.checked_claims
+    ADD CONSTRAINT checked_claims_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.concurrency_admissions
     ADD CONSTRAINT concurrency_admissions_pkey PRIMARY KEY (key, place);
+ALTER TABLE ONLY awa.cron_declarations
+    ADD CONSTRAINT cron_declarations_pkey PRIMARY KEY (name, app, version);
 ALTER TABLE ONLY awa.cron_jobs
     ADD CONSTRAINT cron_jobs_pkey PRIMARY KEY (name);
+ALTER TABLE awa.deferred_jobs
+    ADD CONSTRAINT deferred_jobs_parked_check CHECK (((state <> 'available'::text) OR (concurrency_key IS NOT NULL) OR (held_by IS NOT NULL))) NOT VALID;
 ALTER TABLE ONLY awa.deferred_jobs
     ADD CONSTRAINT deferred_jobs_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.dlq_entries
@@ -1070,6 +1223,8 @@ ALTER TABLE ONLY awa.job_changes
     ADD CONSTRAINT job_changes_pkey PRIMARY KEY (job_id, at);
 ALTER TABLE ONLY awa.job_results
     ADD CONSTRAINT job_results_pkey PRIMARY KEY (job_id, slot);
+ALTER TABLE ONLY awa.kept_unique_keys
+    ADD CONSTRAINT kept_unique_keys_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.lanes
     ADD CONSTRAINT lanes_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.lanes
@@ -1090,12 +1245,28 @@ ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.ring
     ADD CONSTRAINT ring_pkey PRIMARY KEY (one);
+ALTER TABLE ONLY awa.rule_attempts
+    ADD CONSTRAINT rule_attempts_pkey PRIMARY KEY (rule_id, lane_seq);
+ALTER TABLE ONLY awa.rule_confirmations
+    ADD CONSTRAINT rule_confirmations_pkey PRIMARY KEY (rule_id, runtime_id);
+ALTER TABLE ONLY awa.rule_events
+    ADD CONSTRAINT rule_events_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY awa.rule_jobs
+    ADD CONSTRAINT rule_jobs_pkey PRIMARY KEY (rule_id, job_id);
+ALTER TABLE ONLY awa.rule_starts
+    ADD CONSTRAINT rule_starts_pkey PRIMARY KEY (rule_id, at, total);
+ALTER TABLE ONLY awa.rule_sweep
+    ADD CONSTRAINT rule_sweep_pkey PRIMARY KEY (one);
+ALTER TABLE ONLY awa.rules
+    ADD CONSTRAINT rules_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.runtimes
     ADD CONSTRAINT runtimes_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.schema_migrations
     ADD CONSTRAINT schema_migrations_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.schema_objects
     ADD CONSTRAINT schema_objects_pkey PRIMARY KEY (kind, name);
+ALTER TABLE ONLY awa.stranded_attempts
+    ADD CONSTRAINT stranded_attempts_pkey PRIMARY KEY (lane_seq);
 ALTER TABLE ONLY awa.unique_keys
     ADD CONSTRAINT unique_keys_pkey PRIMARY KEY (key);
 CREATE INDEX activity_at_idx ON awa.activity USING btree (at);
@@ -1114,7 +1285,8 @@ CREATE INDEX callbacks_expires_at_idx ON awa.callbacks USING btree (expires_at) 
 CREATE INDEX callbacks_job_id_idx ON awa.callbacks USING btree (job_id);
 CREATE INDEX callbacks_resolved_at_idx ON awa.callbacks USING btree (resolved_at) WHERE (resolved_at IS NOT NULL);
 CREATE INDEX cron_jobs_next_fire_at_idx ON awa.cron_jobs USING btree (next_fire_at) WHERE ((paused_at IS NULL) AND (retired_at IS NULL));
-CREATE INDEX deferred_jobs_concurrency_key_priority_job_id_idx ON awa.deferred_jobs USING btree (concurrency_key, priority, job_id) WHERE (state = 'available'::text);
+CREATE INDEX deferred_jobs_held ON awa.deferred_jobs USING btree (held_by, queue, priority, run_at, job_id) WHERE (held_by IS NOT NULL);
+CREATE INDEX deferred_jobs_parked ON awa.deferred_jobs USING btree (concurrency_key, priority, job_id) WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE INDEX deferred_jobs_queue_job_id_idx ON awa.deferred_jobs USING btree (queue, job_id);
 CREATE INDEX deferred_jobs_queue_job_id_idx1 ON awa.deferred_jobs USING btree (queue, job_id) WHERE (state = 'available'::text);
 CREATE INDEX deferred_jobs_queue_kind_job_id_idx ON awa.deferred_jobs USING btree (queue, kind, job_id) WHERE (unknown_until = run_at);
@@ -1129,6 +1301,7 @@ CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WH
 CREATE INDEX finished_jobs_queue_job_id_idx ON awa.finished_jobs USING btree (queue, job_id);
 CREATE INDEX http_sessions_expires_at_idx ON awa.http_sessions USING btree (expires_at);
 CREATE INDEX job_changes_at_idx ON awa.job_changes USING btree (at);
+CREATE INDEX kept_unique_keys_kept_until_idx ON awa.kept_unique_keys USING btree (kept_until);
 CREATE INDEX limited_claims_lane_id_claimed_at_idx ON awa.limited_claims USING btree (lane_id, claimed_at);
 CREATE INDEX owed_follow_ups_kind_id_idx ON awa.owed_follow_ups USING btree (kind, id);
 CREATE INDEX owed_follow_ups_owed_at_idx ON awa.owed_follow_ups USING btree (owed_at);
@@ -1139,17 +1312,32 @@ CREATE INDEX ready_entries_job_id_idx ON awa.ready_entries USING btree (job_id);
 CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
 CREATE INDEX ready_entries_running ON awa.ready_entries USING btree (runtime_id) WHERE ((claim_id IS NOT NULL) AND (closed_at IS NULL));
 CREATE INDEX ready_entries_waiting ON awa.ready_entries USING btree (lane_id, lane_seq) WHERE (claim_id IS NULL);
+CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
+CREATE INDEX rule_jobs_job_id_idx ON awa.rule_jobs USING btree (job_id);
+CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
+CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
+CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.rule_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, action, filter, queues, reason, created_by, created_at, guards_up_to, job_ids ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
+CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules FOR EACH ROW WHEN ((old.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER forget_hold BEFORE UPDATE OF state, queue, priority, tags, args, run_at ON awa.deferred_jobs FOR EACH ROW WHEN ((old.held_by IS NOT NULL)) EXECUTE FUNCTION awa.forget_hold();
+CREATE TRIGGER forget_version BEFORE UPDATE OF app ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.forget_schedule_version();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER keep BEFORE DELETE ON awa.rule_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
 CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
+CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
 CREATE TRIGGER purge_events AFTER DELETE ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.purge_events();
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
@@ -1157,11 +1345,13 @@ CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WH
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.http_sessions FOR EACH ROW EXECUTE FUNCTION awa.stamp_session();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.job_changes FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
+CREATE TRIGGER stamp BEFORE INSERT ON awa.rule_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF expires_at ON awa.callbacks FOR EACH ROW WHEN ((new.expires_at < (clock_timestamp() + '00:01:00'::interval))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF next_fire_at, paused_at, retired_at ON awa.cron_jobs FOR EACH ROW WHEN ((new.next_fire_at < (clock_timestamp() + '00:01:00'::interval))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, run_at ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state <> 'waiting_external'::text) AND (new.run_at < (clock_timestamp() + '00:01:00'::interval)))) EXECUTE FUNCTION awa.wake_leader();
+CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF ended_at, spec ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
 ALTER TABLE ONLY awa.batch_operation_items

@@ -12,7 +12,8 @@ from awa.apps.client.client import RunMethods
 from awa.apps.maintenance.maintenance import Maintenance
 from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.options import QueueOptions, queue_options
-from awa.apps.worker.runtime import RESTART_S, Worker, end_tasks
+from awa.apps.worker.runtime import Worker
+from awa.apps.worker.services import RESTART_S, end_tasks
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest

@@ -193,6 +193,11 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                 WHEN k.why IS NULL AND (p_deferred_at > p_at AND p_before ? 'state') IS NOT TRUE
                      THEN NULL
                 WHEN k.why = 'moved_away' THEN k.why
+                -- A rule has only held the job, which gave it another position.
+                WHEN (p_now_state = 'available') IS NOT FALSE
+                     AND EXISTS (SELECT FROM awa.rule_jobs h
+                                  WHERE h.job_id = p_id AND h.held_from @> p_seq
+                                    AND h.attempt = p_now_attempt) THEN NULL
                 WHEN NOT EXISTS (SELECT FROM awa.earlier_places(p_operation, p_id, p_at, p_now_seq,
                                                                 p_now_attempt, p_deferred_at) e
                                   WHERE awa.is_same_place(p_seq, p_attempt, p_at, e.seq,

@@ -5,14 +5,18 @@
 -- params: the kind; filter and spec as JSON objects; allow_all, which confirms an empty filter; a
 --         reason; the priority of the operation, 1 (first) to 4; max_rows_per_second (null: no
 --         limit); an idempotency key, with which a repeated call returns the first operation;
---         not_before (null: now); max_jobs (null: no limit)
+--         not_before (null: now); max_jobs (null: no limit); hold_jobs (the jobs don't start before
+--         the operation reaches them)
 -- Checks the kind and the names in the filter. The runner checks the rest before it changes a job:
 -- an invalid operation ends as failed, with last_error.
+DROP FUNCTION IF EXISTS awa.submit_batch_operation(
+    text, jsonb, jsonb, boolean, text, int, int, text, timestamptz, bigint);
 CREATE OR REPLACE FUNCTION awa.submit_batch_operation(
     op_kind text, filter jsonb, spec jsonb, allow_all boolean DEFAULT false,
     reason text DEFAULT NULL,
     priority int DEFAULT 2, max_rows_per_second int DEFAULT NULL, idempotency_key text DEFAULT NULL,
-    not_before timestamptz DEFAULT NULL, max_jobs bigint DEFAULT NULL) RETURNS uuid
+    not_before timestamptz DEFAULT NULL, max_jobs bigint DEFAULT NULL,
+    hold_jobs boolean DEFAULT false) RETURNS uuid
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_variable
 DECLARE
@@ -27,9 +31,9 @@ BEGIN
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
                (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs)
+                idempotency_key, not_before, max_jobs, hold_jobs)
         VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs)
+                idempotency_key, not_before, max_jobs, coalesce(hold_jobs, false))
         ON CONFLICT DO NOTHING RETURNING o.id
     )
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)

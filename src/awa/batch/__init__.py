@@ -2,13 +2,18 @@
 
 from awa.batch.control import update_gauges
 from awa.batch.direct import Bulk, Result
+from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import throttle_in_words
+from awa.batch.service import preview as preview_operation
 from awa.batch.wording import headline, reason_in_words, result, why_not
 
 __all__ = [
+    "KINDS",
     "Bulk",
+    "Kind",
     "Result",
     "headline",
+    "preview_operation",
     "reason_in_words",
     "result",
     "throttle_in_words",

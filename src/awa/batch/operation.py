@@ -192,6 +192,7 @@ OPERATION_COLUMNS: Final = (
     "keeps_places",
     "purge_began_at",
     "throttle",
+    "hold_jobs",
 )
 ITEM_COLUMNS: Final = (
     "operation_id",
@@ -222,6 +223,7 @@ class OperationOptions(TypedDict, total=False):
     max_rows_per_second: int | None
     not_before: datetime | None  # with a time zone
     max_jobs: int | None
+    hold_jobs: bool | None  # matching jobs don't start before the operation reaches them
     plan_token: str | None  # from a preview: refuse if the number of jobs has changed
 
 

@@ -29,6 +29,7 @@ from awa.toolkit.fleet import Target, each, either
 
 preview: Final = either(previews.preview, fleet.preview)
 submit: Final = either(submissions.submit, fleet.submit)
+confirm_hold: Final = submissions.confirm_hold
 preview_undo: Final = either(undos.preview_undo, fleet.preview_undo)
 undo: Final = either(undos.undo, fleet.undo)
 get: Final = either(read.get, fleet.get)

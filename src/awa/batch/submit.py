@@ -29,12 +29,14 @@ from awa.core.checks import (
 )
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
 from awa.core.errors import Conflict, invalid_field
 from awa.core.options import check_run_at
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
+from awa.toolkit.fleet import Target, each
 
 Row = dict[str, Any]
 
@@ -68,7 +70,18 @@ async def submit(
     warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
     submitted = await submission.record(conn, options.get("plan_token"))
     row = await read.get(conn, submitted or await existing(conn, submission.params))
-    return remarks.added(row, warnings)
+    row = remarks.added(row, warnings)
+    return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
+async def confirm_hold(target: Target, operation: Row) -> Row:
+    """With hold_jobs, wait until no job of a committed operation can start before it is reached."""
+    if not operation["hold_jobs"]:
+        return operation
+    found = await each(target, lambda conn: confirm_rule(conn, operation["id"]))
+    unconfirmed = [one for part in found.values() for one in part]
+    warnings = [*operation.get("warnings", ()), *unconfirmed_warning(unconfirmed)]
+    return remarks.added(operation | {"unconfirmed": unconfirmed}, warnings)
 
 
 async def submission_of(
@@ -150,7 +163,10 @@ def submit_params(
     """Check the options and return the parameters of the statements that record an operation."""
     rate, jobs = options.get("max_rows_per_second"), options.get("max_jobs")
     key, not_before = options.get("idempotency_key"), options.get("not_before")
+    if not isinstance(hold := options.get("hold_jobs"), bool | None):
+        raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
     return {
+        "hold_jobs": bool(hold),
         "new_id": None,
         "submitted_at": None,
         "op_kind": subject.op_kind,

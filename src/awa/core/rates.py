@@ -1,6 +1,12 @@
-"""Measure the rate of growing totals, such as the jobs that an operation has changed."""
+"""Read rates as people type them, and measure the rate of growing totals."""
 
+import re
 from typing import TypeAlias
+
+from awa.core.errors import invalid_field
+from awa.core.times import duration
+
+_RATE = re.compile(r"\s*(\d{1,18})\s*/\s*(\d|(?=[A-Za-z]))(.*)")
 
 Sample: TypeAlias = tuple[float, int]
 """A time in seconds, and the total at that time."""
@@ -17,3 +23,16 @@ def per_second(*samples: Sample) -> float | None:
     if not samples or samples[-1][0] <= samples[0][0]:
         return None
     return (samples[-1][1] - samples[0][1]) / (samples[-1][0] - samples[0][0])
+
+
+def read_rate(text: str, *, field: str = "rate") -> tuple[int, float]:
+    """Parse a rate such as `100/s`, `20/min`, `1000/h` or `5/10s` into (jobs, seconds). Raises
+    ValidationError.
+    """
+    found = _RATE.fullmatch(text)
+    period = duration((found[2] or "1") + found[3]) if found else None
+    if found is None or period is None:
+        raise invalid_field(
+            field, f"expected jobs per time, such as 100/s, 20/min or 5/10s, got {text!r}"
+        )
+    return int(found[1]), period.total_seconds()

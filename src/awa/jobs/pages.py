@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa import batch, callbacks
+from awa import batch, callbacks, rules
 from awa.core.checks import JOB_ID_MAX, PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationError, invalid_field
@@ -19,6 +19,7 @@ from awa.core.json import loads_strictly
 from awa.core.masking import Mask
 from awa.core.query import remarks, search, search_text, search_words
 from awa.core.query.count import too_few_to_estimate
+from awa.core.states import WAITING_STATES
 from awa.jobs import change as jobs
 from awa.jobs import fleet, headings, read, table, whereabouts
 from awa.jobs.suggest import similar_searches
@@ -296,12 +297,14 @@ async def _job_page(
     async with reading(request) as conn:
         detail = await read.detail(conn, job_id, mask=mask_of(request))
         job: dict[str, Any] = detail["job"]
+        rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
         wait, stack = await whereabouts.wait_of(conn, job), await whereabouts.stack_of(conn, job)
     return render(
         request,
         "jobs/job.html",
         status=status,
         **detail,
+        rule=rule,
         wait=wait,
         stack=stack,
         marks=MARKS,

@@ -35,6 +35,7 @@ _RESPONSES: Final[Mapping[str, str]] = {
 _LEFT: Final[Mapping[str, tuple[str, str]]] = {
     "moved": ("moved", "Removed from {queue}, priority {priority}"),
     "cancelled": ("cancelled", "Cancelled while waiting"),
+    "held": ("left", "Held by a rule"),
     "scheduled": ("rescheduled", "Scheduled for later"),
 }
 _ITEM_TEXTS: Final[Mapping[str, str]] = {

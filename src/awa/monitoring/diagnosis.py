@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from awa import batch, queues
+from awa import batch, queues, rules
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, statistics, stranded
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
+from awa.monitoring.rule_findings import about_rules
 from awa.monitoring.stranded_findings import about_stranded
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
@@ -84,6 +85,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "statistics": statistics.freshness(),
         "recent": statistics.sums("queue", None, FAILURE_WINDOW_S),
         "hold": Query("batch/present_hold", {}, first),
+        "rules": rules.active_query(),
         "notice": Query("batch/failed_notice", {}, first),
         "throttled": Query("runner/throttled", {}, list),
         "follow_ups": Query(
@@ -121,6 +123,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *queue_findings.about_unknown_kinds(facts["unknown_kinds"], facts["now"]),
             *_failures(facts["recent"]),
             *_hold(facts["hold"], facts["now"]),
+            *about_rules(facts["rules"], facts["now"]),
             *_webhook(facts["notice"]),
             *_throttled(facts["throttled"]),
             *_follow_ups(facts["follow_ups"]),

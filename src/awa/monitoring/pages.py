@@ -7,7 +7,7 @@ from typing import Any
 from fastapi import APIRouter, Request, Response
 from markupsafe import Markup
 
-from awa import batch
+from awa import batch, rules
 from awa.core import formatting
 from awa.core.engine import runtimes
 from awa.monitoring import diagnosis, kinds
@@ -50,11 +50,13 @@ async def kind_page(request: Request, name: str) -> Response:
     """Show a kind."""
     async with reading(request, search=True) as conn:
         kind = await kinds.detail(conn, name)
+        in_force = await rules.in_force(conn, kind=name)
     series = charts.since_known(kind["series"], "completed_per_s")
     return render(
         request,
         "monitoring/kind.html",
         kind=kind,
+        rules=in_force,
         chart=failures.attempts_chart(series),
         minutes=len(series),
         causes=await failures.recent_causes(request, kind=name),

@@ -48,7 +48,7 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
     slow = {
         name: late.pop(name)
         for name, job in facts["long_running"].items()
-        if name in late and (job["key"] or late[name].parked.jobs < late[name].total.jobs)
+        if name in late and (job["key"] or late[name].in_lanes)
     }
     if slow:
         longest = max((facts["long_running"][name] for name in slow), key=lambda row: row["age_s"])

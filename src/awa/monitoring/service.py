@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from awa import batch, dead_letters, queues
+from awa import batch, dead_letters, queues, rules
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
@@ -18,8 +18,9 @@ from awa.monitoring.findings import report
 
 
 async def update_periodic_gauges(conn: Connection, now: datetime | None = None) -> int:
-    """Update the gauges that need the database: batch operations and pending follow-ups."""
+    """Update the gauges that need the database: operations, rules and pending follow-ups."""
     engine.set_pending_follow_ups(await duties.count_pending_hooks(conn))
+    await rules.update_gauges(conn)
     return await batch.update_gauges(conn)
 
 

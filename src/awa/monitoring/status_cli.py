@@ -68,6 +68,8 @@ def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
         out.json(seen)
         return
     out.listing(rows, (*first, *_COLUMNS), empty="")
+    findings = seen["diagnosis"]["findings"]
+    out.warn(dict.fromkeys(f"{one.title}." for one in findings if one.code == "rule_active"))
     if seen["diagnosis"]["severity"] != Severity.OK:
         out.say(f"\n{seen['diagnosis']['summary']}. For details, run: awa doctor")
 

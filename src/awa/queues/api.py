@@ -126,6 +126,7 @@ _QUEUE: dict[str, Any] = {
     "rate_period_s": 1.0,
     "depth": {"available": COUNT},
     "waiting_for_key": COUNT,
+    "held": COUNT,
     "by_priority": {"1": COUNT},
     "oldest_available_at": "2026-06-01T09:30:00Z",
     "oldest_available_age_s": 12.5,

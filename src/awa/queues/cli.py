@@ -10,9 +10,9 @@ from awa.core.checks import check_actor, check_queue
 from awa.core.errors import NotFound
 from awa.core.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.query import remarks
+from awa.core.rates import read_rate
 from awa.queues import service
 from awa.queues.client import QueueMethods
-from awa.queues.service import read_rate
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import wrong

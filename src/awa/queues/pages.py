@@ -6,15 +6,17 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa import batch
+from awa import batch, rules
 from awa.core import formatting
 from awa.core.checks import check_queue
 from awa.core.errors import ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
 from awa.core.query import remarks
+from awa.core.rates import read_rate
 from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
-from awa.queues.service import queue_limits, read_rate
+from awa.queues.makeup import makeup
+from awa.queues.service import queue_limits
 from awa.toolkit.console import charts, failures
 from awa.toolkit.console.context import operation_url, queue_url
 from awa.toolkit.console.pages import PageRoute, go, go_to, is_confirmed, must_be_typed
@@ -112,13 +114,17 @@ async def drain(request: Request) -> Response:
 async def _queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
+        in_force, shares = await rules.in_force(conn, queue=name), await makeup(conn, name)
     series = charts.since_known(queue["series"], "completed_per_s")
     due = queue["depth"]["available"]
-    # A new job passes those that wait for their concurrency key.
+    # A new job passes those that wait for their concurrency key, and those that rules hold.
+    due = Count(due.jobs - queue["held"].jobs, due.bound)
     ahead = Count(due.jobs - queue["waiting_for_key"].jobs, due.bound)
     return render(
         request,
         "queues/queue.html",
+        rules=in_force,
+        makeup=shares,
         ahead=ahead,
         new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
         queue=queue,

@@ -1,10 +1,10 @@
 -- name: queue_backlog
 -- Returns the number of available jobs in each non-empty lane, and the time of the oldest.
--- index: those of awa.lane_backlog_of and awa.parked_backlog_of
+-- index: those of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
 -- bound: looked_max rows in lanes, and as many parked ones
 -- params: queues (null: all), looked_max
--- Parked jobs have a row without a lane for each queue and priority. If `looked` reaches the limit,
--- some lanes are missing.
+-- Parked jobs have a row without a lane for each queue and priority, and those that rules hold
+-- another one without a time. If `looked` reaches the limit, some lanes are missing.
 SELECT k.lane_id, coalesce(k.queue, l.queue) AS queue, coalesce(k.priority, l.priority) AS priority,
        k.jobs, k.oldest, true AS exact,
        sum(k.jobs) OVER ()::bigint AS looked
@@ -15,9 +15,12 @@ SELECT k.lane_id, coalesce(k.queue, l.queue) AS queue, coalesce(k.priority, l.pr
          GROUP BY j.lane_id
         UNION ALL
         SELECT NULL, j.queue, j.priority, count(*), min(j.ready_at)
-          FROM (SELECT p.queue, p.priority, p.ready_at
-                  FROM awa.parked_backlog_of(%(queues)b::text[], NULL) p LIMIT %(looked_max)s) j
-         GROUP BY j.queue, j.priority) k
+          FROM (SELECT p.queue, p.priority, CASE WHEN p.held_by IS NULL THEN p.deferred_at END
+                  FROM awa.deferred_jobs p
+                 WHERE p.state = 'available'
+                   AND (%(queues)b::text[] IS NULL OR p.queue = ANY (%(queues)b::text[]))
+                 LIMIT %(looked_max)s) j(queue, priority, ready_at)
+         GROUP BY j.queue, j.priority, j.ready_at IS NULL) k
   LEFT JOIN awa.lanes l ON l.lane_id = k.lane_id
 
 

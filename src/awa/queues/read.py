@@ -132,11 +132,18 @@ class Backlog:
     oldest: datetime | None = None
     parked: Count = ZERO
     """Those that wait for their concurrency key."""
+    held: Count = ZERO
+    """Those that rules hold. They don't count for `oldest`."""
 
     @property
     def total(self) -> Count:
         """The sum of all priorities."""
         return sum(self.by_priority.values(), start=ZERO)
+
+    @property
+    def in_lanes(self) -> bool:
+        """True if some of the jobs wait for a worker."""
+        return self.parked.jobs + self.held.jobs < self.total.jobs
 
     def age_s(self, now: datetime) -> float:
         """Return the age of the oldest waiting job in seconds."""
@@ -145,7 +152,9 @@ class Backlog:
     def add(self, lane: Row) -> None:
         """Add the count of a lane."""
         count = sample.count_of([lane])
-        if lane["lane_id"] is None:
+        if lane["lane_id"] is None and lane["oldest"] is None:
+            self.held += count
+        elif lane["lane_id"] is None:
             self.parked += count
         before = self.by_priority.get(lane["priority"], ZERO)
         self.by_priority[lane["priority"]] = before + count
@@ -201,11 +210,13 @@ async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
             **finished[name],
         }
         row["by_priority"] = {n: here.by_priority.get(n, ZERO) for n in range(1, 5)}
-        row["waiting_for_key"] = here.parked
+        row["waiting_for_key"], row["held"] = here.parked, here.held
         row["oldest_available_at"] = here.oldest
         age_s = (seen["now"] - here.oldest).total_seconds() if here.oldest else None
         row["oldest_available_age_s"] = None if age_s is None else max(0.0, age_s)
-        row.update(flow(here.total.jobs, seen["rates"].get(name), seen["fresh"], row))
+        row.update(
+            flow(here.total.jobs - here.held.jobs, seen["rates"].get(name), seen["fresh"], row)
+        )
         serving = seen["servers"].get(name)
         row["workers"] = serving["workers"] if serving else 0
         row["slots"] = serving["slots"] if serving else 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -14,7 +13,6 @@ from awa.core.errors import ValidationError, invalid_field
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.core.states import WAITING_STATES
-from awa.core.times import duration
 
 if TYPE_CHECKING:
     from typing import Literal
@@ -27,7 +25,6 @@ RATE_LIMIT_MAX: Final = 1_000_000
 RATE_PERIOD_MIN_S: Final = 0.1
 RATE_PERIOD_MAX_S: Final = 86_400.0
 
-_RATE = re.compile(r"\s*(\d{1,18})\s*/\s*(\d|(?=[A-Za-z]))(.*)")
 Limit: TypeAlias = "int | Literal[Unchanged.UNCHANGED] | None"
 
 
@@ -56,19 +53,6 @@ def queue_limits(
             "no limit was given", hint="pass max_running, rate_limit or both; null removes a limit"
         )
     return changes
-
-
-def read_rate(text: str, *, field: str = "rate") -> tuple[int, float]:
-    """Parse a rate such as `100/s`, `20/min`, `1000/h` or `5/10s` into (jobs, seconds). Raises
-    ValidationError.
-    """
-    found = _RATE.fullmatch(text)
-    period = duration((found[2] or "1") + found[3]) if found else None
-    if found is None or period is None:
-        raise invalid_field(
-            field, f"expected jobs per time, such as 100/s, 20/min or 5/10s, got {text!r}"
-        )
-    return int(found[1]), period.total_seconds()
 
 
 def _limit(value: Any, field: str, highest: int) -> int | None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import awa
-from awa.apps.worker import runtime
+from awa.apps.worker import runtime, services
 from tests.conftest import Connect
 
 
@@ -15,14 +15,14 @@ from tests.conftest import Connect
 async def test_task_is_logged_and_restarted_after_any_exception(
     problem: BaseException, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(runtime, "RESTART_S", 0)
+    monkeypatch.setattr(services, "RESTART_S", 0)
     problems = [problem]
 
     async def run() -> None:
         if problems:
             raise problems.pop()
 
-    await runtime._kept_alive("queue default", run)
+    await services.kept_alive("queue default", run)
     assert "queue default failed unexpectedly" in caplog.text
 
 

@@ -118,7 +118,7 @@ async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(
 async def test_unexpected_error_in_the_finisher_loses_no_result(
     client, monkeypatch, caplog, owner, name
 ):
-    monkeypatch.setattr("awa.apps.worker.runtime.RESTART_S", 0.01)
+    monkeypatch.setattr("awa.apps.worker.services.RESTART_S", 0.01)
     real, surprises = getattr(owner, name), iter(range(2))
 
     def faulty(*args, **more):

@@ -18,6 +18,7 @@ from tests.proofs.mutations import (
     limiting,
     pruning,
     reading,
+    ruling,
     scheduling,
     snapshots,
     undoing,
@@ -38,4 +39,5 @@ MUTATIONS = (
     *callbacks.MUTATIONS,
     *controlling.MUTATIONS,
     *undoing.MUTATIONS,
+    *ruling.MUTATIONS,
 )

@@ -95,8 +95,8 @@ MUTATIONS = (
         (
             Rewrite(
                 FOLLOW,
-                "awa.held_key(u.recipe, u.queue) AND k.job_id = u.id;\n    SELECT",
-                "awa.held_key(u.recipe, u.queue);\n    SELECT",
+                "awa.held_key(u.recipe, u.queue) AND k.job_id = u.id AND (u.entered",
+                "awa.held_key(u.recipe, u.queue) AND (u.entered",
             ),
         ),
         test_unique_races.test_cancelling_a_job_that_lost_its_key_does_not_release_the_new_holders_key,

@@ -10,7 +10,7 @@ from tests.fixtures.pages import Visit, Visitor
 from tests.fixtures.reading import Page
 
 HOSTILE = "<script>alert('x')</script>\"'&"
-PAGES = ("/", "/jobs", "/queues", "/kinds", "/runtimes", "/operations", "/login")
+PAGES = ("/", "/jobs", "/queues", "/kinds", "/runtimes", "/operations", "/rules", "/login")
 BELOW = "/ops/awa"
 
 
@@ -28,6 +28,10 @@ async def hostile_job(world: World) -> int:
         claimed, "failed", error={"error": HOSTILE, "kind": HOSTILE, "traceback": HOSTILE}
     )
     await world.enqueue(queue=HOSTILE, kind=HOSTILE, tags=[HOSTILE])
+    rule = (
+        "SELECT awa.create_rule('hold', '{}', jsonb_build_object('kind', %s::text), reason => %s)"
+    )
+    await world.fetch(rule, HOSTILE, HOSTILE)
     return job_id
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Any, Self, Unpack, overload
 from uuid import UUID
@@ -18,6 +18,7 @@ from awa.core.db.catalog import Storage
 from awa.core.db.pool import Pool
 from awa.core.job import Job
 from awa.core.options import UNCHANGED, JobOptions, UniqueOpts
+from awa.core.query.filter import JobFilter
 from awa.core.settings import Settings
 from awa.core.states import JobState
 from awa.core.task import Event, H, Handler, TaskOptions
@@ -26,6 +27,7 @@ from awa.cron.schedule import Missed
 from awa.jobs.client import A
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.queues.service import Limit
+from awa.rules.actions import Expiry
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]: ...
 
@@ -89,8 +91,26 @@ class Client:
         priority: int | None = None,
         reason: str | None = None,
     ) -> Row: ...
+    def change_rule(
+        self,
+        rule_id: UUID | str,
+        *,
+        spec: Mapping[str, Any] | None = None,
+        expires_at: Expiry = None,
+        reason: str | None = None,
+    ) -> dict[str, Any]: ...
     def complete_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
+    ) -> dict[str, Any]: ...
+    def create_rule(
+        self,
+        action: str,
+        spec: Mapping[str, Any] | None,
+        filter: JobFilter | Mapping[str, Any] | None = None,
+        *,
+        reason: str | None = None,
+        expires_at: Expiry = None,
+        allow_all: bool = False,
     ) -> dict[str, Any]: ...
     def cron_jobs_page(
         self, *, retired: bool = False, limit: int = 50, cursor: str | None = None
@@ -108,6 +128,13 @@ class Client:
         cursor: str | None = None,
     ) -> tuple[list[dict[str, Any]], str | None]: ...
     def drain_queue(self, queue: str, *, reason: str | None = None) -> int: ...
+    def end_rule(
+        self,
+        rule_id: UUID | str,
+        *,
+        spread_seconds: float | timedelta | None = None,
+        reason: str | None = None,
+    ) -> dict[str, Any]: ...
     def fail_external(
         self, callback_id: UUID | str, error: str | Mapping[str, Any], *, by: str | None = None
     ) -> dict[str, Any]: ...
@@ -115,6 +142,7 @@ class Client:
     def get_callback(self, callback_id: UUID | str) -> dict[str, Any]: ...
     def get_cron_job(self, name: str) -> dict[str, Any]: ...
     def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]: ...
+    def get_rule(self, rule_id: UUID | str) -> dict[str, Any]: ...
     def health_check(self) -> dict[str, Any]: ...
     def heartbeat_callback(
         self,
@@ -161,6 +189,9 @@ class Client:
         limit: int = PAGE_DEFAULT_ROWS,
         before_id: int | None = None,
     ) -> list[Job[Any]]: ...
+    def list_rules(
+        self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
+    ) -> list[dict[str, Any]]: ...
     def middleware(self, function: M) -> M: ...
     def migrate(self, *, storage: Storage | None = None) -> list[str]: ...
     def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]: ...
@@ -185,7 +216,7 @@ class Client:
     def periodic(
         self,
         name: str,
-        cron_expr: str,
+        cron_expr: str | timedelta,
         args_type: Any,
         args: Any = _LEFT_OUT,
         *,
@@ -199,6 +230,12 @@ class Client:
     def preview_move_queue(
         self, queue: str, priority: int | None = None, filter: Filter = None
     ) -> Row: ...
+    def preview_rule(
+        self,
+        action: str,
+        spec: Mapping[str, Any] | None,
+        filter: JobFilter | Mapping[str, Any] | None = None,
+    ) -> dict[str, Any]: ...
     def preview_set_priority(self, priority: int, filter: Filter = None) -> Row: ...
     def preview_undo_batch_operation(self, operation_id: UUID | str) -> Row: ...
     def purge_batch_operations(self, before: datetime) -> int: ...
@@ -254,6 +291,9 @@ class Client:
         priority: int | None = None,
         run_at: datetime | None = None,
     ) -> Job[Any]: ...
+    def rule_jobs_page(
+        self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
+    ) -> tuple[list[dict[str, Any]], str | None]: ...
     def set_dlq(self, queue: str, enabled: bool) -> dict[str, Any]: ...
     def set_enqueue_shards(self, queue: str, shards: int) -> dict[str, Any]: ...
     def set_job_priority(self, job_id: int, priority: int) -> Job[Any]: ...

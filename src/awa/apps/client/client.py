@@ -19,6 +19,7 @@ from awa.dead_letters.client import DeadLetterMethods
 from awa.jobs.results import ResultMethods
 from awa.monitoring.client import MonitoringMethods
 from awa.queues.client import QueueMethods
+from awa.rules.client import RuleMethods
 
 T = TypeVar("T")
 
@@ -147,6 +148,7 @@ class AsyncClient(
     ResultMethods,
     QueueMethods,
     BatchMethods,
+    RuleMethods,
     DeadLetterMethods,
     CallbackMethods,
     MonitoringMethods,

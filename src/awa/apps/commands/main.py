@@ -19,6 +19,7 @@ from awa.jobs.cli import enqueue, jobs
 from awa.monitoring import cli as monitoring
 from awa.monitoring.status_cli import status as show_status
 from awa.queues import cli as queues
+from awa.rules import cli as rules
 from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
 from awa.toolkit.cli.options import check_options, take_options
@@ -121,3 +122,4 @@ app.add_typer(dead_letters.app, name="dlq", rich_help_panel=_OPERATE)
 app.add_typer(cron.app, name="cron", rich_help_panel=_OPERATE)
 app.add_typer(callbacks.app, name="callback", rich_help_panel=_OPERATE)
 app.add_typer(operations.app, name="batch-ops", rich_help_panel=_OPERATE)
+app.add_typer(rules.app, name="rule", rich_help_panel=_OPERATE)

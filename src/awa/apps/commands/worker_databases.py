@@ -8,7 +8,7 @@ from functools import partial
 from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.fleet.members import first_successes
-from awa.apps.worker.runtime import end_tasks
+from awa.apps.worker.services import end_tasks
 from awa.core.db.migrate import wait_for_migration
 from awa.core.errors import NoDatabase, ValidationError
 from awa.core.fleet.config import configured_databases

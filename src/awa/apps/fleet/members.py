@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.runtime import end_tasks
+from awa.apps.worker.services import end_tasks
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.pool import Pool, connect_like, connection, make_pool

@@ -13,7 +13,8 @@ from awa.apps.fleet.members import first_successes, log
 from awa.apps.fleet.sharing import MemberWorker, Shared
 from awa.apps.node import Node
 from awa.apps.worker.lifetime import Lifetime
-from awa.apps.worker.runtime import FINAL_REPORT_S, Worker, end_tasks
+from awa.apps.worker.runtime import FINAL_REPORT_S, Worker
+from awa.apps.worker.services import end_tasks
 from awa.apps.worker.status import WorkerStatus
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection

@@ -12,6 +12,7 @@ from awa.batch.client import Filter, Row
 from awa.batch.operation import operation_changes
 from awa.batch.read import Page
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.fleet.gather import Databases
 from awa.core.query import remarks
 
 
@@ -94,6 +95,10 @@ class FleetOperations(FleetBase):
     async def batch_operation_items_page(self, operation_id: UUID | str, **given: Any) -> Page:
         """Return items by job id, and the next cursor."""
         return await fleet.items_page(self._connections, operation_id, **given)
+
+    @property
+    def _rule_databases(self) -> Databases:
+        return self._connections
 
     @property
     def _limits(self) -> dict[str, Any]:

@@ -27,6 +27,7 @@ from awa.core.waiting import wait
 from awa.cron import service as cron
 from awa.dead_letters import service as dead_letters
 from awa.monitoring import service as monitoring
+from awa.rules import duties as rules
 
 # For the lease, for batch operations, and a spare one.
 OTHER_CONNECTIONS = 3
@@ -58,6 +59,8 @@ def duties(settings: Settings) -> tuple[Duty, ...]:
     return (
         Duty("promotion", 0.2, engine.BOUND_PROMOTED, engine.promote_due),
         Duty("admission", 0.5, engine.BOUND_KEYS, engine.admission_duty()),
+        Duty("rules", 0.5, rules.STEP_MAX_JOBS, rules.serve),
+        Duty("rule-retention", 1.0, 1, rules.retention_duty(settings), rules.CLOSE_MAX_MS),
         Duty("unknown-kinds", 10.0, ONCE, engine.check_unknown_kinds),
         Duty("cron", 0.5, cron.BOUND_SCHEDULES, cron.fire),
         Duty("cron-retirement", 10.0, ONCE, cron.retire),

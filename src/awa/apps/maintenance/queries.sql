@@ -4,12 +4,18 @@
 -- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
 --        (next_fire_at), the partial index of active operations; runtimes is small
 -- bound: the active operations, the runtimes, and those of awa.deadline_passed
--- params: stale_after_s (see awa.rescue), check_s (seconds until the next check)
+-- params: stale_after_s (see awa.rescue), check_s (seconds until the next check), keep_rules_s
 -- An ended runtime is examined until it is settled.
 SELECT extract(epoch FROM (
            SELECT d.run_at FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')
             ORDER BY d.run_at, d.job_id LIMIT 1) - k.now)::float8 AS promotion,
-       (SELECT 0::float8 FROM awa.deferred_jobs d WHERE d.state = 'available' LIMIT 1) AS admission,
+       (SELECT 0::float8 FROM awa.parked_jobs LIMIT 1) AS admission,
+       CASE WHEN EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL)
+                 OR (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
+                      ORDER BY d.held_by LIMIT 1) IS NOT NULL THEN -1::float8 END AS rules,
+       (SELECT extract(epoch FROM min(r.ended_at + CASE WHEN r.closed_at IS NULL THEN '0 s' ELSE
+                   make_interval(secs => %(keep_rules_s)s) END) - k.now)::float8
+          FROM awa.rules r WHERE r.ended_at IS NOT NULL) AS "rule-retention",
        extract(epoch FROM (
            SELECT min(c.next_fire_at) FROM awa.cron_jobs c
             WHERE c.paused_at IS NULL AND c.retired_at IS NULL) - k.now)::float8 AS cron,

@@ -104,7 +104,11 @@ class Rounds:
         self._term = term
         self._pool = pool
         self._sleeper = sleeper
-        self._params = {"stale_after_s": settings.runtime_stale_s, "check_s": ANNOUNCED_SLEEP_S}
+        self._params = {
+            "stale_after_s": settings.runtime_stale_s,
+            "check_s": ANNOUNCED_SLEEP_S,
+            "keep_rules_s": settings.batch_op_retention_days * 86_400,
+        }
 
     async def run(self) -> None:
         """Run the duties until the term ends."""

@@ -31,6 +31,8 @@ from awa.monitoring import api as monitoring
 from awa.monitoring import pages as monitoring_pages
 from awa.queues import api as queues
 from awa.queues import pages as queues_pages
+from awa.rules import api as rules
+from awa.rules import pages as rules_pages
 from awa.toolkit.console import assets
 from awa.toolkit.console.pages import error_page, wants_page
 from awa.toolkit.http import errors, openapi
@@ -50,6 +52,7 @@ _API = (
     *monitoring.ROUTERS,
     operations.router,
     items.router,
+    rules.router,
     jobs_api.router,
     callbacks.router,
     queues.router,
@@ -70,6 +73,7 @@ _PAGES = (
     undo.router,
     missing.router,
     pages.router,
+    rules_pages.router,
 )
 # Included in every app. With `callbacks_only`, there is nothing else.
 _CALLBACKS_ONLY = (callbacks.response_router, monitoring.alive)

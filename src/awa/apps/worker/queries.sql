@@ -40,3 +40,28 @@ SELECT s.job_id FROM awa.handler_stacks s WHERE s.runtime_id = %(runtime)s AND s
 UPDATE awa.handler_stacks s SET taken_at = clock_timestamp(), frames = k.value
   FROM jsonb_each(%(stacks)s::jsonb) k
  WHERE s.job_id = k.key::bigint AND s.runtime_id = %(runtime)s
+
+
+-- name: new_rules
+-- Returns the active rules that a runtime hasn't confirmed.
+-- index: the partial index of rules, rule_confirmations primary key
+-- params: runtime
+SELECT array_agg(r.id) FROM awa.active_rules r
+ WHERE NOT EXISTS (SELECT FROM awa.rule_confirmations c
+                    WHERE c.rule_id = r.id AND c.runtime_id = %(runtime)s)
+
+
+-- name: attempts_under
+-- Returns the positions of a runtime's open attempts that these rules apply to.
+-- index: those of awa.attempts_under
+-- params: runtime, rules
+SELECT ARRAY(SELECT a.lane_seq FROM unnest(%(rules)s::uuid[]) r(id),
+                    awa.attempts_under(r.id, %(runtime)s) a)
+
+
+-- name: confirm_rules
+-- Records that a runtime starts no job against these rules.
+-- params: runtime, rules
+INSERT INTO awa.rule_confirmations (rule_id, runtime_id)
+SELECT r.id, %(runtime)s FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::uuid[])
+ON CONFLICT DO NOTHING

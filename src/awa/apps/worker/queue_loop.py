@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Container
 from itertools import repeat
 from time import monotonic
 from typing import Final
@@ -62,8 +63,9 @@ class QueueLoop:
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
         self._problem: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
-        self._claiming_since_s = math.inf
+        self.claiming_since_s = math.inf
         self._warned_about_s = math.inf
+        self._waits_for_rule = False
         once = {
             t.queue or QUEUE_DEFAULT for t in worker.tasks if t.defaults.get("max_attempts") == 1
         }
@@ -111,7 +113,12 @@ class QueueLoop:
             self.wake.found()
         elif claimed.locked or (claimed.held is not None and claimed.held.why == "busy"):
             await self._locks.run(self._worker.pool)
-        if claimed.held is not None:
+        self._waits_for_rule = claimed.held is not None and claimed.held.why == "rule"
+        if claimed.held is not None and self._waits_for_rule:
+            # Other jobs may arrive meanwhile, so this is an ordinary sleep with a time limit.
+            if claimed.held.again_s:
+                await self.wake.sleep(claimed.held.again_s)
+        elif claimed.held is not None:
             metrics.claim_limited(self.queue, claimed.held.why)
             await self.holding.wait(claimed.held, served=bool(claimed.jobs))
         elif backlog:
@@ -126,6 +133,22 @@ class QueueLoop:
         self.holding.release()
         self.slots.interrupt()
         self.wake.notify()
+
+    def attempts_ended(self) -> None:
+        """Claim again if the queue waits for room under a limit."""
+        self.holding.release()
+        if self._waits_for_rule:
+            self.wake.notify()
+
+    def hand_back_these(self, positions: Container[int]) -> None:
+        """Hand back the claimed jobs at these positions that haven't started."""
+        waiting = self.runners.buffered
+        returned = [attempt for attempt in waiting if attempt.row.lane_seq in positions]
+        kept = [attempt for attempt in waiting if attempt.row.lane_seq not in positions]
+        waiting.clear()
+        waiting.extend(kept)
+        for attempt in returned:
+            self._ended(attempt, RETURNED, 0.0)
 
     def hand_back(self, older_than_s: float = 0.0) -> int:
         """Hand back claimed jobs that haven't started for this long. Returns how many."""
@@ -148,12 +171,12 @@ class QueueLoop:
         """Return how many slots are busy and lost. May be called from any thread."""
         running = tuple(self.runners.running)
         lost = sum(attempt.is_lost(cancel_grace_s) for attempt in running)
-        fails = self._retry.keeps_failing or monotonic() - self._claiming_since_s > STUCK_CLAIM_S
+        fails = self._retry.keeps_failing or monotonic() - self.claiming_since_s > STUCK_CLAIM_S
         return QueueStatus(self.queue, self.options.max_workers, len(running), lost, fails)
 
     def warn_if_stuck(self) -> None:
         """Log once that the current claim takes too long."""
-        since_s = self._claiming_since_s
+        since_s = self.claiming_since_s
         if monotonic() - since_s > STUCK_CLAIM_S and since_s != self._warned_about_s:
             self._warned_about_s = since_s
             metrics.claim_stuck(self.queue, monotonic() - since_s)
@@ -166,14 +189,14 @@ class QueueLoop:
                 return await self._call(limit)
         finally:
             self.slots.ask(0)
-            self._claiming_since_s = math.inf
+            self.claiming_since_s = math.inf
 
     async def _call(self, limit: int) -> Claimed | None:
         ledger = self._worker.ledger
         number = ledger.claim_begins()
         self.wake.begin()
         self.holding.begin_claim()
-        began_s = self._claiming_since_s = monotonic()
+        began_s = self.claiming_since_s = monotonic()
         sent = False
         try:
             async with connection(self._worker.pool) as conn:

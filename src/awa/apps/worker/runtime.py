@@ -10,13 +10,12 @@ import contextlib
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 from uuid import UUID, uuid4
 
 from awa.apps.worker.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.callbacks import CallbackClient
 from awa.apps.worker.cancellation import cancelled_in, drop, read_control, stop
-from awa.apps.worker.exceptions import only_exceptions
 from awa.apps.worker.execution import past_deadline
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.heartbeat import Heartbeat
@@ -32,6 +31,8 @@ from awa.apps.worker.pending_follow_ups import (
 )
 from awa.apps.worker.processes import Processes
 from awa.apps.worker.queue_loop import QueueLoop
+from awa.apps.worker.rules import NewRules
+from awa.apps.worker.services import RESTART_S, end_tasks, kept_alive
 from awa.apps.worker.slots import SharedSlots
 from awa.apps.worker.status import WorkerStatus
 from awa.apps.worker.threads import Threads
@@ -49,8 +50,6 @@ from awa.core.task import Event, Hook, Tasks
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
 # after the default timeout.
 FINAL_REPORT_S: Final = 2.0
-RESTART_S: Final = 1.0
-CANCEL_AGAIN_S: Final = 0.2
 # Connections for simultaneous claims, and for the finisher, the heartbeat and progress reports.
 CLAIM_CONNECTIONS: Final = 8
 CONNECTIONS_BESIDE: Final = 3
@@ -98,6 +97,7 @@ class Worker:
         self.finisher = Finisher(self.pool, self.heartbeat.soon, self._ended, self.hooks)
         self._max_workers = max_workers
         self.queues = self._make_queues(queues)
+        self._new_rules = NewRules(self, self.queues.values())
         self._sleepers = {
             one.name: one for one in (*sleepers, *(q.wake for q in self.queues.values()))
         }
@@ -156,6 +156,7 @@ class Worker:
         if self.queues:
             pending = PendingFollowUps(self, self.queues)
             self._spawn(self._services, "pending follow-ups", pending.run)
+            self._spawn(self._services, "new rules", self._new_rules.run)
         if self._connect is not None and self._sleepers:
             listening = Listening(
                 self._connect,
@@ -335,7 +336,7 @@ class Worker:
             self.lifetime.check_memory()
         for queue in queues:
             if (loop := self.queues.get(queue)) is not None:
-                loop.holding.release()
+                loop.attempts_ended()
 
     def _control(self, message: str) -> None:
         """Verify a notification in the database, because any role can send one."""
@@ -347,8 +348,11 @@ class Worker:
             log.debug("ignored a malformed notification: %r", error)
         if control.get("stacks") == str(self.ledger.runtime_id):
             self.heartbeat.stacks_soon()
+        if control.get("rules"):
+            self._new_rules.announce()
 
     def _listening(self, listener: Listener | None) -> None:
+        self._new_rules.listen(listener is not None)
         for sleeper in self._sleepers.values():
             sleeper.listen(listener)
 
@@ -365,32 +369,5 @@ class Worker:
             if task.cancelled() and not self.stopping and tasks is not self._services:
                 task.get_loop().call_later(RESTART_S, restart)
 
-        tasks.append(asyncio.create_task(_kept_alive(name, run), name=f"awa {name}"))
+        tasks.append(asyncio.create_task(kept_alive(name, run), name=f"awa {name}"))
         tasks[-1].add_done_callback(ended)
-
-
-async def _kept_alive(name: str, run: Callable[[], Awaitable[None]]) -> None:
-    """Run until it returns. After an unexpected error, log it and start again."""
-    while True:
-        try:
-            with only_exceptions():
-                await run()
-            return
-        except Exception:
-            log.exception("%s failed unexpectedly, restarting in %g s", name, RESTART_S)
-            await asyncio.sleep(RESTART_S)
-
-
-async def end_tasks(tasks: Sequence[asyncio.Task[Any]], timeout_s: float) -> None:
-    """Wait for tasks to end, then cancel them.
-
-    Cancel repeatedly if necessary: the pool ignores a cancellation that arrives together with the
-    connection that it waited for.
-    """
-    late = set(tasks)
-    if late:
-        _, late = await asyncio.wait(late, timeout=max(timeout_s, 0.0))
-    while late:
-        for task in late:
-            task.cancel()
-        _, late = await asyncio.wait(late, timeout=CANCEL_AGAIN_S)

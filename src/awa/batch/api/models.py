@@ -150,6 +150,15 @@ class Options(BaseModel):
 class SubmitRequest(PreviewRequest, Options):
     """The operation to submit."""
 
+    hold_jobs: StrictBool = Field(
+        default=False,
+        description="matching jobs don't start until the operation has reached them or has ended",
+    )
+
+    def options(self) -> SubmitOptions:
+        """Return the options as `submit` takes them."""
+        return super().options() | {"hold_jobs": self.hold_jobs}
+
 
 class UndoRequest(Options):
     """Undo an operation. All fields are optional."""

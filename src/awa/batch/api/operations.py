@@ -146,7 +146,7 @@ async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, A
     check_may_submit(request, body.op_kind)
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with changing_all(request) as target:
-        return await service.submit(
+        operation = await service.submit(
             target,
             body.op_kind,
             wanted,
@@ -156,6 +156,15 @@ async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, A
             plan_limits=served(request).settings.plan_limits,
             **body.options(),
         )
+    return await confirmed(request, operation)
+
+
+async def confirmed(request: Request, operation: dict[str, Any]) -> dict[str, Any]:
+    """Wait for the hold of an operation, after its commit. A fleet has done that already."""
+    if not operation["hold_jobs"] or served(request).members:
+        return operation
+    async with changing(request) as conn:
+        return await service.confirm_hold(conn, operation)
 
 
 @router.get("", summary="List", response_model=OperationPage)

@@ -7,7 +7,6 @@ from uuid import UUID
 
 import orjson
 from rich.console import Group, RenderableType
-from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
@@ -25,18 +24,10 @@ from awa.core.errors import AwaError
 from awa.core.formatting import format_span, quantity, rate, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
+from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session
 
-BREAKDOWN_VALUES: Final = 5
-SAMPLE_ROWS: Final = 5
-SAMPLE_COLUMNS: Final = (
-    Column("id", "ID", right=True, plain=True),
-    Column("kind", "KIND", elastic=True),
-    Column("queue", "QUEUE", elastic=True),
-    Column("state", "STATE"),
-    Column("priority", "PRIO", right=True),
-)
 _NARROW_COLUMNS: Final = (
     Column("id", "ID", plain=True),
     Column("op_kind", "KIND", elastic=True),
@@ -79,7 +70,7 @@ def preview_page(preview: Mapping[str, Any]) -> RenderableType:
         for name in preview.get("unreachable", ())
     ]
     by_database = {name: one["total_matched"] for name, one in preview.get("databases", {}).items()}
-    parts += _breakdown({"database": by_database, **preview["breakdown"]})
+    parts += breakdown_lines({"database": by_database, **preview["breakdown"]})
     parts += _ineligible(preview["ineligible"], undo=preview["op_kind"] == UNDO)
     if preview["total_matched"]:
         parts.append(_duration(preview["estimate"]))
@@ -88,17 +79,7 @@ def preview_page(preview: Mapping[str, Any]) -> RenderableType:
         for cost in preview["costs"]
         if cost["cost"] == "scan"
     ]
-    if preview["sample"]:
-        columns = (DATABASE_COLUMN, *SAMPLE_COLUMNS) if by_database else SAMPLE_COLUMNS
-        parts.append(Text("First jobs:"))
-        parts.append(
-            Padding(
-                rows_table(preview["sample"][:SAMPLE_ROWS], columns),
-                (0, 0, 0, 2),
-                expand=False,
-            )
-        )
-    return Group(*parts)
+    return Group(*parts, *sample_lines(preview))
 
 
 def operation_columns(width: int) -> tuple[Column, ...]:
@@ -136,6 +117,7 @@ def operation_page(
         "state": _known_state(row),
         "undone by": _undos(row),
         "paused": _paused(row),
+        "holds jobs": row.get("hold_jobs") and "until it has reached them or has ended",
         "guard": row.get("throttle") and throttle_in_words(row["throttle"]),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
@@ -238,22 +220,6 @@ def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
         for event in events
     ]
     return [Text("\n".join(lines), style="dim")] if lines else []
-
-
-def _breakdown(breakdown: Mapping[str, Any]) -> list[RenderableType]:
-    table = Table(box=None, pad_edge=False, show_header=False)
-    table.add_column(style="bold", no_wrap=True)
-    table.add_column(overflow="fold")
-    for dimension, values in breakdown.items():
-        if not values:
-            continue
-        pairs = sorted(values.items(), key=lambda pair: (-pair[1], pair[0]))
-        most = len(pairs) if dimension == "database" else BREAKDOWN_VALUES
-        shown = [f"{value}: {count:,}" for value, count in pairs[:most]]
-        if len(pairs) > most:
-            shown.append(f"and {len(pairs) - BREAKDOWN_VALUES} more")
-        table.add_row(f"by {dimension}", Text(", ".join(shown)))
-    return [table] if table.row_count else []
 
 
 def _duration(estimate: Mapping[str, Any]) -> Text:

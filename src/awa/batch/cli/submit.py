@@ -23,6 +23,7 @@ from awa.batch.operation import SubmitOptions
 from awa.batch.plan import Count
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
+from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of, refuse_repeated
@@ -127,6 +128,10 @@ def submit(
     max_rows_per_second: Rate = None,
     not_before: NotBefore = None,
     max_jobs: MaxJobs = None,
+    hold_jobs: Annotated[
+        bool,
+        typer.Option("--hold-jobs", help="Keep the jobs from starting until they are changed."),
+    ] = False,
     follow: Follow = False,
 ) -> None:
     """Show the preview, ask for confirmation, and submit the operation.
@@ -137,6 +142,7 @@ def submit(
     if operation.filter.is_empty() and not all_:
         raise batch.empty_filter(operation.filter)
     options = submit_options(reason, priority, max_rows_per_second, not_before, max_jobs)
+    options["hold_jobs"] = hold_jobs
     if not yes:
         refuse_unattended(context, "awa batch-ops preview")
 
@@ -210,6 +216,7 @@ async def confirm_and_submit(
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.databases else drift.planned
             row = await send(_confirm(out, await preview(), planned, max_jobs))
+    out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."
     if follow:
         out.say(submitted)

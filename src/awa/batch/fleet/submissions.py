@@ -25,7 +25,7 @@ from awa.batch.fleet.previews import (
 from awa.batch.fleet.totals import jobs_left, stopped
 from awa.batch.operation import SubmitOptions
 from awa.batch.preview import PREVIEW_MAX_MS
-from awa.batch.submit import Submission, existing, submission_of
+from awa.batch.submit import Submission, confirm_hold, existing, submission_of
 from awa.batch.undo import undo_submission
 from awa.core.checks import check_idempotency_key
 from awa.core.db import run
@@ -39,7 +39,14 @@ Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
 
 # The id is derived from the idempotency key, so that it is the same whichever databases respond.
 _KEY_NAMESPACE: Final = UUID("6f1d0c0e-53c1-4b5e-9a57-7d0a3f1b2c46")
-_COPIED: Final = ("reason", "priority", "max_rows_per_second", "not_before", "idempotency_key")
+_COPIED: Final = (
+    "hold_jobs",
+    "reason",
+    "priority",
+    "max_rows_per_second",
+    "not_before",
+    "idempotency_key",
+)
 
 
 async def submit(
@@ -182,7 +189,8 @@ class _Request:
         }
         now = min(one.now for one in checked.results.values())
         stored = await gather(self.only(checked.results), partial(self._store, shares, note, now))
-        return whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
+        operation = whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
+        return await confirm_hold(self.only(stored.results), operation)
 
     async def complete(self, operation: Row, checked: Gathered[_Checked]) -> Row:
         """Store the missing parts that have passed the first round."""

@@ -14,6 +14,7 @@ from fastapi import Request, Response
 from awa.batch import control as batch_control
 from awa.batch import read as batch_read
 from awa.batch import service, wording
+from awa.batch.api.operations import confirmed
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.fleet.previews import tokens_in
 from awa.batch.kinds.base import UNDO, Kind
@@ -22,6 +23,7 @@ from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.engine import runtimes
+from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import remarks
 from awa.toolkit.console import pages as console
@@ -139,7 +141,9 @@ async def submit_checked(
         return Refusal(409, plan=plan, lapsed=_TOO_OLD)
     except TooSlow as error:
         return Refusal(503, slow=error)
-    return go(request, "/operations/{}", operation["id"], notice="Submitted.")
+    late = (await confirmed(request, operation)).get("unconfirmed", [])
+    notice = "\n".join(["Submitted.", *unconfirmed_warning(late)])
+    return go(request, "/operations/{}", operation["id"], notice=notice)
 
 
 def form_context(
@@ -166,7 +170,7 @@ def form_context(
 
 def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[str, str]]:
     """Return the options and the problems of the form."""
-    options: Row = {"reason": form.get(REASON_FIELD) or None}
+    options: Row = {"reason": form.get(REASON_FIELD) or None, "hold_jobs": "hold_jobs" in form}
     problems: dict[str, str] = {}
     try:
         pace = read_pace(form)
@@ -206,6 +210,7 @@ _DEFAULT_OPTIONS: Final = {
     "priority": PRIORITY_DEFAULT,
     "max_rows_per_second": None,
     "max_jobs": None,
+    "hold_jobs": False,
 }
 _CURL_NOTE = "AWA_TOKEN holds an API token with the role operator."
 
@@ -269,7 +274,8 @@ def _cli(operation: Mapping[str, Any]) -> str:
         # With "=", because a reason may begin with a dash.
         words.append(f"--reason={shlex.quote(operation['reason'])}")
     words += [
-        f"--{name.replace('_', '-')} {value}" for name, value in _changed_options(operation).items()
+        f"--{name.replace('_', '-')} {value}".removesuffix(" True")
+        for name, value in _changed_options(operation).items()
     ]
     return " ".join(words)
 

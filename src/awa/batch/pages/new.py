@@ -37,6 +37,7 @@ from awa.toolkit.http.forms import Form, read_form
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _NO_NEWER_FIELD: Final = "no_newer"
 _GROWTH_FIELD: Final = "accept_growth"
+_HELD_BY_DEFAULT: Final = ("cancel", "reschedule")
 _DEAD: Final = "in dead letters"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _NOT_SUBMITTED: Final = Refusal()
@@ -116,6 +117,7 @@ async def _page(
         slow=slow,
         wanted=wanted,
         no_newer=form is None or _NO_NEWER_FIELD in form,
+        hold_jobs=operation.op_kind in _HELD_BY_DEFAULT if form is None else "hold_jobs" in form,
         accept_growth=form is not None and _GROWTH_FIELD in form,
         search_words=search_words.WORDS,
     )
@@ -155,6 +157,7 @@ def _third_step(
         "filter_words": search_text.sentence(form.filter, cause),
         "filter_text": search_text.write(form.filter),
         "result": form.spec.result(),
+        "can_hold": JobState.AVAILABLE in form.spec.states and form.spec.name != "retry",
         "commands": submit_commands(request, operation),
     }
 

@@ -9,6 +9,9 @@ cursor (`window`), late (`late`), and pending (`owed`). The scan visits them in 
 job escapes. Jobs that enter a lane during the scan belong to transactions that `seen` doesn't show;
 the last phase, `since`, finds them.
 
+A rule may take a job out of its lane after the deferred jobs were listed. If one was in force, the
+phase `ruled` looks up the jobs that rules have held.
+
 Some operations also list ended jobs (`ended`), or running ones before and after the waiting ones
 (`running`, `started`). An undo has a single phase, `undone`: the items that the other operation
 changed.
@@ -85,6 +88,8 @@ class Scan:
         match cursor["phase"]:
             case "ids":
                 return await self._ids(cursor)
+            case "ruled":
+                return await self._ruled(cursor)
             case "undone":
                 return await self._undone(cursor, rows)
             case "deferred":
@@ -98,8 +103,9 @@ class Scan:
                 return await self._lanes(cursor, rows)
 
     async def _next_phase(self, cursor: Cursor) -> Cursor | None:
-        following = self._phases[self._phases.index(cursor["phase"]) + 1 :]
-        if not following:
+        phases = (*self._phases, "ruled") if "since" in self._phases else self._phases
+        following = phases[phases.index(cursor["phase"]) + 1 :]
+        if not following or (following[0] == "ruled" and not await self._held_ids(0)):
             return None
         begun = {"phase": following[0], "seen": cursor["seen"]}
         if following[0] == "since":
@@ -114,6 +120,18 @@ class Scan:
             return Walked(0, 0, None)
         found = await self._list("runner/scan_ids", {"ids": page})
         return Walked(len(page), found["listed"], {**cursor, "id": page[-1]})
+
+    async def _ruled(self, cursor: Cursor) -> Walked:
+        page = await self._held_ids(cursor.get("id", 0))
+        if not page:
+            return Walked(0, 0, None)
+        found = await self._list("runner/scan_ids", {"ids": page})
+        return Walked(len(page), found["listed"], {**cursor, "id": page[-1]})
+
+    async def _held_ids(self, after: int) -> list[int]:
+        params = {"id": self._operation.id, "after": after, "rows": IDS_PAGE_ROWS}
+        ids: list[int] = await run.value(self._conn, "runner/held_ids", params)
+        return ids
 
     async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> Walked:
         params = {

@@ -1,3 +1,22 @@
+-- name: held_ids
+-- Returns the next ids of jobs that were affected by rules in force during an operation's scan.
+-- index: rules (ended_at) and the partial index, rule_jobs primary key
+-- bound: `rows` jobs of each such rule
+-- params: id (operation), after (job id), rows
+-- The margin covers a claim that had held a job, but not committed, when the scan began.
+SELECT ARRAY(
+    SELECT DISTINCT c.job_id
+      FROM awa.batch_operations o
+      JOIN awa.rules r ON (r.ended_at < o.started_at - interval '1 minute') IS NOT TRUE
+     CROSS JOIN LATERAL (
+           SELECT k.job_id FROM awa.rule_jobs k
+            WHERE k.rule_id = r.id AND k.job_id > %(after)s AND k.job_id <= o.scan_bound
+              AND k.outcome <> 'left_alone'
+            ORDER BY k.job_id LIMIT %(rows)s) c
+     WHERE o.id = %(id)s
+     ORDER BY c.job_id LIMIT %(rows)s)
+
+
 -- name: scan_deferred
 -- Adds a page of matching deferred jobs, by job id.
 -- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_items

@@ -67,7 +67,7 @@ class ClaimedJob:
 
 
 class Held(NamedTuple):
-    """A queue limit reduced the claim: `why` is busy, max_running or rate.
+    """A limit reduced the claim: `why` is busy, max_running or rate for that of the queue, or rule.
 
     `again_s` is the time until the next claim is worthwhile; None means until an attempt has ended.
     """

@@ -1,7 +1,7 @@
 -- name: anything_parked
 -- Returns whether a job waits for its concurrency key.
 -- index: deferred_jobs (queue, job_id) where they are parked
-SELECT EXISTS (SELECT FROM awa.deferred_jobs WHERE state = 'available') AS parked
+SELECT EXISTS (SELECT FROM awa.parked_jobs) AS parked
 
 
 -- name: forget_runtimes

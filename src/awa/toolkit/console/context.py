@@ -57,7 +57,7 @@ def switch_url(request: Request, name: str | None) -> str:
     """Return the link to this page in another database, or to its list if it shows one object."""
     path = route_path(request.scope)
     lists = [page for _, page, _ in PAGES]
-    if request.method == "GET" and path in (*lists, "/operations/new"):
+    if request.method == "GET" and path in (*lists, "/operations/new", "/rules/new"):
         kept = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
         return database_url(request, name, path + (f"?{urlencode(kept)}" if kept else ""))
     above = max(
@@ -95,6 +95,11 @@ def new_operation_url(
 ) -> str:
     """Return the link to the form for a batch operation on these jobs."""
     return url_for(request, "/operations/new", q=f"{_text(words)} {text}".strip(), op_kind=op_kind)
+
+
+def new_rule_url(request: Request, text: str = "", *, action: str, **words: object) -> str:
+    """Return the link to the form for a rule about these jobs."""
+    return url_for(request, "/rules/new", q=f"{_text(words)} {text}".strip(), action=action)
 
 
 def is_plain_name(name: str) -> bool:
@@ -136,6 +141,7 @@ PAGES: Final = (
     ("queues", "/queues", "Queues"),
     ("kinds", "/kinds", "Kinds"),
     ("operations", "/operations", "Operations"),
+    ("rules", "/rules", "Rules"),
     ("dead-letters", "/dead-letters", "Dead letters"),
     ("cron", "/cron", "Cron"),
     ("runtimes", "/runtimes", "Runtimes"),
@@ -210,5 +216,6 @@ def _links(request: Request) -> dict[str, Callable[..., Any]]:
         "job_url": partial(job_url, request),
         "jobs_url": partial(jobs_url, request),
         "operation_url": partial(operation_url, request),
+        "new_rule_url": partial(new_rule_url, request),
         "new_operation_url": partial(new_operation_url, request),
     }

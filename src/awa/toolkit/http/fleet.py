@@ -121,3 +121,18 @@ async def _check(member: ServerContext) -> None:
 
 def _public(error: AwaError) -> str:
     return OUTDATED if isinstance(error, SchemaNotMigrated) else UNAVAILABLE
+
+
+def reading_each(request: Request, *, search: bool = False) -> Databases:
+    """As `reading_all`, for work that takes several transactions. One database has the name ""."""
+    if served(request).members:
+        return readers(request, search=search)
+    return {"": partial(reading, request, search=search)}
+
+
+def stopping_each(request: Request) -> Databases:
+    """As `reading_each`, for urgent changes."""
+    begin = partial(changing, request, urgent=True)
+    if served(request).members:
+        return databases_of(served(request), begin, unreachable(request))
+    return {"": begin}

@@ -8,7 +8,7 @@
 --         'locked' means that other sessions hold jobs, which may become free without a
 --         notification. Otherwise a queue limit reduced this claim: kind is busy, max_running or
 --         rate (see awa.limit_claim), and run_at - claimed_at is the time to wait (null: until a
---         job ends).
+--         job ends). The kind 'rule' means that a rule holds jobs which may start after that time.
 -- Lanes raised by ageing get a fifth of each claim first, so that priority 1 can't starve them.
 CREATE OR REPLACE FUNCTION awa.claim(p_queue text, p_limit int, p_runtime uuid,
                                      p_deadline_s float8 DEFAULT NULL)
@@ -30,7 +30,14 @@ DECLARE
     meta record;
     cut record;
     note awa.claimed_job;  -- has a kind if something reduced this claim
+    ruled boolean;
+    sweeps int := 4;  -- how often this claim may clear the way before it returns
+    again_s float8;
 BEGIN
+    -- Locked before the rules are read, so that awa.confirm_rule can wait for this claim.
+    LOCK TABLE awa.rules IN ROW SHARE MODE;
+    ruled := EXISTS (SELECT FROM awa.active_rules r
+                      WHERE r.queues IS NULL OR p_queue = ANY (r.queues));
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
     -- Conditions are cheaper than calls, and this function decides how soon a job starts.
@@ -61,23 +68,37 @@ BEGIN
         room := CASE WHEN aged_turns > 0 THEN aged_share ELSE p_limit END - served;
         aged_turns := aged_turns - 1;
         CONTINUE WHEN room <= 0;
-        one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline);
-        more := more OR one.o_more;
-        CONTINUE WHEN one.o_jobs = 0;
-        served := served + one.o_jobs;
-        -- If the slot is known, only its partition is opened.
-        RETURN QUERY
-        SELECT r.job_id, lane.lane_id, one.o_claim_no, r.lane_seq, p_queue, lane.priority, r.kind,
-               r.args, (r.attempt + 1)::smallint, r.max_attempts, r.tags, r.metadata, r.errors,
-               coalesce(r.run_at, r.created_at), r.created_at, r.ready_at, claimed_at_, deadline
-          FROM (SELECT unnest(one.o_seqs) AS seqs) g
-         CROSS JOIN LATERAL (
-               SELECT e.* FROM awa.ready_entries e
-                WHERE e.lane_id = lane.lane_id AND e.lane_seq >= lower(g.seqs)
-                  AND e.lane_seq < upper(g.seqs)
-                  AND e.slot BETWEEN coalesce(one.o_slot, 0) AND coalesce(one.o_slot, 32767)
-                ORDER BY e.lane_seq OFFSET 0) r;
+        LOOP
+            one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline, ruled);
+            more := more OR one.o_more;
+            served := served + one.o_jobs;
+            room := room - one.o_jobs;
+            IF one.o_jobs > 0 THEN
+                -- If the slot is known, only its partition is opened.
+                RETURN QUERY
+                SELECT r.job_id, lane.lane_id, one.o_claim_no, r.lane_seq, p_queue, lane.priority,
+                       r.kind, r.args, (r.attempt + 1)::smallint, r.max_attempts, r.tags,
+                       r.metadata, r.errors, coalesce(r.run_at, r.created_at), r.created_at,
+                       r.ready_at, claimed_at_, deadline
+                  FROM (SELECT unnest(one.o_seqs) AS seqs) g
+                 CROSS JOIN LATERAL (
+                       SELECT e.* FROM awa.ready_entries e
+                        WHERE e.lane_id = lane.lane_id AND e.lane_seq >= lower(g.seqs)
+                          AND e.lane_seq < upper(g.seqs)
+                          AND e.slot BETWEEN coalesce(one.o_slot, 0) AND coalesce(one.o_slot, 32767)
+                        ORDER BY e.lane_seq OFFSET 0) r;
+            END IF;
+            EXIT WHEN NOT one.o_diverted;
+            -- Jobs that a rule has taken make way for others. There may be many more of them.
+            again_s := 0;
+            sweeps := sweeps - 1;
+            EXIT WHEN sweeps < 0;
+            PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
+        END LOOP;
     END LOOP;
+    IF ruled AND p_limit > 0 THEN
+        again_s := least(again_s, awa.let_through(p_queue, p_limit));
+    END IF;
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('claim.before_alive');
     END IF;
@@ -86,7 +107,12 @@ BEGIN
     -- final search for open attempts.
     PERFORM FROM awa.runtimes t WHERE t.id = p_runtime AND t.state = 'alive';
     IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;
-    IF served = 0 THEN
+    IF served < p_limit AND again_s IS NOT NULL THEN
+        note.kind := 'rule'; note.claimed_at := claimed_at_;
+        note.run_at := claimed_at_ + make_interval(secs => CASE WHEN more THEN 0 ELSE again_s END);
+        RETURN NEXT note;
+        RETURN;
+    ELSIF served = 0 THEN
         IF note.kind IS NOT NULL AND p_limit = 0 THEN
             RETURN NEXT note;
         ELSIF more THEN
@@ -102,6 +128,7 @@ BEGIN
 END $$;
 
 DROP FUNCTION IF EXISTS awa.claim_lane(int, int, uuid, timestamptz, timestamptz);
+DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz);
 
 -- Raises an error unless the runtime is registered and alive.
 CREATE OR REPLACE FUNCTION awa.require_alive(p_runtime uuid) RETURNS void

@@ -5,6 +5,11 @@
 -- owns its place and passes it to the next parked job. Nobody waits for a lock, and an open
 -- transaction blocks at most one place.
 
+-- The jobs that wait for a place. Those that a rule holds don't.
+CREATE OR REPLACE VIEW awa.parked_jobs AS
+SELECT d.job_id, d.priority, d.concurrency_key, d.concurrency_limit FROM awa.deferred_jobs d
+ WHERE d.state = 'available' AND d.held_by IS NULL;
+
 -- Puts parked jobs of these keys into their lanes while there are free places, and returns how
 -- many.
 -- moves: available (parked) -> available
@@ -52,12 +57,12 @@ DECLARE
     taken bigint[] := '{}';
 BEGIN
     SELECT least(p_limit, d.concurrency_limit - used) INTO free
-      FROM awa.deferred_jobs d WHERE d.state = 'available' AND d.concurrency_key = p_key
+      FROM awa.parked_jobs d WHERE d.concurrency_key = p_key
      ORDER BY d.priority, d.job_id LIMIT 1;
     IF coalesce(free, 0) <= 0 THEN RETURN taken; END IF;
     SELECT array_agg(k.job_id) AS ids, array_agg(k.concurrency_limit) AS limits INTO parked
-      FROM (SELECT d.job_id, d.concurrency_limit FROM awa.deferred_jobs d
-             WHERE d.state = 'available' AND d.concurrency_key = p_key
+      FROM (SELECT d.job_id, d.concurrency_limit FROM awa.parked_jobs d
+             WHERE d.concurrency_key = p_key
              ORDER BY d.priority, d.job_id LIMIT free FOR UPDATE SKIP LOCKED) k;
     PERFORM awa.pause_point('admit.after_parked');
     FOR n IN 1 .. coalesce(cardinality(parked.ids), 0) LOOP
@@ -128,8 +133,8 @@ BEGIN
          WHERE a.key = leaving.key AND a.place = ANY (leaving.places[cardinality(next_ids) + 1:]);
         -- Written this way to use the key's index. Equivalent queries read the parked jobs of all
         -- keys.
-        IF EXISTS (SELECT FROM (SELECT d.job_id FROM awa.deferred_jobs d
-                                 WHERE d.state = 'available' AND d.concurrency_key = leaving.key
+        IF EXISTS (SELECT FROM (SELECT d.job_id FROM awa.parked_jobs d
+                                 WHERE d.concurrency_key = leaving.key
                                  ORDER BY d.priority, d.job_id LIMIT cardinality(next_ids) + 1) k
                     WHERE k.job_id <> ALL (next_ids)) THEN
             again := again || leaving.key;
@@ -153,8 +158,8 @@ DECLARE
     next_ids bigint[] := '{}';
 BEGIN
     SELECT array_agg(k.job_id) AS ids, array_agg(k.concurrency_limit) AS limits INTO parked
-      FROM (SELECT d.job_id, d.concurrency_limit FROM awa.deferred_jobs d
-             WHERE d.state = 'available' AND d.concurrency_key = p_key
+      FROM (SELECT d.job_id, d.concurrency_limit FROM awa.parked_jobs d
+             WHERE d.concurrency_key = p_key
              ORDER BY d.priority, d.job_id LIMIT cardinality(p_places) FOR UPDATE SKIP LOCKED) k;
     PERFORM awa.pause_point('release.after_parked');
     FOR n IN 1 .. coalesce(cardinality(parked.ids), 0) LOOP
@@ -190,12 +195,14 @@ DECLARE
     keys text[];
 BEGIN
     PERFORM awa.require_read_committed();
+    -- A leader of a release without rules calls this function while jobs are held.
+    PERFORM awa.release_held(awa.admissions_max());
     WITH RECURSIVE parked(key, n) AS (
-        SELECT min(d.concurrency_key), 1 FROM awa.deferred_jobs d
-         WHERE d.state = 'available' AND (p_after IS NULL OR d.concurrency_key > p_after)
+        SELECT min(d.concurrency_key), 1 FROM awa.parked_jobs d
+         WHERE (p_after IS NULL OR d.concurrency_key > p_after)
         UNION ALL
-        SELECT (SELECT min(d.concurrency_key) FROM awa.deferred_jobs d
-                 WHERE d.state = 'available' AND d.concurrency_key > p.key), p.n + 1
+        SELECT (SELECT min(d.concurrency_key) FROM awa.parked_jobs d
+                 WHERE d.concurrency_key > p.key), p.n + 1
           FROM parked p WHERE p.key IS NOT NULL AND p.n < p_keys_max
     )
     SELECT array_agg(p.key ORDER BY p.key) FILTER (WHERE f.concurrency_limit > (
@@ -203,8 +210,8 @@ BEGIN
            CASE WHEN count(p.key) >= p_keys_max THEN max(p.key) END
       INTO keys, last_key
       FROM parked p
-     CROSS JOIN LATERAL (SELECT d.concurrency_limit FROM awa.deferred_jobs d
-                          WHERE d.state = 'available' AND d.concurrency_key = p.key
+     CROSS JOIN LATERAL (SELECT d.concurrency_limit FROM awa.parked_jobs d
+                          WHERE d.concurrency_key = p.key
                           ORDER BY d.priority, d.job_id LIMIT 1) f;
     admitted := CASE WHEN keys IS NULL THEN 0 ELSE awa.admit(own_txid, keys) END;
     more := last_key IS NOT NULL;

@@ -31,7 +31,7 @@ DO $$
 DECLARE
     trail text;
 BEGIN
-    FOREACH trail IN ARRAY ARRAY['batch_operation_events', 'job_changes'] LOOP
+    FOREACH trail IN ARRAY ARRAY['batch_operation_events', 'job_changes', 'rule_events'] LOOP
         EXECUTE format('
             CREATE OR REPLACE TRIGGER stamp BEFORE INSERT ON awa.%1$I
                 FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.stamp_entry();
@@ -45,7 +45,7 @@ END $$;
 
 CREATE OR REPLACE TRIGGER append_only
     BEFORE TRUNCATE OR UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason,
-                                 max_jobs, not_before, undo_of
+                                 max_jobs, not_before, undo_of, hold_jobs
     ON awa.batch_operations WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER append_only

@@ -6,19 +6,21 @@
 --         their number, and whether another call may find more at once (null: once other sessions
 --         release jobs). Call it only through awa.claim, which sets the planner's options.
 --         o_slot is always null, because this storage has no partitions.
+--         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
 -- SKIP LOCKED checks the newest version of a row, so rows that were claimed, moved or cancelled
 -- since this statement's snapshot are skipped.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
+    p_ruled boolean DEFAULT false,
     OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint)
+    OUT o_slot smallint, OUT o_diverted boolean)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     number bigint;
     taken bigint[];
     keyed_ int8multirange;
 BEGIN
-    o_more := false; o_seqs := '{}'; o_jobs := 0;
+    o_more := false; o_seqs := '{}'; o_jobs := 0; o_diverted := false;
     PERFORM awa.pause_point('claim.before_snapshot');
     SELECT array_agg(k.lane_seq) INTO taken
       FROM (SELECT r.lane_seq FROM awa.ready_entries r
@@ -33,11 +35,17 @@ BEGIN
     PERFORM awa.pause_point('claim.after_locks');
     number := nextval('awa.claim_numbers');
     o_claim_no := number;
+    IF p_ruled THEN
+        -- The jobs that rules take leave the lane, so the update doesn't find them.
+        o_diverted := NOT isempty(awa.apply_rules(
+            p_lane, (SELECT range_agg(int8range(s, s + 1)) FROM unnest(taken) s), NULL, number));
+    END IF;
     UPDATE awa.ready_entries r
        SET claim_id = number, attempted_at = p_claimed_at, deadline_at = p_deadline_at,
            runtime_id = p_runtime
      WHERE r.lane_id = p_lane AND r.lane_seq = ANY (taken) AND r.claim_id IS NULL;
     GET DIAGNOSTICS o_jobs = ROW_COUNT;
+    IF o_jobs = 0 THEN RETURN; END IF;
     SELECT range_agg(int8range(r.lane_seq, r.lane_seq + 1)),
            range_agg(int8range(r.lane_seq, r.lane_seq + 1)) FILTER (WHERE awa.is_keyed(r))
                INTO o_seqs, keyed_

@@ -8,10 +8,12 @@
 --         their number, and whether another call may find more at once (null: once other sessions
 --         release the lane or its jobs). Call it only through awa.claim, which sets the planner's
 --         options. o_slot is set only if all claimed jobs are in that slot and have no keys.
+--         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
+    p_ruled boolean DEFAULT false,
     OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint)
+    OUT o_slot smallint, OUT o_diverted boolean)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     walk_limit constant int := 5000;  -- rows skipped in one call if there are tombstones among them
@@ -41,7 +43,7 @@ DECLARE
     pauses constant boolean := current_setting('awa.pause_points', true) <> '';
     keyed_ int8multirange;
 BEGIN
-    o_jobs := 0; o_seqs := '{}';
+    o_jobs := 0; o_seqs := '{}'; o_diverted := false;
     IF NOT awa.take_lock(4712, p_lane) THEN RETURN; END IF;
     o_more := false;
     -- Read before the snapshot. The owner of any position up to `high` already has its transaction
@@ -140,6 +142,12 @@ BEGIN
             o_more := o_more OR (at_limit AND isempty(taken));
             o_jobs := awa.positions_in(taken);
         END IF;
+    END IF;
+    -- Until the new head is appended, the locked jobs are waiting and can leave like any others.
+    IF p_ruled AND o_jobs > 0 THEN
+        taken := taken - awa.apply_rules(p_lane, taken, NULL, o_claim_no);
+        o_diverted := awa.positions_in(taken) < o_jobs;
+        o_jobs := awa.positions_in(taken);
     END IF;
     o_seqs := taken;
     IF NOT o_more AND NOT at_limit AND NOT isempty(owed) THEN o_more := NULL; END IF;

@@ -1,0 +1,32 @@
+"""The kinds and tags that make up the backlog and the arrivals of a queue."""
+
+from typing import Final
+
+from awa.core.db import run
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection, Row
+
+SAMPLE_JOBS: Final = 2_000
+ARRIVALS_WINDOW_S: Final = 300.0
+SHOWN_MAX_NAMES: Final = 5
+
+
+async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]]:
+    """Return the most common names with their `share`, by "backlog" or "arrivals" and by "kind" or
+    "tag". Raises TooSlow.
+    """
+    params = {
+        "queue": queue,
+        "sample": SAMPLE_JOBS,
+        "window_s": ARRIVALS_WINDOW_S,
+        "shown": SHOWN_MAX_NAMES,
+    }
+    async with bounded(conn, "sampling the jobs of the queue", "try again in a moment"):
+        rows = await run.rows(conn, "queues/makeup", params)
+    return {
+        part: {
+            by: [row for row in rows if (row["part"], row["by"]) == (part, by)]
+            for by in ("kind", "tag")
+        }
+        for part in ("backlog", "arrivals")
+    }

@@ -1,0 +1,31 @@
+-- name: makeup
+-- Returns the most common kinds and tags among the available jobs of a queue, and among its newest
+-- jobs, with their shares.
+-- index: those of awa.job_sample; ready_entries (lane_id, lane_seq), deferred_jobs (queue, job_id)
+-- bound: `sample` rows of the backlog, of each lane and of the deferred jobs
+-- params: queue, sample, window_s (the greatest age of a new job), shown (names in each group)
+WITH newest AS (
+    SELECT DISTINCT ON (k.job_id) k.job_id, k.kind, k.tags
+      FROM (SELECT r.* FROM awa.lanes l CROSS JOIN LATERAL (
+                   SELECT e.job_id, e.kind, e.tags, e.created_at FROM awa.lane_rows e
+                    WHERE e.lane_id = l.lane_id ORDER BY e.lane_seq DESC LIMIT %(sample)s) r
+             WHERE l.queue = %(queue)s
+            UNION ALL
+            (SELECT d.job_id, d.kind, d.tags, d.created_at FROM awa.deferred_jobs d
+              WHERE d.queue = %(queue)s ORDER BY d.job_id DESC LIMIT %(sample)s)) k
+     WHERE k.created_at > now() - make_interval(secs => %(window_s)s)
+     ORDER BY k.job_id DESC LIMIT %(sample)s
+), jobs AS MATERIALIZED (
+    SELECT k.*, k.weight / sum(k.weight) OVER (PARTITION BY k.part) AS share
+      FROM (SELECT 'backlog' AS part, j.kind, j.tags, j.weight
+              FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
+            UNION ALL
+            SELECT 'arrivals', n.kind, n.tags, 1 FROM newest n) k
+), named AS (
+    SELECT j.part, n.by, n.name, sum(j.share) AS share,
+           row_number() OVER (PARTITION BY j.part, n.by ORDER BY sum(j.share) DESC, n.name) AS place
+      FROM jobs j
+     CROSS JOIN LATERAL (SELECT 'kind', j.kind UNION ALL SELECT 'tag', unnest(j.tags)) n(by, name)
+     GROUP BY j.part, n.by, n.name
+)
+SELECT part, by, name, least(share, 1) AS share FROM named WHERE place <= %(shown)s ORDER BY place

@@ -1,0 +1,152 @@
+-- Which rules match which jobs. A claim never executes stored SQL, so the conditions of
+-- core/query/sql.py are written out here. A test compares the two.
+
+CREATE OR REPLACE VIEW awa.active_rules AS
+SELECT r.* FROM awa.rules r
+ WHERE r.ended_at IS NULL AND (r.expires_at IS NULL OR r.expires_at > clock_timestamp());
+
+-- Returns a filter as columns. Raises an error for a value of the wrong type.
+CREATE OR REPLACE FUNCTION awa.rule_filter(p_filter jsonb)
+RETURNS TABLE (
+    kind text, kinds text[], kind_prefix text, priority smallint, tag text, tags_any text[],
+    tags_all text[], tags_none text[], tag_prefix text, text text, states text[], attempt_gte int,
+    attempt_lt int, created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
+    run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
+    error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
+    large_args text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT * FROM jsonb_to_record(p_filter) f(
+        kind text, kinds text[], kind_prefix text, priority smallint, tag text, tags_any text[],
+        tags_all text[], tags_none text[], tag_prefix text, text text, states text[],
+        attempt_gte int, attempt_lt int, created_at_gte timestamptz, created_at_lt timestamptz,
+        run_at_gte timestamptz, run_at_lt timestamptz, failed_at_gte timestamptz,
+        failed_at_lt timestamptz, error_contains text, error_fingerprint text,
+        args_contains jsonb, args_match jsonpath, large_args text);
+END;
+
+-- Returns whether arguments match, or null if that can't be decided: they are too large to parse,
+-- jsonb can't hold them, or the predicate fails for them.
+CREATE OR REPLACE FUNCTION awa.args_verdict(p_args json, p_contained jsonb, p_predicate jsonpath,
+                                            p_large boolean) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    parsed jsonb;
+BEGIN
+    IF NOT (p_large OR awa.args_are_small(p_args)) THEN RETURN NULL; END IF;
+    parsed := p_args::jsonb;
+    RETURN (p_contained IS NULL OR parsed @> p_contained)
+       AND (p_predicate IS NULL OR jsonb_path_match_tz(parsed, p_predicate, silent => true));
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN NULL;
+END $$;
+
+-- Returns whether a job's errors match the fields of a filter that test them.
+CREATE OR REPLACE FUNCTION awa.errors_verdict(
+    p_errors jsonb, p_needle text, p_fingerprint text, p_from timestamptz, p_until timestamptz)
+RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (p_errors <> '[]'
+        AND (p_needle IS NULL OR EXISTS (
+                 SELECT FROM jsonb_array_elements(p_errors) e
+                  WHERE strpos(concat_ws(': ', e ->> 'kind', e ->> 'error'), p_needle) > 0))
+        AND (p_fingerprint IS NULL OR awa.error_fingerprint(p_errors -> -1) = p_fingerprint)
+        AND (num_nonnulls(p_from, p_until) = 0
+             OR tstzrange(p_from, p_until) @> (p_errors -> -1 ->> 'at')::timestamptz)) IS TRUE;
+EXCEPTION WHEN data_exception THEN
+    RETURN NULL;
+END $$;
+
+-- Returns a row for each job and each active rule that matches it or can't be evaluated for it.
+-- index: the partial index of rules; ready_entries (lane_id, lane_seq); primary keys of
+--        deferred_jobs, rule_jobs and batch_operation_items
+-- bound: the given jobs, times the active rules
+-- params: a lane and positions in it; ids of deferred jobs. `wins` marks the one rule that applies
+--         to a job: cancel, then hold, then the oldest. Only a hold wins without being sure.
+-- A rule that has changed a job, or would leave it as it is, doesn't match. Nor does the hold of an
+-- operation that has reached the job.
+CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[])
+RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot smallint,
+               is_sure boolean, wins boolean)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+#variable_conflict use_column
+DECLARE
+    lane constant awa.lanes := (SELECT l FROM awa.lanes l WHERE l.lane_id = p_lane);
+BEGIN
+    RETURN QUERY
+    WITH jobs AS MATERIALIZED (
+        SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
+               e.created_at, coalesce(e.run_at, e.created_at) AS run_at,
+               coalesce(e.tags, '{}') AS tags, e.errors, e.args
+          FROM unnest(p_seqs) g
+         CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
+                              WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
+                                AND x.lane_seq < upper(g) ORDER BY x.lane_seq OFFSET 0) e
+        UNION ALL
+        SELECT d.kind, d.queue, d.priority, d.attempt, d.job_id, NULL, NULL, d.created_at, d.run_at,
+               coalesce(d.tags, '{}'), d.errors, d.args
+          FROM unnest(p_deferred) u(id)
+         CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id OFFSET 0) d
+    ), verdicts AS MATERIALIZED (
+        SELECT r.id, r.action, r.created_at, j.*
+          FROM awa.active_rules r
+         CROSS JOIN LATERAL awa.rule_filter(r.filter) f
+         -- Lateral, so that each filter is parsed once. Cheap conditions come first.
+         CROSS JOIN LATERAL (
+               SELECT j.job_id, j.lane_seq, j.slot,
+                      (num_nonnulls(f.error_contains, f.error_fingerprint, f.failed_at_gte,
+                                    f.failed_at_lt) = 0
+                       OR awa.errors_verdict(j.errors, f.error_contains, f.error_fingerprint,
+                                             f.failed_at_gte, f.failed_at_lt))
+                      AND (num_nonnulls(f.args_contains, f.args_match) = 0
+                           OR awa.args_verdict(j.args, f.args_contains, f.args_match,
+                                               f.large_args IS NOT NULL)) AS verdict
+                 FROM jobs j
+                WHERE CASE WHEN j.kind <> f.kind OR f.tag <> ALL (j.tags) AND f.tag IS NOT NULL
+                                OR j.kind <> ALL (f.kinds) OR j.queue <> ALL (r.queues)
+                                OR NOT starts_with(j.kind, f.kind_prefix)
+                                OR j.priority <> f.priority
+                                OR NOT j.tags && f.tags_any OR NOT j.tags @> f.tags_all
+                                OR j.tags && f.tags_none
+                                OR j.attempt < f.attempt_gte OR j.attempt >= f.attempt_lt
+                                OR j.created_at < f.created_at_gte
+                                OR j.created_at >= f.created_at_lt
+                                OR j.run_at < f.run_at_gte OR j.run_at >= f.run_at_lt
+                                OR j.job_id > r.guards_up_to OR NOT r.job_ids @> j.job_id
+                           THEN false
+                           WHEN f.tag_prefix IS NOT NULL AND NOT EXISTS (
+                                SELECT FROM unnest(j.tags) t WHERE starts_with(t, f.tag_prefix))
+                           THEN false
+                           WHEN f.text IS NOT NULL AND EXISTS (
+                                SELECT FROM regexp_split_to_table(lower(f.text), '\s+') word
+                                 WHERE strpos(lower(array_to_string(
+                                           ARRAY[j.kind, j.queue] || j.tags, ' ')), word) = 0)
+                           THEN false
+                           WHEN r.guards_up_to IS NOT NULL
+                           -- A job with a newer position was deferred at the submission.
+                           THEN (f.states IS NULL OR 'available' = ANY (f.states)
+                                 OR j.lane_seq > r.guards_up_to
+                                    AND CASE WHEN j.attempt > 0 THEN 'retryable'
+                                             ELSE 'scheduled' END = ANY (f.states))
+                                AND NOT EXISTS (SELECT FROM awa.batch_operation_items i
+                                                 WHERE i.operation_id = r.id AND i.job_id = j.job_id
+                                                   AND i.state <> 'pending' OFFSET 0)
+                           WHEN r.action IN ('hold', 'limit') THEN true
+                           ELSE (r.action = 'cancel' OR j.queue <> r.spec ->> 'queue'
+                                 OR j.priority <> (r.spec ->> 'priority')::smallint)
+                                AND NOT EXISTS (SELECT FROM awa.rule_jobs c
+                                                 WHERE c.rule_id = r.id AND c.job_id = j.job_id
+                                                   AND c.outcome = 'changed' OFFSET 0) END
+               OFFSET 0) j
+         WHERE (p_lane IS NULL OR r.queues IS NULL OR lane.queue = ANY (r.queues))
+           AND j.verdict IS NOT FALSE
+    )
+    SELECT v.id, v.action, v.job_id, v.lane_seq, v.slot, v.verdict IS NOT NULL,
+           v.applies AND row_number() OVER (
+               PARTITION BY v.job_id
+               ORDER BY NOT v.applies, v.action <> 'cancel', v.action <> 'hold', v.created_at,
+                        v.id) = 1
+      FROM (SELECT *, verdict IS NOT NULL OR action = 'hold' AS applies FROM verdicts) v;
+END $$;

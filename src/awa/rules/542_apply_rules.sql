@@ -1,0 +1,167 @@
+-- Applies the active rules to waiting jobs that the caller has locked, and returns the positions
+-- whose jobs have left the lane.
+-- moves: available -> available (held, or in another lane) | cancelled; scheduled | retryable ->
+--        the same | cancelled
+-- index: those of awa.match_rules, awa.hold_jobs and awa.change_by_rule
+-- bound: the given jobs
+-- params: a lane and positions in it; ids of deferred jobs; the number of the claim that will take
+--         the remaining positions (null: this is a sweep, which starts no job)
+CREATE OR REPLACE FUNCTION awa.apply_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[],
+                                           p_claim_no bigint) RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET enable_hashjoin = on SET enable_mergejoin = on SET jit = off AS $$
+DECLARE
+    k record;
+    lanes int[];
+    omitted bigint[];
+    gone int8multirange := '{}';
+BEGIN
+    FOR k IN
+        SELECT m.rule_id, m.action, m.is_sure, m.wins, array_agg(m.job_id) AS ids,
+               array_agg(m.lane_seq) AS seqs, array_agg(m.slot) AS slots
+          FROM (SELECT * FROM awa.match_rules(p_lane, p_seqs, p_deferred) x
+                 WHERE x.wins OR NOT x.is_sure AND x.action <> 'hold'
+                 ORDER BY x.lane_seq, x.job_id) m
+         GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 3, 4
+    LOOP
+        PERFORM awa.pause_point('rules.after_match');
+        IF NOT k.wins THEN
+            INSERT INTO awa.rule_jobs (rule_id, job_id, outcome, problem)
+            SELECT k.rule_id, unnest(k.ids), 'left_alone', 'unevaluated' ON CONFLICT DO NOTHING;
+            CONTINUE;
+        END IF;
+        lanes := array_fill(p_lane, ARRAY[cardinality(k.ids)]);
+        IF k.action = 'limit' THEN
+            omitted := awa.exempt_from_limit(k.rule_id, p_lane, k.ids, k.seqs, p_claim_no);
+            SELECT * INTO k.ids, lanes, k.seqs, k.slots
+              FROM awa.without_jobs(k.ids, lanes, k.seqs, k.slots, omitted);
+        END IF;
+        CONTINUE WHEN cardinality(k.ids) = 0;
+        gone := gone + (SELECT coalesce(range_agg(int8range(s, s + 1)), '{}')
+                          FROM unnest(k.seqs) s WHERE s IS NOT NULL);
+        IF k.action IN ('hold', 'limit') THEN
+            PERFORM awa.hold_jobs(k.rule_id, k.ids, lanes, k.seqs, k.slots,
+                                  CASE WHEN NOT k.is_sure THEN 'unevaluated' END);
+        ELSE
+            PERFORM awa.change_by_rule(k.rule_id, k.ids, lanes, k.seqs, k.slots);
+        END IF;
+        -- Only claims let jobs through a limit, so a sleeping worker must look.
+        PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l
+          WHERE l.lane_id = p_lane AND k.action = 'limit' AND p_claim_no IS NULL;
+    END LOOP;
+    RETURN gone;
+END $$;
+
+-- Parks locked available jobs for a rule. They keep their state, and with it their unique keys, and
+-- give up the places of their concurrency keys. Jobs that aren't due yet are left as they are.
+-- moves: available -> available (held)
+-- index: ready_entries (lane_id, lane_seq), deferred_jobs and rule_jobs primary keys
+-- bound: the given rows
+-- params: the rule; the jobs as awa.lock_waiting returns them; why a job is held although the rule
+--         may not ask for it (null: it does)
+CREATE OR REPLACE FUNCTION awa.hold_jobs(p_rule uuid, p_ids bigint[], p_lanes int[],
+                                         p_seqs bigint[], p_slots smallint[], p_problem text)
+RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
+    keyed record;
+BEGIN
+    WITH ready AS MATERIALIZED (
+        SELECT e.*, g.queue, g.priority
+          FROM (SELECT * FROM awa.ranges_of(p_lanes, p_seqs, p_slots)
+                  JOIN awa.lanes USING (lane_id) OFFSET 0) g
+         CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
+                              WHERE x.slot = g.slot AND x.lane_id = g.lane_id
+                                AND x.lane_seq BETWEEN g.first_seq AND g.last_seq
+                              ORDER BY x.lane_seq OFFSET 0) e
+    ), parked AS (
+        INSERT INTO awa.deferred_jobs
+               (job_id, created_at, run_at, priority, attempt, max_attempts, route_shard, state,
+                queue, kind, args, tags, metadata, errors, kept_columns, held_by)
+        SELECT r.job_id, r.created_at, coalesce(r.run_at, r.created_at), r.priority, r.attempt,
+               r.max_attempts, r.route_shard, 'available', r.queue, r.kind, r.args, r.tags,
+               r.metadata, r.errors, r.kept_columns, p_rule
+          FROM ready r
+    ), taken_over AS (
+        UPDATE awa.deferred_jobs d SET held_by = p_rule
+         WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+           AND nullif(d.state, 'available') IS NULL  -- so that only the primary key is of use
+           AND d.held_by IS DISTINCT FROM p_rule
+        RETURNING d.job_id, d.attempt
+    ), noted AS (
+        INSERT INTO awa.rule_jobs AS c (rule_id, job_id, outcome, problem, attempt, held_from)
+        SELECT p_rule, r.job_id, 'held', p_problem, r.attempt,
+               int8multirange(int8range(r.lane_seq, r.lane_seq + 1)) FROM ready r
+        UNION ALL
+        SELECT p_rule, t.job_id, 'held', p_problem, t.attempt, '{}' FROM taken_over t
+        ON CONFLICT (rule_id, job_id) DO UPDATE
+           SET outcome = 'held', problem = excluded.problem, at = excluded.at,
+               attempt = excluded.attempt,
+               held_from = excluded.held_from
+                   + CASE WHEN c.attempt = excluded.attempt THEN c.held_from ELSE '{}' END
+    )
+    SELECT array_agg(r.job_id) AS ids, array_agg(r.concurrency_key) AS keys INTO keyed
+      FROM ready r WHERE r.concurrency_key IS NOT NULL;
+    IF p_lanes[1] IS NOT NULL THEN PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'held'); END IF;
+    IF keyed.ids IS NOT NULL THEN PERFORM awa.release_places(own_txid, keyed.ids, keyed.keys); END IF;
+END $$;
+
+-- Moves, reprioritises or cancels locked jobs as a rule says, and records their old values. Jobs
+-- that can't be changed now are held instead, and the next sweep tries again.
+-- moves: those of awa.relocate and awa.cancel_many
+-- bound: the given rows
+-- params: as awa.hold_jobs
+-- The lock keeps awa.close_rule from copying the changes before this transaction has ended.
+CREATE OR REPLACE FUNCTION awa.change_by_rule(p_rule uuid, p_ids bigint[], p_lanes int[],
+                                              p_seqs bigint[], p_slots smallint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rule record;
+    changed bigint[];
+    problem text;
+BEGIN
+    SELECT r.action, r.spec INTO rule FROM awa.rules r WHERE r.id = p_rule AND r.ended_at IS NULL
+       FOR KEY SHARE SKIP LOCKED;
+    IF FOUND THEN
+        PERFORM awa.pause_point('rules.before_change');
+        WITH done AS (
+            SELECT * FROM awa.cancel_many(p_ids, p_lanes, p_seqs, p_slots, coalesce(
+                              rule.spec ->> 'reason', format('cancelled by rule %s', p_rule)))
+             WHERE rule.action = 'cancel'
+            UNION ALL
+            SELECT * FROM awa.relocate(p_ids, p_lanes, p_seqs, p_slots, rule.spec ->> 'queue',
+                                       (rule.spec ->> 'priority')::int)
+             WHERE rule.action <> 'cancel'
+        ), noted AS (
+            INSERT INTO awa.rule_jobs
+                   (rule_id, job_id, outcome, attempt, lane_id, lane_seq, slot, before)
+            SELECT p_rule, d.job_id, 'changed', d.attempt, d.lane_id, d.lane_seq, d.slot, d.before
+              FROM done d WHERE d.outcome = 'moved'
+            ON CONFLICT (rule_id, job_id) DO UPDATE
+               SET outcome = 'changed', problem = NULL, at = excluded.at, held_from = NULL,
+                   attempt = excluded.attempt, lane_id = excluded.lane_id,
+                   lane_seq = excluded.lane_seq, slot = excluded.slot, before = excluded.before
+            RETURNING job_id
+        )
+        SELECT array_agg(n.job_id) INTO changed FROM noted n;
+        IF cardinality(changed) = cardinality(p_ids) THEN RETURN; END IF;
+        problem := 'unique_conflict';
+    END IF;
+    PERFORM awa.hold_jobs(p_rule, k.ids, k.lanes, k.seqs, k.slots, problem)
+       FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, changed) k;
+END $$;
+
+-- A held job that is changed in place may no longer match its rule. It then belongs to no rule, so
+-- it is released, and the claim decides again.
+CREATE OR REPLACE FUNCTION awa.forget_hold() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    new.held_by := CASE new.state WHEN 'available' THEN '00000000-0000-0000-0000-000000000000' END;
+    RETURN new;
+END $$;
+
+CREATE OR REPLACE TRIGGER forget_hold
+    BEFORE UPDATE OF state, queue, priority, tags, args, run_at ON awa.deferred_jobs
+    FOR EACH ROW WHEN (old.held_by IS NOT NULL) EXECUTE FUNCTION awa.forget_hold();

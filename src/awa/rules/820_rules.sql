@@ -1,0 +1,342 @@
+-- Create, confirm, end and close rules.
+
+-- Creates a rule and returns its id. Claims obey it from the commit on. Call awa.confirm_rule
+-- afterwards to wait for those that are in flight.
+-- params: action, spec and filter; allow_all, which confirms an empty filter; a reason; the expiry
+--         (null: in 24 hours; 'infinity': never)
+CREATE OR REPLACE FUNCTION awa.create_rule(
+    action text, spec jsonb, filter jsonb, allow_all boolean DEFAULT false,
+    reason text DEFAULT NULL, expires_at timestamptz DEFAULT NULL) RETURNS uuid
+LANGUAGE plpgsql VOLATILE AS $$
+#variable_conflict use_variable
+DECLARE
+    created uuid;
+BEGIN
+    IF filter - 'large_args' = '{}' AND allow_all IS NOT TRUE THEN
+        RAISE EXCEPTION 'the filter is empty; without a filter, the rule applies to every job'
+            USING ERRCODE = '22023', COLUMN = 'filter',
+            HINT = 'Pass a filter, or confirm with allow_all => true that you mean every job.';
+    END IF;
+    INSERT INTO awa.rules AS r (action, spec, filter, reason, expires_at)
+    VALUES (action, spec, filter, reason,
+            nullif(coalesce(expires_at, clock_timestamp() + interval '24 hours'), 'infinity'))
+    RETURNING r.id INTO created;
+    RETURN created;
+END $$;
+
+-- Returns whether a JSON value is a number within bounds, and a whole one if that is required.
+CREATE OR REPLACE FUNCTION awa.is_number(p_value jsonb, p_low numeric, p_high numeric,
+                                         p_whole boolean) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN jsonb_typeof(p_value) = 'number'
+                THEN p_value::numeric BETWEEN p_low AND p_high
+                     AND (NOT p_whole OR scale(p_value::numeric) = 0) ELSE false END;
+
+-- Raises an error unless a claim can apply this spec.
+CREATE OR REPLACE FUNCTION awa.check_rule_spec(p_action text, p_spec jsonb) RETURNS void
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    expected constant text := CASE p_action
+        WHEN 'hold' THEN '{}'
+        WHEN 'limit' THEN '{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}'
+        WHEN 'move_queue' THEN '{"queue": "slow"}, with an optional "priority"'
+        WHEN 'set_priority' THEN '{"priority": 4}'
+        WHEN 'cancel' THEN '{}, with an optional "reason"' END;
+BEGIN
+    IF expected IS NULL THEN
+        RAISE EXCEPTION 'expected hold, limit, move_queue, set_priority or cancel, got %',
+            quote_nullable(p_action) USING ERRCODE = '22023', COLUMN = 'action';
+    ELSIF (CASE WHEN jsonb_typeof(p_spec) = 'object' THEN
+        CASE p_action WHEN 'limit' THEN p_spec <> '{}'
+                           AND p_spec ? 'rate_limit' = p_spec ? 'rate_period_seconds'
+                      WHEN 'move_queue' THEN p_spec ? 'queue'
+                      WHEN 'set_priority' THEN p_spec ? 'priority' ELSE true END
+        AND (SELECT bool_and(CASE
+                 WHEN p_action = 'limit' AND key IN ('max_running', 'rate_limit')
+                      THEN awa.is_number(value, 1, 1000000, true)
+                 WHEN (p_action, key) = ('limit', 'rate_period_seconds')
+                      THEN awa.is_number(value, 0.1, 86400, false)
+                 WHEN p_action IN ('move_queue', 'set_priority') AND key = 'priority'
+                      THEN awa.is_number(value, 1, 4, true)
+                 WHEN (p_action, key) = ('move_queue', 'queue')
+                      THEN jsonb_typeof(value) = 'string' AND value #>> '{}' ~ '^[^[:cntrl:]]+$'
+                           AND length(value #>> '{}') <= 200
+                 ELSE (p_action, key, jsonb_typeof(value)) = ('cancel', 'reason', 'string') END)
+               FROM jsonb_each(p_spec)) IS NOT FALSE END) IS NOT TRUE THEN
+        RAISE EXCEPTION 'the action % expects %, got %', p_action, expected, left(p_spec::text, 200)
+            USING ERRCODE = '22023', COLUMN = 'spec';
+    END IF;
+END $$;
+
+-- Checks a rule, however it is written: one that a claim can't read would stop its queues.
+CREATE OR REPLACE FUNCTION awa.check_rule() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rules_max constant int := 50;
+    fields jsonb;
+    wrong text;
+BEGIN
+    PERFORM awa.check_rule_spec(new.action, new.spec);
+    IF new.expires_at <= clock_timestamp() OR new.expires_at > '9999-01-01Z' THEN
+        RAISE EXCEPTION 'must lie in the future and before the year 9999, got %', new.expires_at
+            USING ERRCODE = '22023', COLUMN = 'expires_at';
+    ELSIF tg_op = 'UPDATE' THEN
+        RETURN new;
+    ELSIF jsonb_typeof(new.filter) IS DISTINCT FROM 'object' THEN
+        RAISE EXCEPTION 'expected a JSON object' USING ERRCODE = '22023', COLUMN = 'filter';
+    END IF;
+    PERFORM awa.json_predicate(new.filter ->> 'args_match');
+    BEGIN
+        SELECT to_jsonb(f) || '{"queue": 0, "queues": 0}' INTO fields
+          FROM awa.rule_filter(new.filter) f;
+        SELECT CASE WHEN q.queue IS NULL THEN q.queues
+                    WHEN q.queues IS NULL OR q.queue = ANY (q.queues) THEN ARRAY[q.queue]
+                    ELSE '{}' END INTO new.queues
+          FROM jsonb_to_record(new.filter) q(queue text, queues text[]);
+    EXCEPTION WHEN data_exception THEN
+        RAISE EXCEPTION '%', SQLERRM USING ERRCODE = '22023', COLUMN = 'filter';
+    END;
+    IF new.guards_up_to IS NOT NULL THEN RETURN new; END IF;
+    SELECT f.key INTO wrong FROM jsonb_each(new.filter) f
+     WHERE NOT fields - '{states,failed_at_gte,failed_at_lt}'::text[] ? f.key
+        OR f.value IN ('null', '""') OR f.key <> 'args_contains'
+           AND (f.value = '[]' OR f.value @> '[null]' OR jsonb_typeof(f.value) = 'object') LIMIT 1;
+    IF wrong IS NOT NULL THEN
+        RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(wrong)
+            USING ERRCODE = '22023', COLUMN = 'filter';
+    ELSIF (SELECT count(*) FROM awa.active_rules r WHERE r.guards_up_to IS NULL) >= rules_max THEN
+        RAISE EXCEPTION 'there are % active rules, which is the maximum', rules_max
+            USING ERRCODE = '55006', HINT = 'End one first: awa rule list';
+    END IF;
+    RETURN new;
+END $$;
+
+CREATE OR REPLACE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules
+    FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+
+CREATE OR REPLACE TRIGGER append_only
+    BEFORE UPDATE OF id, action, filter, queues, reason, created_by, created_at, guards_up_to,
+                     job_ids
+    ON awa.rules EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules
+    FOR EACH ROW WHEN (old.ended_at IS NOT NULL) EXECUTE FUNCTION awa.refuse_change();
+
+-- Records what happens to a rule, and tells the workers about a new one. A transaction can name
+-- the actor and the reason of a change in awa.actor and awa.reason.
+CREATE OR REPLACE FUNCTION awa.note_rule() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF tg_op = 'INSERT' THEN
+        INSERT INTO awa.rule_events (rule_id, event, actor, reason)
+        VALUES (new.id, 'created', new.created_by, new.reason);
+        PERFORM pg_notify('awa_control', '{"rules": true}');
+    ELSIF new.ended_at IS NOT NULL THEN
+        INSERT INTO awa.rule_events (rule_id, event, actor, reason)
+        VALUES (new.id, CASE WHEN new.ended_by IS NULL THEN 'expired' ELSE 'ended' END,
+                coalesce(new.ended_by, session_user), new.ended_reason);
+    ELSIF (new.spec, new.expires_at) IS DISTINCT FROM (old.spec, old.expires_at) THEN
+        INSERT INTO awa.rule_events (rule_id, event, actor, reason, changes)
+        SELECT new.id, 'changed',
+               coalesce(nullif(current_setting('awa.actor', true), ''), session_user),
+               nullif(current_setting('awa.reason', true), ''),
+               jsonb_object_agg(c.name, jsonb_build_array(to_jsonb(old) -> c.name,
+                                                          to_jsonb(new) -> c.name))
+          FROM unnest('{spec,expires_at}'::text[]) c(name)
+         WHERE to_jsonb(old) -> c.name <> to_jsonb(new) -> c.name;
+    END IF;
+    IF new.ended_at IS NULL AND new.spec ? 'max_running' THEN
+        PERFORM awa.count_running_under(new.id);
+    END IF;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at
+    ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
+
+-- Returns the open attempts that a rule applies to, of one runtime or (null) of all that are alive.
+-- index: those of awa.open_attempts and awa.match_rules
+-- bound: the running jobs
+CREATE OR REPLACE FUNCTION awa.attempts_under(p_rule uuid, p_runtime uuid)
+RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint)
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+    WITH open AS MATERIALIZED (
+        SELECT t.id, o.lane_id, o.claim_no, o.lane_seq
+          FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
+         WHERE t.state = 'alive' AND t.id = coalesce(p_runtime, t.id)
+    )
+    SELECT o.* FROM open o
+     WHERE (o.lane_seq IN (
+         SELECT m.lane_seq
+           FROM (SELECT lane_id, range_agg(int8range(lane_seq, lane_seq + 1)) AS seqs
+                   FROM open GROUP BY lane_id) l, awa.match_rules(l.lane_id, l.seqs, NULL) m
+          WHERE m.rule_id = p_rule AND (m.is_sure OR m.action = 'hold'))) IS TRUE;
+$$;
+
+-- Counts the jobs that are running already towards a rule's max_running.
+CREATE OR REPLACE FUNCTION awa.count_running_under(p_rule uuid) RETURNS void
+LANGUAGE sql VOLATILE AS $$
+    INSERT INTO awa.rule_attempts (rule_id, lane_seq, claim_no, lane_id)
+    SELECT p_rule, a.lane_seq, a.claim_no, a.lane_id FROM awa.attempts_under(p_rule, NULL) a
+    ON CONFLICT DO NOTHING;
+$$;
+
+-- Waits until no job can start against a committed rule, and returns those who may still start one
+-- after timeout_s: workers, and (without runtime_id) sessions whose claim isn't committed yet.
+-- bound: timeout_s; reads pg_locks every 2 ms while a claim is in flight
+-- A claim locks awa.rules before it looks for rules, so one that missed this rule holds that lock
+-- or has ended. Then only workers with a matching open attempt matter: each has to confirm that it
+-- has handed back the jobs that it claimed ahead, or to end these attempts.
+CREATE OR REPLACE FUNCTION awa.confirm_rule(id uuid, timeout_s float8 DEFAULT 3)
+RETURNS TABLE (runtime_id uuid, host text, pid int)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rule constant uuid := confirm_rule.id;
+    until constant timestamptz := clock_timestamp() + make_interval(secs => timeout_s);
+    claims text[];
+    pids int[];
+    open record;
+    late uuid[];
+BEGIN
+    PERFORM awa.require_read_committed();
+    LOOP
+        EXIT WHEN NOT has_table_privilege('pg_locks', 'SELECT');
+        SELECT coalesce(array_agg(l.virtualtransaction), '{}'), array_agg(l.pid) INTO claims, pids
+          FROM pg_locks l JOIN pg_database d ON d.oid = l.database
+         WHERE d.datname = current_database() AND l.relation = 'awa.rules'::regclass
+           AND l.mode = 'RowShareLock' AND l.pid IS DISTINCT FROM pg_backend_pid()
+           AND (claims IS NULL OR l.virtualtransaction = ANY (claims));
+        EXIT WHEN claims = '{}' OR clock_timestamp() > until;
+        PERFORM pg_sleep(0.002);
+    END LOOP;
+    RETURN QUERY SELECT NULL::uuid, NULL::text, unnest(pids);
+    SELECT array_agg(a.runtime_id) AS runtimes, array_agg(a.lane_id) AS lanes,
+           array_agg(a.claim_no) AS nos, array_agg(a.lane_seq) AS seqs INTO open
+      FROM awa.attempts_under(rule, NULL) a;
+    WHILE open.seqs IS NOT NULL LOOP
+        SELECT array_agg(DISTINCT u.runtime) INTO late
+          FROM unnest(open.runtimes, open.seqs) u(runtime, seq)
+         WHERE u.runtime NOT IN (SELECT c.runtime_id FROM awa.rule_confirmations c
+                                  WHERE c.rule_id = rule)
+           AND u.seq <@ (SELECT range_agg(o.own)
+                           FROM awa.own_positions(NULL, open.lanes, open.nos, open.seqs) o);
+        EXIT WHEN late IS NULL OR clock_timestamp() > until;
+        PERFORM pg_sleep(0.005);
+    END LOOP;
+    RETURN QUERY SELECT t.id, t.host, t.pid FROM awa.runtimes t WHERE t.id = ANY (late);
+    -- Last, because claims may wait for these rows until this transaction has ended.
+    PERFORM awa.count_running_under(r.id) FROM awa.rules r
+      WHERE r.id = rule AND r.spec ? 'max_running';
+END $$;
+
+-- Ends a rule, and returns whether it was active. The leader then releases the jobs that it holds.
+-- For a rule that has ended, it only changes the spread of the jobs that are still held.
+-- index: rules primary key, deferred_jobs_held
+-- bound: counts the held jobs if they are spread
+-- params: id; the seconds over which to spread them (null: release them at once); a reason; the
+--         actor (null: session_user)
+CREATE OR REPLACE FUNCTION awa.end_rule(id uuid, spread_seconds float8 DEFAULT NULL,
+                                        reason text DEFAULT NULL, actor text DEFAULT NULL)
+RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rule constant uuid := end_rule.id;
+    gap_s float8;
+BEGIN
+    IF NOT spread_seconds BETWEEN 0 AND 366 * 86400 THEN
+        RAISE EXCEPTION 'must be between 0 and 366 days, got %', spread_seconds
+            USING ERRCODE = '22023', COLUMN = 'spread_seconds';
+    ELSIF spread_seconds > 0 THEN
+        gap_s := spread_seconds / (SELECT greatest(count(*), 1) FROM awa.deferred_jobs d
+                                    WHERE d.held_by = rule);
+    END IF;
+    -- Repeating the call without a spread must not release everything at once.
+    UPDATE awa.rules r SET release_gap_s = gap_s, release_at = clock_timestamp()
+     WHERE r.id = rule AND spread_seconds IS NOT NULL;
+    UPDATE awa.active_rules r SET ended_at = clock_timestamp(), ended_reason = end_rule.reason,
+           ended_by = coalesce(actor, session_user)
+     WHERE r.id = rule;
+    IF FOUND THEN RETURN true; END IF;
+    IF NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = rule) THEN
+        RAISE EXCEPTION 'there is no rule %', rule USING ERRCODE = 'P0002';
+    END IF;
+    RETURN false;
+END $$;
+
+-- Turns the changes of an ended rule into a completed batch operation with the rule's id, so that
+-- they are reported and undone like those of any operation.
+-- index: rules and rule_jobs primary keys
+-- bound: the jobs that the rule has changed
+-- The lock waits for the claims that are still changing jobs: see awa.change_by_rule.
+CREATE OR REPLACE FUNCTION awa.close_rule(p_id uuid, p_retention_s float8) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    now_ constant timestamptz := clock_timestamp();
+    rule awa.rules;
+    jobs bigint;
+BEGIN
+    PERFORM awa.require_read_committed();
+    SELECT * INTO rule FROM awa.rules r
+     WHERE r.id = p_id AND r.ended_at IS NOT NULL AND r.closed_at IS NULL FOR UPDATE;
+    IF NOT FOUND THEN RETURN; END IF;
+    UPDATE awa.rules r SET closed_at = now_ WHERE r.id = p_id;
+    DELETE FROM awa.rule_attempts a WHERE a.rule_id = p_id;
+    DELETE FROM awa.rule_starts s WHERE s.rule_id = p_id;
+    DELETE FROM awa.rule_confirmations c WHERE c.rule_id = p_id;
+    IF rule.action IN ('hold', 'limit') THEN RETURN; END IF;
+    jobs := (SELECT count(*) FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed');
+    WITH noted AS (
+        INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
+        VALUES (p_id, rule.created_by, 'completed', 'the changes of the rule with this id')
+    )
+    INSERT INTO awa.batch_operations
+           (id, op_kind, filter, spec, state, submitted_by, submitted_at, started_at, finalized_at,
+            total_matched, processed, retention_until, reason)
+    VALUES (p_id, rule.action, rule.filter, rule.spec, 'completed', rule.created_by,
+            rule.created_at, now_, now_, jobs, jobs, now_ + make_interval(secs => p_retention_s),
+            rule.reason);
+    INSERT INTO awa.batch_operation_items
+           (operation_id, job_id, state, processed_at, lane_id, lane_seq, slot, before, attempt)
+    SELECT p_id, c.job_id, 'processed', c.at, c.lane_id, c.lane_seq, c.slot, c.before, c.attempt
+      FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed';
+    INSERT INTO awa.batch_operation_totals SELECT p_id, 'processed', 'changed', jobs WHERE jobs > 0;
+    INSERT INTO awa.fleet_operations (operation_id, databases, left_out)
+    SELECT p_id, rule.databases, '{}' WHERE rule.databases IS NOT NULL;
+END $$;
+
+-- Gives an operation with hold_jobs a hold for its jobs, and ends the hold with the operation.
+CREATE OR REPLACE FUNCTION awa.guard_operation() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    states jsonb := coalesce(new.filter -> 'states', '["available", "scheduled", "retryable"]');
+BEGIN
+    IF tg_op = 'UPDATE' THEN
+        UPDATE awa.rules r SET ended_at = clock_timestamp(), ended_by = session_user
+         WHERE r.id = new.id AND r.ended_at IS NULL;
+        RETURN NULL;
+    ELSIF new.op_kind IN ('undo', 'discard', 'move_to_dlq', 'retry_from_dlq', 'purge_dlq') THEN
+        RAISE EXCEPTION 'an operation of the kind % can''t hold its jobs', new.op_kind
+            USING ERRCODE = '22023', COLUMN = 'hold_jobs';
+    END IF;
+    states := to_jsonb(ARRAY(SELECT s FROM jsonb_array_elements_text(states) s
+                              WHERE s = coalesce(new.filter ->> 'state', s)
+                                AND (s = 'retryable' OR new.op_kind <> 'retry'
+                                     AND NOT new.filter ?| '{failed_at_gte,failed_at_lt}')));
+    INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, guards_up_to, job_ids)
+    SELECT new.id, 'hold', '{}', new.filter - 'ids' || jsonb_build_object('states', states),
+           new.reason, coalesce(new.submitted_by, session_user), p.last_value - (NOT p.is_called)::int,
+           (SELECT coalesce(range_agg(int8range(j::bigint, j::bigint, '[]')), '{}')
+              FROM jsonb_array_elements_text(new.filter -> 'ids') j
+             WHERE j::bigint < 9223372036854775807 HAVING new.filter ? 'ids')
+      FROM awa.job_positions p
+     -- These fields select ended jobs, which can't start.
+     WHERE NOT new.filter ?| '{finalized_at_gte,finalized_at_lt,dlq_reason,dlq_at_gte,dlq_at_lt}';
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations
+    FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
+
+CREATE OR REPLACE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations
+    FOR EACH ROW WHEN (new.hold_jobs AND new.state IN ('completed', 'cancelled', 'failed'))
+    EXECUTE FUNCTION awa.guard_operation();

@@ -1,0 +1,176 @@
+"""The actions of rules: their specs, their checks and their wording."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeAlias
+
+from pydantic import Field, model_validator
+from pydantic_core import PydanticCustomError
+
+from awa.batch import KINDS, Kind
+from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields, suggestion
+from awa.core.formatting import rate_words
+from awa.core.query import search_text
+from awa.core.query.filter import JobFilter
+from awa.core.times import DURATION_EXAMPLES, InvalidTime, duration, read_time
+
+Expiry: TypeAlias = datetime | timedelta | Literal["never"] | str | None
+"""When a rule ends by itself. None means after `DEFAULT_LIFETIME`."""
+
+NEVER: Final = "never"
+DEFAULT_LIFETIME: Final = timedelta(hours=24)
+LIMIT_MAX_JOBS: Final = 1_000_000
+
+_ONLY_EXISTING: Final = "selects only jobs that exist now"
+_WHEN_DUE: Final = "has no meaning in a rule, which applies to each job when it is about to start"
+_REFUSED_FIELDS: Final = {
+    "ids": _ONLY_EXISTING,
+    **dict.fromkeys(("state", "states", "failed_at_gte", "failed_at_lt"), _WHEN_DUE),
+    **dict.fromkeys(
+        ("finalized_at_gte", "finalized_at_lt", "dlq_reason", "dlq_at_gte", "dlq_at_lt"),
+        "selects jobs that have ended",
+    ),
+}
+
+
+class Hold(Kind):
+    """The jobs don't start. They run in their original order when the rule ends."""
+
+    name: ClassVar[str] = "hold"
+    title = "Hold"
+    verb = ("Hold", "Holding", "held")
+    icon = "pause"
+
+    def target(self) -> str:
+        return ""
+
+
+class Limit(Kind):
+    """Only so many of the jobs run at once, or start per period. Other jobs pass them."""
+
+    name: ClassVar[str] = "limit"
+    title = "Limit"
+    verb = ("Limit", "Limiting", "limited")
+    icon = "clock"
+
+    max_running: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
+    rate_limit: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
+    rate_period_seconds: Annotated[float, Field(ge=0.1, le=86_400)] | None = None
+
+    @model_validator(mode="after")
+    def _limits_something(self) -> Self:
+        if self.rate_limit is None and (self.max_running is None or self.rate_period_seconds):
+            field = "rate_limit" if self.max_running else "max_running"
+            raise PydanticCustomError(
+                "awa_bounds",
+                "expected max_running, or rate_limit with rate_period_seconds",
+                {"field": field},
+            )
+        return self
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the spec. As for a queue, a rate is per second unless it has a period."""
+        return ({"rate_period_seconds": 1.0} if self.rate_limit else {}) | super().to_json()
+
+    def target(self) -> str:
+        limits = [f"{self.max_running:,} at once"] if self.max_running else []
+        if self.rate_limit:
+            limits.append(rate_words(self.rate_limit, self.rate_period_seconds or 1.0))
+        return f"to {' and '.join(limits)}"
+
+
+ACTIONS: Final[dict[str, type[Kind]]] = {
+    "hold": Hold,
+    "limit": Limit,
+    **{name: KINDS[name] for name in ("move_queue", "set_priority", "cancel")},
+}
+
+
+def parse_spec(action: object, spec: object) -> Kind:
+    """Check an action and its spec. Raises ValidationError."""
+    if not isinstance(action, str) or action not in ACTIONS:
+        raise invalid_field("action", f"unknown action {action!r}; {suggestion(action, ACTIONS)}")
+    checked = ACTIONS[action].parse({} if spec is None else spec)
+    if getattr(checked, "running", None):
+        raise invalid_field(
+            "running",
+            "a rule doesn't stop handlers that already run",
+            hint='cancel them with the operation cancel and the spec {"running": true}',
+        )
+    return checked.model_copy(update={"running": None}) if action == "cancel" else checked
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """What a rule does, and to which jobs."""
+
+    spec: Kind
+    filter: JobFilter
+
+    @classmethod
+    def parse(cls, action: object, spec: object, filter: Any) -> Self:
+        """Check a request. Raises ValidationError."""
+        checked, given = parse_spec(action, spec), JobFilter.parse(filter)
+        refused = [
+            FieldProblem(name, f"{_REFUSED_FIELDS[name]}; leave it out, or use an operation")
+            for name in given.given()
+            if name in _REFUSED_FIELDS
+        ]
+        if refused:
+            raise invalid_fields("filter", refused)
+        return cls(checked, given)
+
+    @property
+    def description(self) -> str:
+        """The rule as a command: "Hold jobs of the kind send_invoice"."""
+        jobs = search_text.sentence(self.filter)
+        return f"{self.spec.verb[0]} {jobs} {self.spec.target()}".rstrip()
+
+    def check_scope(self, *, allow_all: bool) -> None:
+        """Raise ValidationError if the rule applies to every job, unless that is meant."""
+        if self.filter.is_empty() and not allow_all:
+            raise invalid_field(
+                "filter",
+                "is empty; a rule without a filter applies to every job",
+                hint="pass a filter, or confirm with allow_all=True (--all) that you mean all",
+            )
+
+    def warnings(self, now: datetime) -> list[str]:
+        """Return what an operator must know about the filter."""
+        found = []
+        if self.filter.created_at_lt is not None and self.filter.created_at_lt <= now:
+            found.append("No new job matches, because the filter limits the time of creation.")
+        if self.filter.reads_args:
+            fate = "held" if isinstance(self.spec, Hold) else "left alone"
+            large = "" if self.filter.large_args else "are above 1 MiB or "
+            found.append(
+                f"Jobs whose arguments {large}can't be compared with the filter, such as text "
+                f"instead of a number, are {fate}. The rule lists them."
+            )
+        return found
+
+
+def describe(row: Mapping[str, Any]) -> str:
+    """Return the description of a stored rule."""
+    try:
+        return Rule(
+            parse_spec(row["action"], row["spec"]), JobFilter.parse(row["filter"])
+        ).description
+    except ValidationError:  # written by a newer release, or with hidden values
+        return f"{str(row['action']).replace('_', ' ').capitalize()}: jobs that match its filter"
+
+
+def read_expiry(given: Expiry) -> dict[str, Any]:
+    """Return the parameters `expires_at` and `lifetime`, which are both None for "never"."""
+    if isinstance(given, str):
+        if given.strip().lower() == NEVER:
+            return {"expires_at": None, "lifetime": None}
+        given = duration(given) or given
+    if given is None or isinstance(given, timedelta):
+        return {"expires_at": None, "lifetime": DEFAULT_LIFETIME if given is None else given}
+    try:
+        return {"expires_at": read_time(given), "lifetime": None}
+    except InvalidTime as error:
+        hint = f"{error.hint}, a duration such as {DURATION_EXAMPLES}, or {NEVER}"
+        raise invalid_field("expires_at", error.problem, hint=hint) from None

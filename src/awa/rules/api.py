@@ -1,0 +1,195 @@
+"""The HTTP API of rules."""
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Query, Request, Response
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, StrictBool, StrictStr
+
+from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.query.filter import JobFilter
+from awa.rules import service
+from awa.rules.actions import ACTIONS
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.context import actor_of, served, with_etag
+from awa.toolkit.http.fleet import reading_each, stopping_each, with_gaps
+from awa.toolkit.http.forms import off_loop
+from awa.toolkit.http.openapi import AUTHORIZED, example, page_of, problems, shown
+from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
+
+router = APIRouter(
+    prefix="/api/rules", route_class=GuardedRoute, tags=["rules"], responses=AUTHORIZED
+)
+
+FIELDS_MAX_COUNT = 100
+_REQUEST: dict[str, Any] = {"action": "hold", "spec": {}, "filter": {"kind": "send_invoice"}}
+_DESCRIBED = _REQUEST | {"description": "Hold jobs of the kind send_invoice"}
+_RULE: dict[str, Any] = {
+    "id": "0d8f2f8e-4a39-4a7c-9a53-0a4e7b1c9f10",
+    **_DESCRIBED,
+    "state": "active",
+    "reason": "bad deploy",
+    "created_by": "deploy",
+    "created_at": "2026-06-01T09:30:00Z",
+    "expires_at": "2026-06-02T09:30:00Z",
+    "swept_at": "2026-06-01T09:30:02Z",
+    "ended_at": None,
+    "ended_by": None,
+    "ended_reason": None,
+    "released_by": None,
+    "affected": 4700,
+    "held": 4700,
+    "unevaluated": 0,
+    "conflicts": 0,
+}
+_ONE = example(_RULE)
+_JOB = {"job_id": 41007, "at": "2026-06-01T09:30:01Z", "outcome": "held", "problem": None}
+_EXPIRY = 'a time with a UTC offset, a duration such as "2h", or "never"'
+
+
+class RulePreviewRequest(BaseModel):
+    """What a rule does, and to which jobs."""
+
+    model_config = shown(_REQUEST) | ConfigDict(extra="forbid")
+
+    action: StrictStr = Field(json_schema_extra={"enum": list(ACTIONS)})
+    spec: dict[str, Any] = Field(default_factory=dict, max_length=FIELDS_MAX_COUNT)
+    filter: dict[str, Any] = Field(
+        default_factory=dict,
+        max_length=FIELDS_MAX_COUNT,
+        description="as for an operation, without ids, states, and fields about ended jobs",
+    )
+    allow_all: StrictBool = Field(
+        default=False,
+        validation_alias=AliasChoices("all", "allow_all"),
+        description="confirms an empty filter, which matches every job",
+    )
+
+
+class RuleRequest(RulePreviewRequest):
+    """The rule to create."""
+
+    reason: StrictStr | None = None
+    expires_at: StrictStr | None = Field(default=None, description=f"{_EXPIRY}; null: in 24 hours")
+
+
+class RuleChange(BaseModel):
+    """The new values of a rule. Those that are left out stay."""
+
+    model_config = shown({"expires_at": "48h"}) | ConfigDict(extra="forbid")
+
+    spec: dict[str, Any] | None = Field(
+        default=None, max_length=FIELDS_MAX_COUNT, description="only for a limit"
+    )
+    expires_at: StrictStr | None = Field(default=None, description=_EXPIRY)
+    reason: StrictStr | None = None
+
+
+@router.post(
+    "/preview",
+    summary="Preview a rule",
+    response_model=dict[str, Any],
+    responses=problems(413, 415)
+    | example(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}),
+)
+@needs(Right.PREVIEW)
+async def preview_rule(request: Request, body: RulePreviewRequest) -> dict[str, Any]:
+    """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    return await service.preview(reading_each(request, search=True), body.action, body.spec, wanted)
+
+
+@router.post(
+    "",
+    summary="Create",
+    status_code=201,
+    response_model=dict[str, Any],
+    responses=problems(409, 413, 415) | {201: example(_RULE | {"unconfirmed": []})[200]},
+)
+@needs(Right.CHANGE)
+async def create_rule(request: Request, body: RuleRequest) -> dict[str, Any]:
+    """Create a rule. After the response, no matching job starts against it, except on the workers
+    in `unconfirmed`. Returns 409 if 50 rules are active.
+    """
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    return await service.create(
+        stopping_each(request),
+        body.action,
+        body.spec,
+        wanted,
+        actor=actor_of(request).name,
+        reason=body.reason,
+        expires_at=body.expires_at,
+        allow_all=body.allow_all,
+    )
+
+
+@router.get("", summary="List", response_model=page_of("RulePage", _RULE, "Rules, newest first."))
+@needs(Right.READ)
+async def list_rules(
+    request: Request,
+    ended: Annotated[bool, Query(description="include the rules that have ended")] = False,
+    limit: Limit = PAGE_DEFAULT_ROWS,
+    cursor: Cursor = None,
+) -> Response:
+    """List the rules in force, newest first."""
+    items, more = await service.page(reading_each(request), ended=ended, limit=limit, cursor=cursor)
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+
+
+@router.get("/{id}", summary="Get", response_model=dict[str, Any], responses=problems(404) | _ONE)
+@needs(Right.READ)
+async def get_rule(request: Request, id: OperationId) -> Response:
+    """Return a rule with the numbers of its jobs, and its events."""
+    return with_etag(request, await service.get(reading_each(request), id))
+
+
+@router.get(
+    "/{id}/jobs",
+    summary="List the jobs of a rule",
+    response_model=page_of("RuleJobPage", _JOB, "The jobs of a rule, by id."),
+    responses=problems(404),
+)
+@needs(Right.READ)
+async def list_rule_jobs(
+    request: Request, id: OperationId, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
+) -> Response:
+    """List the jobs that a rule has affected or couldn't evaluate."""
+    items, more = await service.jobs_page(reading_each(request), id, limit=limit, cursor=cursor)
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+
+
+@router.patch(
+    "/{id}",
+    summary="Change the expiry or a limit",
+    response_model=dict[str, Any],
+    responses=problems(404, 409, 413, 415) | _ONE,
+)
+@needs(Right.CHANGE)
+async def change_rule(request: Request, id: OperationId, body: RuleChange) -> dict[str, Any]:
+    """Change an active rule. Returns 409 if it has ended."""
+    return await service.change(
+        stopping_each(request), id, actor=actor_of(request).name, **body.model_dump()
+    )
+
+
+@router.delete(
+    "/{id}", summary="End", response_model=dict[str, Any], responses=problems(404) | _ONE
+)
+@needs(Right.CHANGE)
+async def end_rule(
+    request: Request,
+    id: OperationId,
+    spread_seconds: Annotated[
+        float | None, Query(description="release the held jobs evenly over this period")
+    ] = None,
+    reason: str | None = None,
+) -> dict[str, Any]:
+    """End a rule, and release the jobs that it holds. The rule stays on record."""
+    return await service.end(
+        stopping_each(request),
+        id,
+        spread_seconds=spread_seconds,
+        actor=actor_of(request).name,
+        reason=reason,
+        settings=served(request).settings,
+    )

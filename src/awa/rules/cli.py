@@ -1,0 +1,365 @@
+"""`awa rule …`: create, list, show, change and end rules."""
+
+import shlex
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Annotated, Any, Final
+
+import typer
+from rich.console import Group
+from rich.text import Text
+
+from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_reason
+from awa.core.errors import DatabaseError, NotConfirmed
+from awa.core.fleet.gather import Databases
+from awa.core.formatting import quantity, with_login
+from awa.core.json import to_text
+from awa.core.query import search
+from awa.core.rates import read_rate
+from awa.core.times import DURATION_EXAMPLES, duration
+from awa.rules import service
+from awa.rules.actions import Rule, read_expiry
+from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.output import Column, Output, confirm, short_time
+from awa.toolkit.cli.preview import breakdown_lines, sample_lines
+from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.values import wrong
+from awa.toolkit.client import ClientBase
+
+app = typer.Typer(
+    help="Hold, limit, move or cancel matching jobs, including those that arrive later.",
+    no_args_is_help=True,
+)
+
+Search = Annotated[
+    str, typer.Argument(metavar="SEARCH", help="The jobs, such as 'kind:send_invoice tag:acme'.")
+]
+RuleId = Annotated[str, typer.Argument(metavar="ID", help="The rule's id.")]
+For = Annotated[
+    str | None,
+    typer.Option(
+        "--for", metavar="TIME", help="When the rule expires: 2h, a time, or never. Default: 24h."
+    ),
+]
+Reason = Annotated[
+    str | None, typer.Option(metavar="TEXT", help="The reason, stored with the rule.")
+]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't preview and don't ask.")]
+All = Annotated[
+    bool, typer.Option("--all", help="Confirm an empty search, which matches every job.")
+]
+Preview = Annotated[bool, typer.Option("--preview", help="Only show the preview.")]
+MaxRunning = Annotated[int | None, typer.Option(metavar="N", help="Jobs that may run at once.")]
+Rate = Annotated[
+    str | None, typer.Option(metavar="N/TIME", help="Jobs that may start, such as 100/min.")
+]
+Limit = Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)]
+Cursor = Annotated[str | None, typer.Option(help="The cursor of the previous page.")]
+
+_COLUMNS: Final = (
+    Column("id", "ID", plain=True),
+    Column("description", "RULE", wrap=True, elastic=True),
+    Column("held", "HELD", right=True),
+    Column("until", "UNTIL"),
+)
+_JOB_COLUMNS: Final = (
+    Column("job_id", "JOB", right=True, plain=True),
+    Column("outcome", "OUTCOME"),
+    Column("problem", "PROBLEM"),
+    Column("at", "AT"),
+)
+
+
+@app.command("hold")
+def hold(
+    context: typer.Context,
+    text: Search = "",
+    *,
+    lifetime: For = None,
+    reason: Reason = None,
+    all_: All = False,
+    only_preview: Preview = False,
+    yes: Yes = False,
+) -> None:
+    """Keep matching jobs from starting. They run when the rule ends."""
+    _create(context, "hold", {})
+
+
+@app.command("limit")
+def limit(
+    context: typer.Context,
+    text: Search = "",
+    *,
+    max_running: MaxRunning = None,
+    rate: Rate = None,
+    lifetime: For = None,
+    reason: Reason = None,
+    all_: All = False,
+    only_preview: Preview = False,
+    yes: Yes = False,
+) -> None:
+    """Limit how many matching jobs run at once, or start per period. Other jobs pass them."""
+    spec = _limits(max_running, rate)
+    if not spec:
+        raise wrong("--max-running", "a limit needs --max-running, --rate or both")
+    _create(context, "limit", spec)
+
+
+@app.command("move")
+def move(
+    context: typer.Context,
+    text: Search = "",
+    *,
+    queue: Annotated[str, typer.Option("--to", "--queue", metavar="QUEUE", help="The new queue.")],
+    priority: Annotated[int | None, typer.Option(metavar="N", help="The new priority.")] = None,
+    lifetime: For = None,
+    reason: Reason = None,
+    all_: All = False,
+    only_preview: Preview = False,
+    yes: Yes = False,
+) -> None:
+    """Move matching jobs to another queue before they start."""
+    _create(context, "move_queue", {"queue": queue, "priority": priority})
+
+
+@app.command("set-priority")
+def set_priority(
+    context: typer.Context,
+    text: Search = "",
+    *,
+    priority: Annotated[
+        int, typer.Option("--priority", "--to", metavar="N", help="1 (first) to 4.")
+    ],
+    lifetime: For = None,
+    reason: Reason = None,
+    all_: All = False,
+    only_preview: Preview = False,
+    yes: Yes = False,
+) -> None:
+    """Give matching jobs another priority before they start."""
+    _create(context, "set_priority", {"priority": priority})
+
+
+@app.command("cancel")
+def cancel(
+    context: typer.Context,
+    text: Search = "",
+    *,
+    lifetime: For = None,
+    reason: Reason = None,
+    all_: All = False,
+    only_preview: Preview = False,
+    yes: Yes = False,
+) -> None:
+    """Cancel matching jobs before they start. To stop a rule, use `awa rule end`."""
+    _create(context, "cancel", {"reason": reason})
+
+
+@app.command("list")
+def list_rules(
+    context: typer.Context,
+    *,
+    ended: Annotated[
+        bool, typer.Option("--all", help="Include the rules that have ended.")
+    ] = False,
+    limit: Limit = PAGE_DEFAULT_ROWS,
+    cursor: Cursor = None,
+) -> None:
+    """List the rules in force, newest first."""
+
+    async def work(session: Session[ClientBase]) -> None:
+        rows, more = await service.page(_of(session), ended=ended, limit=limit, cursor=cursor)
+        shown = rows if session.out.as_json else [row | {"until": _until(row)} for row in rows]
+        empty = "No rules." if ended else "No rule is in force. To see ended ones, add --all."
+        session.out.page(shown, _COLUMNS, empty=empty, more=more)
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+@app.command("show")
+def show(context: typer.Context, rule_id: RuleId) -> None:
+    """Show a rule with the numbers of its jobs, and its history."""
+
+    async def work(session: Session[ClientBase]) -> None:
+        row = await service.get(_of(session), rule_id)
+        session.out.record(row, _facts(row))
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+@app.command("jobs")
+def jobs(
+    context: typer.Context,
+    rule_id: RuleId,
+    *,
+    limit: Limit = PAGE_DEFAULT_ROWS,
+    cursor: Cursor = None,
+) -> None:
+    """List the jobs that a rule has affected or couldn't evaluate."""
+
+    async def work(session: Session[ClientBase]) -> None:
+        rows, more = await service.jobs_page(_of(session), rule_id, limit=limit, cursor=cursor)
+        session.out.page(rows, _JOB_COLUMNS, empty="The rule hasn't affected any job.", more=more)
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+@app.command("change")
+def change(
+    context: typer.Context,
+    rule_id: RuleId,
+    *,
+    lifetime: Annotated[
+        str | None,
+        typer.Option("--for", metavar="TIME", help="The new expiry: 2h, a time, or never."),
+    ] = None,
+    max_running: MaxRunning = None,
+    rate: Rate = None,
+    reason: Reason = None,
+) -> None:
+    """Change when a rule expires, or replace the numbers of a limit."""
+    changes: dict[str, Any] = {"spec": _limits(max_running, rate) or None, "expires_at": lifetime}
+
+    async def work(session: Session[ClientBase]) -> None:
+        row = await service.change(_of(session), rule_id, reason=reason, **changes)
+        _report(session, row, f"In force: {row['description']}, {_expiry(row)}.")
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+@app.command("end")
+def end(
+    context: typer.Context,
+    rule_id: RuleId,
+    *,
+    spread: Annotated[
+        str | None,
+        typer.Option(metavar="TIME", help="Release the held jobs over a period, such as 10m."),
+    ] = None,
+    reason: Reason = None,
+    yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,
+) -> None:
+    """End a rule. The jobs that it holds run again, and those that it has changed stay changed."""
+    period = None if spread is None else duration(spread)
+    if spread is not None and period is None:
+        raise wrong("--spread", f"--spread is {spread!r}", f"write it like {DURATION_EXAMPLES}")
+
+    async def work(session: Session[ClientBase]) -> None:
+        session.if_interrupted = "Interrupted. The rule may still be in force."
+        row = await service.end(_of(session), rule_id, spread_seconds=period, reason=reason)
+        _report(session, row, f"Ended: {row['description']}.\n{_aftermath(row)}")
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+def _create(context: typer.Context, action: str, spec: dict[str, Any]) -> None:
+    """Preview a rule, ask, and create it, with the options that all actions share."""
+    given = context.params
+    found = search.parse(given["text"], now=datetime.now(UTC))
+    rule = Rule.parse(action, spec, found.filter)
+    options = {
+        "reason": check_reason(given["reason"]),
+        "expires_at": given["lifetime"],
+        "allow_all": given["all_"],
+    }
+    read_expiry(given["lifetime"])
+    if not given["only_preview"]:
+        rule.check_scope(allow_all=given["all_"])
+        if not given["yes"] and not Output(as_json=options_of(context).as_json).can_ask:
+            raise NotConfirmed(
+                "confirmation is required, but this is not a terminal",
+                hint="check the jobs with --preview, then add --yes",
+            )
+
+    async def work(session: Session[ClientBase]) -> None:
+        session.if_interrupted = "Interrupted. No rule was created."
+        if given["only_preview"] or not given["yes"]:
+            _show_preview(
+                session.out, await service.preview(_of(session), action, spec, rule.filter)
+            )
+            if given["only_preview"]:
+                return
+            confirm(session.out, "Create this rule?")
+        session.if_interrupted = "Interrupted. The rule may be in force: see awa rule list."
+        row = await service.create(_of(session), action, spec, rule.filter, **options)
+        words = f"In force: {row['description']}, {_expiry(row)}."
+        _report(session, row, words, f"To end it: awa rule end {row['id']}")
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+def _of(session: Session[ClientBase]) -> Databases:
+    return session.databases or {"": session.client.connection}
+
+
+def _limits(max_running: int | None, rate: str | None) -> dict[str, Any]:
+    spec: dict[str, Any] = {} if max_running is None else {"max_running": max_running}
+    if rate is not None:
+        spec["rate_limit"], spec["rate_period_seconds"] = read_rate(rate)
+    return spec
+
+
+def _show_preview(out: Output, seen: Mapping[str, Any]) -> None:
+    if out.as_json:
+        out.json(seen)
+        return
+    out.show(Text(f"{seen['description']}.", style="bold"))
+    out.say(f"Applies to {quantity(seen['total_matched'], 'waiting job')}, and to later ones.")
+    out.show(Group(*breakdown_lines(seen["breakdown"]), *sample_lines(seen)))
+    if seen["running"]:
+        out.say(f"Running jobs continue: {seen['running']:,}. To cancel them afterwards:")
+        running = to_text(seen["filter"] | {"state": "running"})
+        words = ["submit", "--op-kind", "cancel", "--spec", '{"running":true}', "--filter", running]
+        out.literally(f"  awa batch-ops {shlex.join(words)}")
+    out.warn(seen["warnings"])
+
+
+def _report(session: Session[ClientBase], row: dict[str, Any], words: str, then: str = "") -> None:
+    """Write the result of a change, which fails for the databases that it didn't reach."""
+    session.out.result(row, words)
+    if then:
+        session.out.literally(then)
+    session.errors = {name: DatabaseError(why) for name, why in row.get("unreachable", {}).items()}
+
+
+def _expiry(row: Mapping[str, Any]) -> str:
+    return f"until {_until(row)}" if row["expires_at"] else "until you end it"
+
+
+def _until(row: Mapping[str, Any]) -> str:
+    if row["state"] != "active":
+        return str(row["state"])
+    return short_time(row["expires_at"]) if row["expires_at"] else "never"
+
+
+def _aftermath(row: Mapping[str, Any]) -> str:
+    if row["released_by"]:
+        return f"Releasing {quantity(row['held'])} until {short_time(row['released_by'])}."
+    if row["held"]:
+        return f"The maintenance leader releases the remaining {quantity(row['held'])}."
+    if row["action"] in ("hold", "limit") or not row["affected"]:
+        return f"It affected {quantity(row['affected'])}, and holds none."
+    undo = f"awa batch-ops undo {row['id']}"
+    return f"It changed {quantity(row['affected'])}. To undo that: {undo}"
+
+
+def _facts(row: Mapping[str, Any]) -> dict[str, Any]:
+    is_active = row["state"] == "active"
+    facts = {
+        "rule": str(row["id"]),
+        "does": row["description"],
+        "filter": row["filter"],
+        "state": f"active {_expiry(row)}" if is_active else f"{row['state']}. {_aftermath(row)}",
+        "backlog": is_active and ("swept" if row["swept_at"] else "not swept yet"),
+        "affected": quantity(row["affected"]),
+        "held now": quantity(row["held"]),
+        "not evaluated": row["unevaluated"],
+        "key conflicts": row["conflicts"],
+        "missing in": row.get("missing"),
+        "history": "\n".join(
+            f"{short_time(one['at'])} {one['event']} by {with_login(one['actor'], one['login'])}"
+            + (f": {one['reason']}" if one["reason"] else "")
+            for one in row["events"]
+        ),
+    }
+    return {name: value for name, value in facts.items() if value}

@@ -1,0 +1,123 @@
+"""The client's methods for rules. Results are mappings: see docs/guide/rules.md."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+from uuid import UUID
+
+from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.fleet.gather import Databases
+from awa.core.query import remarks
+from awa.core.query.filter import JobFilter
+from awa.rules import service
+from awa.rules.actions import Expiry
+from awa.toolkit.client import ClientBase
+
+
+class RuleMethods(ClientBase):
+    """The client's methods for rules."""
+
+    @property
+    def _rule_databases(self) -> Databases:
+        return {"": self.connection}
+
+    async def preview_rule(
+        self,
+        action: str,
+        spec: Mapping[str, Any] | None,
+        filter: JobFilter | Mapping[str, Any] | None = None,
+    ) -> dict[str, Any]:
+        """Return the waiting jobs that a rule would apply to now (`total_matched`, `sample`,
+        `breakdown`), and the number of matching jobs that are `running` and would continue.
+
+        Raises ValidationError and TooSlow.
+        """
+        return await service.preview(self._rule_databases, action, spec, filter)
+
+    async def create_rule(
+        self,
+        action: str,
+        spec: Mapping[str, Any] | None,
+        filter: JobFilter | Mapping[str, Any] | None = None,
+        *,
+        reason: str | None = None,
+        expires_at: Expiry = None,
+        allow_all: bool = False,
+    ) -> dict[str, Any]:
+        """Create a rule with the action hold, limit, move_queue, set_priority or cancel.
+
+        When the call returns, no matching job starts against the rule, except on the workers that
+        it lists as `unconfirmed`. `expires_at` is a time, a timedelta or "never"; the default is in
+        24 hours. Raises ValidationError, and Conflict if 50 rules are active.
+        """
+        created = await service.create(
+            self._rule_databases,
+            action,
+            spec,
+            filter,
+            reason=reason,
+            expires_at=expires_at,
+            allow_all=allow_all,
+        )
+        return remarks.logged(created)
+
+    async def get_rule(self, rule_id: UUID | str) -> dict[str, Any]:
+        """Return a rule with the numbers of jobs that it has `affected` and has `held` now, and its
+        `events`. Raises NotFound.
+        """
+        return await service.get(self._rule_databases, rule_id)
+
+    async def list_rules(
+        self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
+    ) -> list[dict[str, Any]]:
+        """Return the rules in force, newest first. `ended` includes the others."""
+        rows, _ = await service.page(self._rule_databases, ended=ended, limit=limit)
+        return rows
+
+    async def rule_jobs_page(
+        self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
+    ) -> tuple[list[dict[str, Any]], str | None]:
+        """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
+        the next page (None: the last page). Raises NotFound.
+        """
+        return await service.jobs_page(self._rule_databases, rule_id, limit=limit, cursor=cursor)
+
+    async def change_rule(
+        self,
+        rule_id: UUID | str,
+        *,
+        spec: Mapping[str, Any] | None = None,
+        expires_at: Expiry = None,
+        reason: str | None = None,
+    ) -> dict[str, Any]:
+        """Change the expiry of an active rule, or replace the spec of a limit.
+
+        Raises NotFound, ValidationError, and Conflict if the rule has ended.
+        """
+        changed = await service.change(
+            self._rule_databases, rule_id, spec=spec, expires_at=expires_at, reason=reason
+        )
+        return remarks.logged(changed)
+
+    async def end_rule(
+        self,
+        rule_id: UUID | str,
+        *,
+        spread_seconds: float | timedelta | None = None,
+        reason: str | None = None,
+    ) -> dict[str, Any]:
+        """End a rule. The jobs that it holds run again, optionally spread over a period.
+
+        Jobs that it has changed stay changed; `undo_batch_operation(rule_id)` then restores them.
+        Raises NotFound and ValidationError.
+        """
+        ended = await service.end(
+            self._rule_databases,
+            rule_id,
+            spread_seconds=spread_seconds,
+            reason=reason,
+            settings=self.settings,
+        )
+        return remarks.logged(ended)

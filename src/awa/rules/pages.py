@@ -1,0 +1,236 @@
+"""The console pages of rules."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from fastapi import APIRouter, Request, Response
+
+from awa.core.errors import TooSlow, ValidationError, invalid_field
+from awa.core.formatting import rate_words
+from awa.core.query import search, search_text
+from awa.core.rates import read_rate
+from awa.core.times import DURATION_EXAMPLES, duration
+from awa.rules import service
+from awa.rules.actions import ACTIONS, Rule
+from awa.toolkit.console.pages import PageRoute, go
+from awa.toolkit.console.render import render
+from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.fleet import reading_each, stopping_each
+from awa.toolkit.http.forms import read_form
+
+# The form doesn't wait longer for its numbers, because it is used in emergencies.
+PREVIEW_MAX_MS: Final = 2_000
+# The fields of each action: name, label and hint. They are named as in the form of an operation.
+FIELDS: Final = {
+    "limit": (
+        ("max_running", "Jobs that may run at once", "Over all workers."),
+        ("rate", "Jobs that may start", "Such as 100/min or 5/s."),
+    ),
+    "move_queue": (
+        ("queue", "New queue", "An existing or a new queue."),
+        ("priority", "New priority", "1 (first) to 4. Leave it empty to keep each job's priority."),
+    ),
+    "set_priority": (("priority", "New priority", "1 (first) to 4."),),
+    "cancel": (("reason", "Error", "Stored with each job."),),
+}
+
+router = APIRouter(route_class=PageRoute, include_in_schema=False)
+
+
+@dataclass(slots=True)
+class RuleForm:
+    """The values entered. `rule` is None if they are invalid or incomplete."""
+
+    q: str
+    action: str
+    texts: dict[str, str]
+    rule: Rule | None = None
+    had_states: bool = False
+    problems: dict[str, str] = field(default_factory=dict)
+
+
+@router.get("/rules")
+@needs(Right.READ)
+async def rules(request: Request, cursor: str | None = None) -> Response:
+    """Show the rules in force, and then the ended ones."""
+    databases = reading_each(request)
+    active = [] if cursor else (await service.page(databases, limit=100))[0]
+    rows, more = await service.page(databases, ended=True, limit=page_rows(request), cursor=cursor)
+    shown = {row["id"] for row in active}
+    ended = [row for row in rows if row["state"] != "active" and row["id"] not in shown]
+    return render(
+        request, "rules/rules.html", active=active, ended=ended, cursor=cursor, next_cursor=more
+    )
+
+
+@router.get("/rules/new")
+@needs(Right.PREVIEW)
+async def new_rule(request: Request) -> Response:
+    """Show the form, and the preview as soon as it is complete."""
+    form = _read(request.query_params)
+    if not form.texts and "check" not in request.query_params:  # nothing was typed yet
+        form.problems = {name: text for name, text in form.problems.items() if "." not in name}
+    return await _form_page(request, form)
+
+
+@router.post("/rules/new")
+@needs(Right.CHANGE)
+async def create(request: Request) -> Response:
+    """Create the rule that was previewed."""
+    given = await read_form(request)
+    form = _read({name: given.get(name) for name in given})
+    entered = {"reason": given.get("reason"), "expires_at": given.get("expires_at")}
+    if form.rule is None:
+        return await _form_page(request, form, 422, **entered)
+    try:
+        rule = await service.create(
+            stopping_each(request),
+            form.action,
+            form.rule.spec.to_json(),
+            form.rule.filter,
+            actor=actor_of(request).name,
+            reason=entered["reason"] or None,
+            expires_at=entered["expires_at"] or None,
+            allow_all="all" in given,
+        )
+    except ValidationError as error:
+        form.problems = _problems(error, "")
+        return await _form_page(request, form, 422, **entered)
+    notice = "\n".join(["The rule is in force.", *rule["warnings"]])
+    return go(request, "/rules/{}", rule["id"], notice=notice)
+
+
+@router.get("/rules/{id}")
+@needs(Right.READ)
+async def rule_page(request: Request, id: str, cursor: str | None = None) -> Response:
+    """Show a rule with its jobs."""
+    databases = reading_each(request)
+    rule = await service.get(databases, id)
+    jobs, more = await service.jobs_page(databases, id, limit=page_rows(request), cursor=cursor)
+    spec = rule["spec"]
+    rate = spec.get("rate_limit") and rate_words(spec["rate_limit"], spec["rate_period_seconds"])
+    try:
+        text = search_text.write(rule["filter"])
+    except ValidationError:  # a hidden value
+        text = None
+    return render(
+        request,
+        "rules/rule.html",
+        rule=rule,
+        search=text,
+        rate=rate or "",
+        jobs=jobs,
+        cursor=cursor,
+        next_cursor=more,
+    )
+
+
+@router.post("/rules/{id}/change")
+@needs(Right.CHANGE)
+async def change(request: Request, id: str) -> Response:
+    """Change its expiry or its limit."""
+    given = await read_form(request)
+    texts = {name: text for name in ("max_running", "rate") if (text := given.get(name).strip())}
+    rule = await service.change(
+        stopping_each(request),
+        id,
+        spec=_spec("limit", texts) if "rate" in given else None,
+        expires_at=given.get("expires_at").strip() or None,
+        actor=actor_of(request).name,
+    )
+    return go(request, "/rules/{}", id, notice="\n".join(["Saved.", *rule["warnings"]]))
+
+
+@router.post("/rules/{id}/end")
+@needs(Right.CHANGE)
+async def end(request: Request, id: str) -> Response:
+    """End it."""
+    given = await read_form(request)
+    text = given.get("spread").strip()
+    spread = duration(text) if text else None
+    if text and spread is None:
+        hint = f"write it like {DURATION_EXAMPLES}"
+        raise invalid_field("spread", f"{text[:40]!r} is not a duration", hint=hint)
+    rule = await service.end(
+        stopping_each(request),
+        id,
+        spread_seconds=spread,
+        actor=actor_of(request).name,
+        reason=given.get("reason") or None,
+        settings=served(request).settings,
+    )
+    notice = "\n".join(["The rule has ended.", *rule.get("warnings", ())])
+    return go(request, "/rules/{}", id, notice=notice)
+
+
+def _read(given: Mapping[str, str]) -> RuleForm:
+    action = given.get("action") or "hold"
+    texts = {name: text.strip() for name, text in given.items() if "." in name and text.strip()}
+    form = RuleForm(given.get("q", "").strip(), action if action in ACTIONS else "hold", texts)
+    try:
+        found = search.parse(form.q, now=datetime.now(UTC))
+        # Links come from lists of one state, but a rule applies to jobs in every waiting state.
+        if found.filter.state or found.filter.states:
+            form.q, form.had_states = found.having("state", None), True
+            found = search.parse(form.q, now=datetime.now(UTC))
+        Rule.parse("hold", {}, found.filter)
+    except ValidationError as error:
+        form.problems["q"] = error.message
+        return form
+    names = [name for name, _, _ in FIELDS.get(form.action, ())]
+    own = {name: texts[key] for name in names if (key := f"{form.action}.{name}") in texts}
+    try:
+        form.rule = Rule.parse(form.action, _spec(form.action, own), found.filter)
+    except ValidationError as error:
+        form.problems = _problems(error, f"{form.action}.")
+    return form
+
+
+def _spec(action: str, texts: Mapping[str, str]) -> dict[str, Any]:
+    given = dict(texts)
+    if "rate" in given:
+        jobs, period_s = read_rate(given.pop("rate"))
+        given |= {"rate_limit": str(jobs), "rate_period_seconds": str(period_s)}
+    return ACTIONS[action].parse_form(given).to_json()
+
+
+def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
+    def name_of(field: str) -> str:
+        return "rate" if field.startswith("rate_") else field
+
+    return {prefix + name_of(one.field): one.message for one in error.fields}
+
+
+async def _form_page(
+    request: Request, form: RuleForm, status: int = 200, **entered: str
+) -> Response:
+    preview, is_slow = None, False
+    if form.rule is not None:
+        try:
+            preview = await service.preview(
+                reading_each(request, search=True),
+                form.action,
+                form.rule.spec.to_json(),
+                form.rule.filter,
+                max_ms=PREVIEW_MAX_MS,
+            )
+        except TooSlow:
+            is_slow = True
+        except ValidationError as error:  # only the database checks a JSON path
+            form.rule, form.problems["q"] = None, error.message
+    return render(
+        request,
+        "rules/new.html",
+        status=status,
+        form=form,
+        actions=ACTIONS,
+        fields=FIELDS,
+        preview=preview,
+        is_slow=is_slow,
+        frozen=form.rule and search_text.write(form.rule.filter),
+        entered={"reason": "", "expires_at": "24h"} | entered,
+    )

@@ -1,0 +1,213 @@
+-- name: change
+-- Changes the spec or the expiry of an active rule.
+-- params: id, spec (null: unchanged), set_expiry, expires_at and lifetime (both null: never), actor
+--         and reason ('': none)
+UPDATE awa.active_rules r
+   SET spec = coalesce(%(spec)s::jsonb, r.spec),
+       expires_at = CASE WHEN NOT %(set_expiry)s THEN r.expires_at
+                         ELSE coalesce(%(expires_at)s::timestamptz,
+                                       clock_timestamp() + %(lifetime)s::interval) END
+  FROM (SELECT set_config('awa.actor', %(actor)s, true), set_config('awa.reason', %(reason)s, true)
+        OFFSET 0) who
+ WHERE r.id = %(id)s
+
+
+-- name: create
+-- Stores a rule. Triggers check it, record the event and notify the workers.
+-- params: id, action, spec, filter, actor (null: session_user), reason, expires_at and lifetime
+--         (both null: never); created_at and databases, which the parts in a fleet share (or null)
+INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, created_at, expires_at,
+                       databases)
+SELECT %(id)s, %(action)s, %(spec)s, %(filter)s, %(reason)s,
+       coalesce(%(actor)s::text, session_user), t.at,
+       coalesce(%(expires_at)s::timestamptz, t.at + %(lifetime)s::interval), %(databases)s::text[]
+  FROM (SELECT coalesce(%(created_at)s::timestamptz, clock_timestamp()) AS at) t
+ON CONFLICT (id) DO NOTHING
+
+
+-- name: delete_old
+-- Deletes records of the rule that ended first, if its retention is over, and then the rule.
+-- index: rules (ended_at), rule_jobs primary key, deferred_jobs_held
+-- bound: limit rows
+-- params: keep_s, limit, now (null: the clock)
+WITH old AS MATERIALIZED (
+    SELECT r.id FROM awa.rules r
+     WHERE r.ended_at < coalesce(%(now)s::timestamptz, now()) - make_interval(secs => %(keep_s)s)
+       AND r.closed_at IS NOT NULL
+       AND NOT EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.held_by = r.id)
+     ORDER BY r.ended_at LIMIT 1
+), jobs AS (
+    DELETE FROM awa.rule_jobs c
+     WHERE c.ctid = ANY (ARRAY(SELECT k.ctid FROM awa.rule_jobs k
+                                WHERE k.rule_id = (SELECT id FROM old) LIMIT %(limit)s))
+    RETURNING 1
+), gone AS (
+    DELETE FROM awa.rules r USING old WHERE r.id = old.id AND (SELECT count(*) FROM jobs) < %(limit)s
+    RETURNING r.id
+), events AS (
+    DELETE FROM awa.rule_events e
+     WHERE e.at < awa.audit_horizon() AND EXISTS (SELECT FROM gone)
+       AND (e.rule_id IN (SELECT id FROM gone)
+            OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = e.rule_id))
+)
+SELECT EXISTS (SELECT FROM old) AS found
+
+
+-- name: end
+-- Ends a rule, if this database has it. The hold of an operation only ends with the operation.
+-- params: id, spread_s, reason, actor
+SELECT awa.end_rule(r.id, %(spread_s)s::float8, %(reason)s, %(actor)s)
+  FROM awa.rules r WHERE r.id = %(id)s AND r.guards_up_to IS NULL
+
+
+-- name: events
+-- Returns what happened to a rule, oldest first.
+-- index: rule_events (rule_id, id)
+-- params: id
+SELECT e.at, e.event, e.actor, e.login, e.reason, e.changes
+  FROM awa.rule_events e WHERE e.rule_id = %(id)s ORDER BY e.id
+
+
+-- name: expire
+-- Records the end of expired rules, and deletes the starts that no rate counts any more.
+-- index: the partial index of rules, rule_starts primary key
+-- bound: the active rules, and the starts since the last call
+WITH forgotten AS (
+    DELETE FROM awa.rule_starts s USING awa.active_rules r
+     WHERE s.rule_id = r.id AND r.action = 'limit'
+       AND s.at < now() - make_interval(
+               secs => coalesce((r.spec ->> 'rate_period_seconds')::float8, 0) + 60)
+)
+UPDATE awa.rules r SET ended_at = r.expires_at
+ WHERE r.id IN (SELECT x.id FROM awa.rules x WHERE x.ended_at IS NULL AND x.expires_at <= now()
+                   FOR NO KEY UPDATE SKIP LOCKED)
+RETURNING r.id, r.action
+
+
+-- name: gauges
+-- Returns the actions of the active rules, and the number of held jobs.
+-- index: the partial index of rules, deferred_jobs_held
+-- bound: counted_max jobs
+SELECT ARRAY(SELECT r.action FROM awa.active_rules r WHERE r.guards_up_to IS NULL) AS actions,
+       (SELECT count(*) FROM (SELECT FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
+                               ORDER BY d.held_by LIMIT %(counted_max)s) k) AS held
+
+
+-- name: in_force
+-- Returns the active rules that may apply to a queue or a kind, and the jobs that each holds there.
+-- index: the partial index of rules, deferred_jobs_held
+-- bound: the active rules, and counted_max jobs of each
+-- params: queue and kind (null: any), counted_max
+SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
+       h.held, h.held < %(counted_max)s AS held_is_exact
+  FROM awa.active_rules r
+ CROSS JOIN LATERAL awa.rule_filter(r.filter) f
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS held
+         FROM (SELECT FROM awa.deferred_jobs d
+                WHERE d.held_by = r.id AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
+                ORDER BY d.queue LIMIT %(counted_max)s) k) h
+ WHERE r.guards_up_to IS NULL
+   AND (%(queue)s::text = ANY (r.queues) OR r.spec ->> 'queue' = %(queue)s
+        OR %(queue)s::text IS NULL OR r.queues IS NULL)
+   AND (%(kind)s::text <> f.kind OR %(kind)s::text <> ALL (f.kinds)
+        OR NOT starts_with(%(kind)s::text, f.kind_prefix)) IS NOT TRUE
+ ORDER BY r.created_at, r.id
+
+
+-- name: jobs
+-- Returns a page of the jobs that a rule has affected or couldn't evaluate, by id.
+-- index: rule_jobs and deferred_jobs primary keys
+-- bound: limit rows
+-- params: id, after (job id), limit
+SELECT c.job_id, c.at,
+       CASE WHEN c.outcome IN ('changed', 'left_alone') THEN c.outcome
+            WHEN (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.job_id = c.job_id) = c.rule_id
+            THEN 'held' ELSE 'released' END AS outcome,
+       c.problem, c.before
+  FROM awa.rule_jobs c
+ WHERE c.rule_id = %(id)s AND c.job_id > %(after)s
+ ORDER BY c.job_id LIMIT %(limit)s
+
+
+-- name: list
+-- Returns rules with the numbers of their jobs, newest first.
+-- index: rules (created_at, id), rule_jobs primary key, deferred_jobs_held
+-- bound: limit rules and all their jobs
+-- params: id (null: any), ended (false: only those that are active or spread their jobs), before_at
+--         and before_id (null: from the newest), limit
+SELECT r.id, r.action, r.spec, r.filter, r.state, r.reason, r.created_by, r.created_at,
+       r.expires_at, r.swept_at,
+       coalesce(r.ended_at, CASE r.state WHEN 'expired' THEN r.expires_at END) AS ended_at,
+       r.ended_by, r.ended_reason, c.affected, h.held, c.unevaluated, c.conflicts,
+       CASE WHEN h.held > 0
+            THEN r.release_at + make_interval(secs => r.release_gap_s * (h.held - 1)) END
+           AS released_by,
+       r.databases AS in_databases
+  FROM (SELECT x.*, CASE WHEN x.ended_by IS NOT NULL THEN 'ended'
+                         WHEN x.ended_at IS NOT NULL OR x.expires_at <= clock_timestamp()
+                         THEN 'expired' ELSE 'active' END AS state
+          FROM awa.rules x
+         WHERE x.guards_up_to IS NULL AND (%(id)s::uuid IS NULL OR x.id = %(id)s)
+           AND (%(ended)s OR x.id IN (SELECT a.id FROM awa.active_rules a)
+                OR x.release_gap_s IS NOT NULL
+                   AND EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.held_by = x.id OFFSET 0))
+           AND (%(before_id)s::uuid IS NULL
+                OR (x.created_at, x.id) < (%(before_at)s::timestamptz, %(before_id)s::uuid))
+         ORDER BY x.created_at DESC, x.id DESC LIMIT %(limit)s) r
+ CROSS JOIN LATERAL (SELECT count(*) FILTER (WHERE k.outcome <> 'left_alone') AS affected,
+                            count(*) FILTER (WHERE k.problem = 'unevaluated') AS unevaluated,
+                            count(*) FILTER (WHERE k.problem = 'unique_conflict') AS conflicts
+                       FROM awa.rule_jobs k WHERE k.rule_id = r.id) c
+ CROSS JOIN LATERAL (SELECT count(*) AS held FROM awa.deferred_jobs d WHERE d.held_by = r.id) h
+ ORDER BY r.created_at DESC, r.id DESC
+
+
+-- name: of_job
+-- Returns the rule that holds a waiting job, or else the one that will apply to it.
+-- index: deferred_jobs primary key, those of awa.waiting_jobs and awa.match_rules
+-- params: id
+SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
+       r.guards_up_to IS NOT NULL AS is_operation, r.id = d.held_by IS TRUE AS is_held,
+       r.id IN (SELECT a.id FROM awa.active_rules a) AS is_active
+  FROM (SELECT) one
+  LEFT JOIN awa.deferred_jobs d ON d.job_id = %(id)s
+  JOIN awa.rules r ON r.id = coalesce(d.held_by, (
+       SELECT m.rule_id
+         FROM awa.waiting_jobs w,
+              awa.match_rules(w.lane_id, int8multirange(int8range(w.lane_seq, w.lane_seq, '[]'))
+                                         * CASE WHEN w.lane_id IS NULL THEN '{}'
+                                                ELSE '{(,)}' END::int8multirange,
+                              CASE WHEN w.lane_id IS NULL THEN ARRAY[w.id] END) m
+        WHERE w.id = %(id)s AND m.wins AND EXISTS (SELECT FROM awa.active_rules) LIMIT 1))
+
+
+-- name: running
+-- Counts the running jobs that match a filter.
+-- index: those of awa.running_jobs
+SELECT count(*) AS jobs FROM awa.running_jobs j WHERE {filter}
+
+
+-- name: stored
+-- Returns a rule as the parameters of `create`.
+-- params: id
+SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by AS actor, r.created_at,
+       r.expires_at, NULL AS lifetime, r.databases
+  FROM awa.rules r WHERE r.id = %(id)s
+
+
+-- name: surroundings
+-- Returns the time, whether there is a leader, and other active rules with this action and filter.
+-- params: action, filter, id (of the rule itself, or null)
+SELECT clock_timestamp() AS now,
+       EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > clock_timestamp()) AS has_leader,
+       ARRAY(SELECT r.id FROM awa.active_rules r
+              WHERE r.action = %(action)s AND r.filter = %(filter)s AND r.guards_up_to IS NULL
+                AND r.id IS DISTINCT FROM %(id)s::uuid) AS twins
+
+
+-- name: unclosed
+-- Returns a rule that has ended and isn't closed yet.
+-- index: rules (ended_at)
+SELECT r.id FROM awa.rules r WHERE r.ended_at IS NOT NULL AND r.closed_at IS NULL
+ ORDER BY r.ended_at LIMIT 1

@@ -1,0 +1,73 @@
+"""Read the rules of one database, with the numbers of their jobs."""
+
+from datetime import datetime
+from typing import Final
+from uuid import UUID
+
+from awa.core.db import run
+from awa.core.db.reading import Query, run_query
+from awa.core.db.run import Connection, Row
+from awa.core.metrics import Gauge
+from awa.core.query.secrets import mask_filters
+from awa.rules.actions import ACTIONS, describe
+
+# Pages that refresh themselves stop counting here.
+COUNTED_MAX_JOBS: Final = 100_000
+
+_active = Gauge("awa_rules_active", "Active rules", ["action"], across="database")
+_held = Gauge("awa_rules_held_jobs", "Jobs that rules hold, up to 100,000", across="database")
+
+
+def described(rows: list[Row]) -> list[Row]:
+    """Hide the secrets in the filters of rules, and add their `description`."""
+    return [row | {"description": describe(row)} for row in mask_filters(rows)]
+
+
+async def rules(
+    conn: Connection,
+    *,
+    rule_id: UUID | None = None,
+    ended: bool = True,
+    before: tuple[datetime, UUID] | None = None,
+    limit: int = 1,
+) -> list[Row]:
+    """Return rules with the exact numbers of their jobs, newest first."""
+    before_at, before_id = before or (None, None)
+    params = {
+        "id": rule_id,
+        "ended": ended,
+        "before_at": before_at,
+        "before_id": before_id,
+        "limit": limit,
+    }
+    return described(await run.rows(conn, "rules/list", params))
+
+
+def active_query(queue: str | None = None, kind: str | None = None) -> Query[list[Row]]:
+    """Return the query for the active rules that may apply to a queue or a kind, oldest first."""
+    params = {"queue": queue, "kind": kind, "counted_max": COUNTED_MAX_JOBS}
+    return Query("rules/in_force", params, described)
+
+
+async def in_force(
+    conn: Connection, *, queue: str | None = None, kind: str | None = None
+) -> list[Row]:
+    """Return the active rules that may apply to a queue or a kind, oldest first."""
+    return await run_query(conn, active_query(queue, kind))
+
+
+async def holding(conn: Connection, job_id: int) -> Row | None:
+    """Return the rule that holds a waiting job, or that will apply to it, or None.
+
+    `is_operation` marks the hold of the batch operation with that id.
+    """
+    found = described(await run.rows(conn, "rules/of_job", {"id": job_id}))
+    return found[0] if found else None
+
+
+async def update_gauges(conn: Connection) -> None:
+    """Set the metrics of rules."""
+    (found,) = await run.rows(conn, "rules/gauges", {"counted_max": COUNTED_MAX_JOBS})
+    for action in ACTIONS:
+        _active.set(found["actions"].count(action), action)
+    _held.set(found["held"])

@@ -1,0 +1,357 @@
+"""Create, change and end rules, for every interface.
+
+Each function takes the databases, not a connection, because a rule must be committed before the
+workers can confirm it. A single database is a set of one, with the name "". In a fleet, a rule has
+the same id in each database, and results add `databases`, `missing` and `unreachable`.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, TypeVar
+from uuid import UUID, uuid4
+
+from psycopg.types.json import Jsonb
+
+from awa import batch
+from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page, check_reason
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
+from awa.core.errors import Conflict, NotFound, invalid_field
+from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.paging import BY_JOB, BY_TIME
+from awa.core.query import remarks
+from awa.core.query.secrets import refuse_hidden_fields
+from awa.core.query.sql import compile_filter
+from awa.core.settings import Settings
+from awa.rules import read
+from awa.rules.actions import Expiry, Rule, describe, parse_spec, read_expiry
+
+T = TypeVar("T")
+Page = tuple[list[Row], str | None]
+
+COUNTS: Final = ("affected", "held", "unevaluated", "conflicts")
+SPREAD_MAX_S: Final = 366 * 86_400
+# The call that ends a rule releases this many jobs itself, and the leader the rest.
+RELEASE_AT_ONCE_JOBS: Final = 5_000
+_PREVIEWED: Final = ("total_matched", "noop", "sample", "breakdown", "unreachable")
+
+
+async def preview(databases: Databases, action: str, spec: Any, filter: Any, **limits: Any) -> Row:
+    """Count and sample the waiting jobs that a rule would apply to now, and count the `running`
+    ones, which continue. Raises ValidationError and TooSlow.
+    """
+    rule = Rule.parse(action, spec, filter)
+    moves = action in ("move_queue", "set_priority")
+    # Every kind that changes the waiting jobs counts them alike.
+    like = (action, rule.filter, rule.spec.to_json()) if moves else _any_kind(rule)
+    if "" in databases:
+        async with databases[""]() as conn:
+            seen = await batch.preview_operation(conn, *like, **limits)
+    else:
+        seen = await batch.preview_operation(databases, *like, **limits)
+    predicate = compile_filter(rule.filter)
+    running = run.statement("rules/running").format(filter=predicate.sql)
+    found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
+    row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
+    own = [text for text in seen["warnings"] if text not in rule.filter.warnings()]
+    return (
+        row
+        | {name: seen[name] for name in _PREVIEWED if name in seen}
+        | {
+            "description": describe(row),
+            "noop": seen["noop"] if moves else 0,
+            "running": sum(rows[0]["jobs"] for rows in found.results.values()),
+            "requires_allow_all": rule.filter.is_empty(),
+            "warnings": own + await _warnings(databases, rule),
+        }
+    )
+
+
+def _any_kind(rule: Rule) -> tuple[str, Any, Row]:
+    return "set_priority", rule.filter, {"priority": 1}
+
+
+async def create(
+    databases: Databases,
+    action: str,
+    spec: Any,
+    filter: Any,
+    *,
+    actor: str | None = None,
+    reason: str | None = None,
+    expires_at: Expiry = None,
+    allow_all: bool = False,
+) -> Row:
+    """Create a rule, and return it when no job can start against it.
+
+    `unconfirmed` lists the workers that didn't confirm in time. Raises ValidationError, and
+    Conflict if too many rules are active.
+    """
+    rule = Rule.parse(action, spec, filter)
+    rule.check_scope(allow_all=allow_all)
+    params = read_expiry(expires_at) | {
+        "id": uuid4(),
+        "action": action,
+        "spec": Jsonb(rule.spec.to_json()),
+        "filter": Jsonb(rule.filter.to_json()),
+        "actor": None if actor is None else check_actor(actor),
+        "reason": check_reason(reason),
+        "created_at": None if "" in databases else datetime.now(UTC),
+        "databases": None if "" in databases else list(databases),
+    }
+
+    async def store(conn: Connection) -> int:
+        refuse_hidden_fields(rule.filter)  # a request's connection sets what is hidden
+        return await run.count(conn, "rules/create", params)
+
+    # The rule comes before the remarks, because every millisecond lets jobs start.
+    stored = await _each(databases, store, any_=True)
+    row = await _confirmed(databases, params["id"], stored)
+    unknown = await _each(
+        _only(databases, stored.results),
+        lambda conn: remarks.about(conn, rule.filter, rule.spec.to_json()),
+        any_=True,
+    )
+    # A name is unknown only if no database knows it.
+    texts = list(unknown.results.values())
+    row["warnings"] += [text for text in texts[0] if all(text in one for one in texts)]
+    row["warnings"] += await _warnings(_only(databases, stored.results), rule, params["id"])
+    return row
+
+
+async def get(databases: Databases, rule_id: UUID | str) -> Row:
+    """Return a rule with the numbers of its jobs and its `events`. Raises NotFound."""
+    wanted = as_uuid(rule_id)
+
+    async def one(conn: Connection) -> list[Row]:
+        found = await read.rules(conn, rule_id=wanted)
+        return [row | {"events": await run.rows(conn, "rules/events", row)} for row in found]
+
+    found = await _each(databases, one)
+    for row in _merged(found):
+        return row
+    if found.errors:
+        found.check_all()
+    raise _no_rule(rule_id)
+
+
+async def page(
+    databases: Databases,
+    *,
+    ended: bool = False,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> Page:
+    """Return rules, newest first, and the next cursor. Without `ended`, only those that are active
+    or still spread their jobs.
+    """
+    before, rows = BY_TIME.decode(cursor), check_page(limit) + 1
+    found = await _each(
+        databases, lambda conn: read.rules(conn, ended=ended, before=before, limit=rows)
+    )
+    return BY_TIME.page(_merged(found), limit, lambda row: (row["created_at"], row["id"]))
+
+
+async def jobs_page(
+    databases: Databases,
+    rule_id: UUID | str,
+    *,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> Page:
+    """Return the jobs that a rule has affected or couldn't evaluate, by id. Raises NotFound."""
+    after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
+    params = {"id": as_uuid(rule_id), "after": after, "limit": rows}
+    found = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
+    jobs = [
+        row | {"database": name} if name else row
+        for name, part in found.results.items()
+        for row in part
+    ]
+    if not jobs:
+        await get(databases, rule_id)
+    return BY_JOB.page(sorted(jobs, key=lambda row: row["job_id"]), limit, lambda r: r["job_id"])
+
+
+async def change(
+    databases: Databases,
+    rule_id: UUID | str,
+    *,
+    spec: Mapping[str, Any] | None = None,
+    expires_at: Expiry = None,
+    actor: str | None = None,
+    reason: str | None = None,
+) -> Row:
+    """Change the expiry of an active rule, or the numbers of a limit. None leaves a value as it is.
+
+    In a fleet, databases that are `missing` get the rule. Raises NotFound, ValidationError, and
+    Conflict if the rule has ended.
+    """
+    rule = await get(databases, rule_id)
+    parts = rule.get("databases", {"": rule}).values()
+    if any(part["state"] != "active" for part in parts):
+        raise Conflict(f"rule {rule['id']} has ended", hint="create a new one")
+    if spec is not None and rule["action"] != "limit":
+        raise invalid_field(
+            "spec", "only the spec of a limit can be changed", hint="create a new rule instead"
+        )
+    if spec is None and expires_at is None and not rule.get("missing"):
+        raise invalid_field("expires_at", "no change was given", hint="pass an expiry or a spec")
+    params = read_expiry(expires_at) | {
+        "id": rule["id"],
+        "spec": None if spec is None else Jsonb(parse_spec("limit", spec).to_json()),
+        "set_expiry": expires_at is not None,
+        "actor": "" if actor is None else check_actor(actor),
+        "reason": check_reason(reason) or "",
+    }
+    await _complete(databases, rule)
+    stored = await _each(databases, lambda conn: run.count(conn, "rules/change", params))
+    return await _confirmed(databases, rule["id"], stored)
+
+
+async def end(
+    databases: Databases,
+    rule_id: UUID | str,
+    *,
+    spread_seconds: float | timedelta | None = None,
+    actor: str | None = None,
+    reason: str | None = None,
+    settings: Settings | None = None,
+) -> Row:
+    """End a rule, and release the jobs that it holds: at once, or evenly over `spread_seconds`.
+
+    Ending it again changes only the spread. Raises NotFound and ValidationError.
+    """
+    params = {
+        "id": as_uuid(rule_id),
+        "spread_s": _spread_s(spread_seconds),
+        "actor": None if actor is None else check_actor(actor),
+        "reason": check_reason(reason),
+        "retention_s": (settings or Settings.from_env()).batch_op_retention_days * 86_400,
+        "limit": RELEASE_AT_ONCE_JOBS,
+    }
+    ended = await _each(databases, lambda conn: run.count(conn, "rules/end", params))
+    reached = _only(databases, ended.results)
+    # Later transactions, so that the rule has ended even if these are interrupted.
+    await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
+    await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
+    row = await get(reached, rule_id) | _gaps(ended)
+    gaps = [f"The rule is still in force in {name}: {why}." for name, why in _failures(ended)]
+    return remarks.added(row, gaps)
+
+
+def as_uuid(rule_id: UUID | str) -> UUID:
+    """Return the id as a UUID, or raise NotFound if it isn't one."""
+    try:
+        return rule_id if isinstance(rule_id, UUID) else UUID(rule_id)
+    except (ValueError, AttributeError, TypeError):
+        raise _no_rule(rule_id) from None
+
+
+def _no_rule(rule_id: object) -> NotFound:
+    return NotFound(f"there is no rule {str(rule_id)[:100]}", hint="see: awa rule list --all")
+
+
+def _spread_s(given: float | timedelta | None) -> float | None:
+    seconds = given.total_seconds() if isinstance(given, timedelta) else given
+    is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
+    if seconds is not None and not (is_number and 0 <= seconds <= SPREAD_MAX_S):
+        raise invalid_field("spread_seconds", f"expected 0 to {SPREAD_MAX_S:,}, got {given!r}")
+    return seconds
+
+
+async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int]) -> Row:
+    """Wait for the workers of the databases that have stored a rule, and return it."""
+    reached = _only(databases, stored.results)
+    found = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
+    unconfirmed = [one for part in found.results.values() for one in part]
+    gaps = [
+        f"The rule isn't up to date in {name}: {why}. Later, run: awa rule change {rule_id}"
+        for name, why in _failures(stored) + _failures(found)
+    ]
+    return (
+        await get(reached, rule_id)
+        | _gaps(stored)
+        | {"unconfirmed": unconfirmed, "warnings": gaps + unconfirmed_warning(unconfirmed)}
+    )
+
+
+async def _complete(databases: Databases, rule: Row) -> None:
+    """Copy a rule to the databases of a fleet that lack it."""
+    missing = _only(databases, set(rule.get("missing", ())) - set(rule.get("unreachable", ())))
+    if missing:
+        # `rule` may have masked values.
+        async with databases[next(iter(rule["databases"]))]() as conn:
+            (stored,) = await run.rows(conn, "rules/stored", rule)
+        params = stored | {"spec": Jsonb(stored["spec"]), "filter": Jsonb(stored["filter"])}
+        await _each(missing, lambda conn: run.count(conn, "rules/create", params))
+
+
+async def _warnings(databases: Databases, rule: Rule, own: UUID | None = None) -> list[str]:
+    params = {"action": rule.spec.name, "filter": Jsonb(rule.filter.to_json()), "id": own}
+    found = await _each(databases, lambda conn: run.rows(conn, "rules/surroundings", params))
+    rows = [part[0] for part in found.results.values()]
+    warnings = rule.warnings(rows[0]["now"]) + [
+        f"The rule {twin} has the same action and filter, and stays in force until it is ended too."
+        for twin in sorted({twin for row in rows for twin in row["twins"]})
+    ]
+    if not all(row["has_leader"] for row in rows):
+        warnings.append(
+            "No maintenance leader is running. Workers obey the rule, but only a leader applies it "
+            "to the whole backlog."
+        )
+    return warnings
+
+
+async def _each(
+    databases: Databases, work: Callable[[Connection], Awaitable[T]], *, any_: bool = False
+) -> Gathered[T]:
+    """Do the work in each database. With `any_`, an error is raised only if all have failed."""
+    if "" in databases:
+        async with databases[""]() as conn:
+            return Gathered({"": await work(conn)}, {})
+    found = await gather(databases, lambda _, conn: work(conn))
+    return found if any_ and found.results else found.check()
+
+
+def _only(databases: Databases, names: Iterable[str]) -> Databases:
+    return {name: databases[name] for name in names}
+
+
+def _failures(found: Gathered[Any]) -> list[tuple[str, str]]:
+    prefix = "database {}: ".format
+    return [(name, e.message.removeprefix(prefix(name))) for name, e in found.errors.items()]
+
+
+def _gaps(found: Gathered[Any]) -> Row:
+    return {"unreachable": {n: e.message for n, e in found.errors.items()}} if found.errors else {}
+
+
+def _merged(found: Gathered[list[Row]]) -> list[Row]:
+    """Return each rule once, newest first. In a fleet, add up the parts."""
+    parts: dict[UUID, dict[str, Row]] = {}
+    for name, rows in found.results.items():
+        for row in rows:
+            parts.setdefault(row["id"], {})[name] = row
+    rules = [_whole(one, found.unreachable) for one in parts.values()]
+    return sorted(rules, key=lambda row: (row["created_at"], row["id"]), reverse=True)
+
+
+def _whole(parts: dict[str, Row], unreachable: dict[str, str]) -> Row:
+    expected = {name: True for part in parts.values() for name in part.pop("in_databases") or ()}
+    if "" in parts:
+        return parts[""]
+    # A rule is active as long as one part is.
+    first = min(parts.values(), key=lambda part: part["state"] != "active")
+    swept = [part["swept_at"] for part in parts.values()]
+    return first | {
+        **{name: sum(part[name] for part in parts.values()) for name in COUNTS},
+        "swept_at": max(swept) if all(swept) else None,
+        "databases": {
+            name: {field: part[field] for field in ("state", *COUNTS)}
+            for name, part in parts.items()
+        },
+        "missing": [name for name in expected if name not in parts],
+        "unreachable": unreachable,
+    }

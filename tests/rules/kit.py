@@ -1,0 +1,66 @@
+"""Helpers for tests of rules."""
+
+from contextlib import nullcontext
+
+from psycopg.types.json import Jsonb
+
+from awa.core.db import run
+from awa.rules import duties, service
+
+
+def on(conn):
+    """Return a connection as the databases that the service takes."""
+    return {"": lambda: nullcontext(conn)}
+
+
+async def create(world, action, spec=None, **filter):
+    """Create a rule with SQL, without waiting for workers. Returns its id."""
+    call = "SELECT awa.create_rule(%s, %s, %s, allow_all => true)"
+    (rule,) = await world.fetch(call, action, Jsonb(spec or {}), Jsonb(filter))
+    return rule
+
+
+async def end(world, rule, **options):
+    return await service.end(on(world.conn), rule, **options)
+
+
+async def get(world, rule):
+    return await service.get(on(world.conn), rule)
+
+
+async def serve(world):
+    """Do the leader's work until nothing is left."""
+    while await duties.serve(world.conn) >= duties.STEP_MAX_JOBS:
+        pass
+
+
+async def sweep_again(world):
+    await world.conn.execute("UPDATE awa.rule_sweep SET rules = '{}'")
+    await serve(world)
+
+
+async def take(world, limit=100, queue="default"):
+    """Claim as a worker does, as long as the database says that there is more at once."""
+    jobs = []
+    for _ in range(100):
+        claimed = await world.claim_call(limit - len(jobs), queue)
+        jobs += claimed.jobs
+        again = claimed.more or (claimed.held and claimed.held.again_s == 0)
+        if len(jobs) == limit or not again:
+            return jobs
+    raise AssertionError("the claims never come to rest")
+
+
+async def take_ids(world, limit=100, queue="default"):
+    return [job.job_id for job in await take(world, limit, queue)]
+
+
+async def held(world):
+    query = (
+        "SELECT ARRAY(SELECT job_id FROM awa.deferred_jobs WHERE held_by IS NOT NULL ORDER BY 1)"
+    )
+    return (await world.fetch(query))[0]
+
+
+async def unconfirmed(world, rule, timeout_s=0.0):
+    return await run.rows(world.conn, "awa.confirm_rule", {"id": rule, "timeout_s": timeout_s})
