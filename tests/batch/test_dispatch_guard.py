@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from dataclasses import replace
 from typing import Any
 
 import httpx
@@ -13,9 +14,19 @@ from awa.batch.runner import dispatch_guard
 from awa.batch.runner.dispatch_guard import DispatchGuard
 from awa.batch.runner.runner import Runner
 from awa.batch.submit import submit
+from awa.batch.undo import undo
 from awa.core.settings import Settings
 from awa.monitoring import diagnosis
-from tests.batch.kit import Conn, a_runtime, add_jobs, claim_jobs, new_runner, value
+from tests.batch.kit import (
+    Conn,
+    a_runtime,
+    add_jobs,
+    add_scheduled,
+    claim_jobs,
+    new_runner,
+    run_to_end,
+    value,
+)
 from tests.fixtures.commands import Awa
 from tests.fixtures.pages import Visitor
 
@@ -129,9 +140,10 @@ async def test_runner_rests_while_the_server_writes_too_much(
 
 
 @pytest.mark.parametrize(
-    ("queue", "usual_s", "now_s", "slowed"),
+    ("queue", "usual_ms", "now_ms", "slowed"),
     [
         ("mail", [0] * 10, [9_000] * 10, True),
+        ("mail", [10] * 10, [24] * 10, False),  # nobody notices this
         ("mail", [500] * 10, [600] * 10, False),
         ("mail", [2_000] * 10, [9_000] * 10, False),  # it had a backlog
         ("target", [0] * 10, [9_000] * 10, False),
@@ -146,26 +158,88 @@ async def test_operation_slows_down_if_other_queues_wait_much_longer(
     monkeypatch: pytest.MonkeyPatch,
     *,
     queue: str,
-    usual_s: list[int],
-    now_s: list[int],
+    usual_ms: list[int],
+    now_ms: list[int],
     slowed: bool,
 ) -> None:
+    assert await slowed_by_waits(conn, monkeypatch, queue, usual_ms, now_ms) == slowed
+
+
+async def slowed_by_waits(conn, monkeypatch, queue, usual_ms=(0,) * 10, now_ms=(9_000,) * 10):
+    """Return whether the guard reacts to these waits. Times are stretched a hundredfold."""
     for name in ("USUAL_CLAIMS_S", "BACKLOG_MS"):
-        monkeypatch.setattr(dispatch_guard, name, 1_000 * getattr(dispatch_guard, name))
+        monkeypatch.setattr(dispatch_guard, name, 100 * getattr(dispatch_guard, name))
     monkeypatch.setattr(dispatch_guard, "RECENT_CLAIMS_S", 1_000.0)
+    monkeypatch.setattr(dispatch_guard, "CHECK_INTERVAL_S", 0.0)
     runtime = await a_runtime(conn)
 
-    async def claim_after(waits_s: list[int]) -> None:
+    async def claim_after(waits_ms):
         await conn.execute(
-            "UPDATE awa.ready_entries SET ready_at = ready_at - make_interval(secs => w.s) "
+            "UPDATE awa.ready_entries SET ready_at = ready_at - make_interval(secs => w.s / 10.0) "
             "FROM unnest(%s::int[], %s::bigint[]) w(s, id) WHERE job_id = w.id",
-            [waits_s, await add_jobs(conn, len(waits_s), queue=queue)],
+            [list(waits_ms), await add_jobs(conn, len(waits_ms), queue=queue, priority=1)],
         )
-        for _ in waits_s:
+        for _ in waits_ms:
             await claim_jobs(conn, queue, 1, runtime)
 
-    await claim_after(usual_s)
+    await claim_after(usual_ms)
     await conn.execute("UPDATE awa.batch_operations SET started_at = now()")
-    await claim_after(now_s)
-    throttle = await checked(conn, DispatchGuard(SETTINGS))
-    assert (throttle and throttle["signal"]) == ("claim_latency" if slowed else None)
+    await claim_after(now_ms)
+    limit_ms = 100 * SETTINGS.guard_claim_latency_ms
+    await DispatchGuard(replace(SETTINGS, guard_claim_latency_ms=limit_ms)).check(conn)
+    signal = await value(conn, "SELECT max(throttle ->> 'signal') FROM awa.batch_operations")
+    assert signal in ("claim_latency", None)
+    return signal is not None
+
+
+async def advance(conn, runner, operation, steps):
+    for _ in range(steps):
+        await runner.step()
+    assert (await batch.get(conn, operation["id"]))["state"] in ("scanning", "running")
+
+
+@pytest.mark.parametrize("queue", ["default", "target", "mail"])
+@pytest.mark.parametrize("add", [add_jobs, add_scheduled])
+@pytest.mark.parametrize("undoes", [False, True])
+async def test_only_queues_that_the_operation_leaves_alone_slow_it(
+    conn, runner, monkeypatch, *, queue, add, undoes
+):
+    await add(conn, 400, kind="invoice")
+    operation = await submit(conn, "move_queue", {"kind": "invoice"}, {"queue": "target"})
+    if undoes:
+        await run_to_end(runner)
+        operation = await undo(conn, operation["id"])
+    await advance(conn, runner, operation, 2)
+    assert await slowed_by_waits(conn, monkeypatch, queue) == (queue == "mail")
+
+
+async def test_queue_that_has_been_emptied_does_not_slow_a_cancellation(conn, runner, monkeypatch):
+    await add_jobs(conn, 50, kind="invoice", queue="first")
+    await add_jobs(conn, 400, kind="invoice")
+    await advance(conn, runner, await submit(conn, "cancel", {"kind": "invoice"}, {}), 3)
+    assert not await slowed_by_waits(conn, monkeypatch, "first")
+
+
+@pytest.mark.parametrize(
+    ("where", "slowed"), [({"kind": "work"}, False), ({"queues": ["default"]}, True)]
+)
+async def test_waits_slow_a_scan_only_if_its_queues_are_known(
+    conn, runner, monkeypatch, where, slowed
+):
+    await advance(conn, runner, await submit(conn, "cancel", where, {}), 1)
+    assert await slowed_by_waits(conn, monkeypatch, "mail") == slowed
+
+
+async def test_waits_do_not_slow_an_operation_that_holds_its_jobs(conn, runner, monkeypatch):
+    await add_jobs(conn, 400)
+    operation = await submit(conn, "cancel", {"queue": "default"}, {}, hold_jobs=True)
+    await advance(conn, runner, operation, 2)
+    assert not await slowed_by_waits(conn, monkeypatch, "mail")
+
+
+async def test_operation_that_holds_its_jobs_ends_the_rests_at_once(conn, operation, monkeypatch):
+    assert await slowed_by_waits(conn, monkeypatch, "mail")
+    guard = DispatchGuard(SETTINGS)
+    assert await checked(conn, guard)
+    await conn.execute("UPDATE awa.batch_operations SET hold_jobs = true")
+    assert (await checked(conn, guard), guard.rest) == (None, 0)

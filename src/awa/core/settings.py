@@ -178,7 +178,7 @@ class Settings:
     )
     guard_claim_latency_ms: float = _setting(
         "AWA_GUARD_CLAIM_LATENCY_MS",
-        5.0,
+        250.0,
         0,
         60_000,
         about="wait of other queues' jobs for a worker above which operations slow down",

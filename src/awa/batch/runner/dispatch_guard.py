@@ -5,7 +5,8 @@ after each step, twice as long after each check. Afterwards the rests shrink slo
 full speed would soon exceed the limit again.
 
 Only replication lag holds operations completely. The other signals may have causes that never end,
-and an operation is often the remedy.
+and an operation is often the remedy. For the same reason, waits for a worker don't count in queues
+that an operation changes, or while one holds its jobs.
 """
 
 from dataclasses import dataclass
@@ -39,6 +40,9 @@ ONE_IN: Final = (10, 100)
 LATE_FACTOR: Final = 1.5
 # Longer waits come from a backlog, and say nothing about the database.
 BACKLOG_MS: Final = 1_000
+# The items from which the queues of an operation are read: evenly spaced runs of them.
+SAMPLE_RUNS: Final = 200
+SAMPLE_RUN_ITEMS: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,7 @@ class DispatchGuard:
         self.rest = 0.0
         self._excess: Excess | None = None
         self._usual_ms: dict[tuple[str, int], float] | None = None
+        self._own_queues: set[str] = set()
         self._wal: Row | None = None
         self._lock_wait_s = 0.0
 
@@ -76,6 +81,8 @@ class DispatchGuard:
         if active is None:
             self._reset()
             return
+        if active["urgent"] and self._excess and self._excess.signal == "claim_latency":
+            self.rest = 0.0
         excess = await self._measure(conn, active)
         if excess is not None:
             self._excess, self.rest = excess, min(REST_MAX, max(1.0, 2 * self.rest))
@@ -140,7 +147,7 @@ class DispatchGuard:
                 for one_in in ONE_IN
                 if len(waits) >= one_in
             }
-        if not self._usual_ms:
+        if not self._usual_ms or active["urgent"] or active["searching"]:
             return None
         recent = await _claims(conn, None, RECENT_CLAIMS_S, RECENT_MAX_CLAIMS)
         for (queue, one_in), usual_ms in self._usual_ms.items():
@@ -148,12 +155,20 @@ class DispatchGuard:
                 continue
             waits = recent.get(queue, [])
             late = [ms for ms in waits if ms > max(limit, LATE_FACTOR * usual_ms)]
-            if len(late) > max(1, len(waits) / one_in):
+            if len(late) > max(1, len(waits) / one_in) and not await self._is_own(conn, queue):
                 return (
                     f"jobs of the queue {queue} waited {median(late):,.0f} ms for a worker instead "
                     f"of {usual_ms:,.0f} ms (AWA_GUARD_CLAIM_LATENCY_MS is {limit:g})"
                 )
         return None
+
+    async def _is_own(self, conn: Connection, queue: str) -> bool:
+        """Return whether the operations take jobs from this queue or add jobs to it."""
+        if queue not in self._own_queues:
+            params = {"runs": SAMPLE_RUNS, "items": SAMPLE_RUN_ITEMS}
+            found = await run.rows(conn, "runner/changed_queues", params)
+            self._own_queues.update(row["queue"] for row in found)
+        return queue in self._own_queues
 
     async def _lock_wait(self, _conn: Connection, limit: float, _: Row) -> str | None:
         waited_ms, self._lock_wait_s = 1000 * self._lock_wait_s, 0.0

@@ -1,3 +1,27 @@
+-- name: changed_queues
+-- Returns the queues of a sample of the jobs of the operations in progress, before and after the
+-- change. An undo restores the queues that the items of the undone operation name.
+-- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys
+-- bound: for each operation, `runs` + 2 runs of `items` items
+-- params: runs, items
+-- The runs are spread over all job ids. One more begins at the next chunk.
+SELECT DISTINCT q.queue
+  FROM (SELECT unnest(ARRAY[o.id, o.undo_of]) AS id, (o.cursor ->> 'after')::bigint AS next
+          FROM awa.batch_operations o WHERE o.state IN ('scanning', 'running')) o
+ CROSS JOIN LATERAL (SELECT min(i.job_id) AS low, max(i.job_id) AS high
+                       FROM awa.batch_operation_items i WHERE i.operation_id = o.id) b
+ CROSS JOIN LATERAL (SELECT generate_series(b.low, b.high, (b.high - b.low) / %(runs)s + 1)
+                     UNION SELECT o.next) r(first)
+ CROSS JOIN LATERAL (SELECT k.job_id, k.lane_id, k.before FROM awa.batch_operation_items k
+                      WHERE k.operation_id = o.id AND k.job_id >= r.first
+                      ORDER BY k.job_id LIMIT %(items)s) i
+ CROSS JOIN LATERAL unnest(ARRAY[i.before ->> 'queue', coalesce(
+           (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = i.lane_id),
+           (SELECT d.queue FROM awa.deferred_jobs d WHERE d.job_id = i.job_id),
+           (SELECT f.queue FROM awa.finished_jobs f WHERE f.job_id = i.job_id))]) q(queue)
+ WHERE q.queue IS NOT NULL
+
+
 -- name: claim_waits
 -- Returns by queue how long a sample of the jobs that were claimed in an interval had waited.
 -- params: until (null: now), seconds, claims (the size of the sample)
@@ -9,11 +33,13 @@ SELECT s.queue, array_agg(s.ms) AS ms
 
 
 -- name: guarded
--- Returns when the operations in progress started, and which queues they affect. No row if all are
--- younger than age_s.
+-- Returns when the operations in progress started, and which queues they name. No row if all are
+-- younger than age_s. urgent: one holds its jobs. searching: the queues of one aren't known yet.
 -- bound: the active operations
 -- params: age_s
 SELECT min(o.started_at) AS started_at, bool_or(o.throttle IS NOT NULL) AS throttled,
+       bool_or(o.hold_jobs) AS urgent,
+       bool_or(o.state = 'scanning' AND NOT o.filter ?| '{queue,queues}') AS searching,
        jsonb_path_query_array(jsonb_agg(jsonb_build_array(
            o.filter -> 'queue', o.filter -> 'queues', o.spec -> 'queue')), '$[*][*][*]') AS queues
   FROM awa.batch_operations o
