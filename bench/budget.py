@@ -4,6 +4,7 @@ A row can have several lines. Lines without a measurement are printed as not run
 without a limit are only for comparison.
 """
 
+from bench.kind_cells import KIND_LINES
 from bench.wanted import Line, at_least, at_most
 
 FASTEST = "fastest other queue"
@@ -184,6 +185,7 @@ LINES: tuple[Line, ...] = (
         "batch move while 100 other jobs/s run, compared with awa-pg when idle",
         (at_least(1, of="awa-pg"),),
     ),
+    *KIND_LINES,
     Line(
         "far-5ms",
         "far",

@@ -1,0 +1,111 @@
+"""What the rows `kinds` and `sequence` measure, and their lines of the budget."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from awa.batch.kinds import KINDS
+from awa.core.states import JobState
+from bench.wanted import Line, at_most
+
+UPDATE = "plain UPDATE"
+UNDO = "undo"
+ARGUMENTS = ("small", "real")
+MAIN_KINDS = ("set_priority", "move_queue", "cancel")
+DEAD_LETTER = "dead letter"
+SPECS: dict[str, dict[str, Any]] = {
+    "set_priority": {"priority": 4},
+    "move_queue": {"queue": "moved"},
+    "reschedule": {"shift_seconds": 86_400},
+    "add_tags": {"tags": ["checked"]},
+    "remove_tags": {"tags": ["acme"]},
+    "set_max_attempts": {"max_attempts": 9},
+}
+# One kind for each way in which an undo restores jobs.
+UNDONE = {
+    ("move_queue", "available"),
+    ("move_queue", "scheduled"),
+    ("add_tags", "available"),
+    ("cancel", "available"),
+    ("reschedule", "scheduled"),
+    ("retry", "failed"),
+}
+# One operation after the other on the same jobs: the kind, and the state that they are in.
+SEQUENCE = (
+    ("set_priority", "available"),
+    ("move_queue", "available"),
+    (UNDO, "available"),
+    ("add_tags", "available"),
+    ("set_max_attempts", "available"),
+    ("cancel", "available"),
+    ("retry", "cancelled"),
+    ("reschedule", "available"),
+    ("cancel", "scheduled"),
+    ("discard", "cancelled"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Cell:
+    """An operation on jobs in one state."""
+
+    kind: str
+    state: str
+
+    @property
+    def spec(self) -> dict[str, Any]:
+        """Return a spec that changes each of the jobs."""
+        if (self.kind, self.state) in {("cancel", "running"), ("retry", "available")}:
+            return {self.state: True}
+        return SPECS.get(self.kind, {})
+
+    @property
+    def names(self) -> list[str]:
+        """Return the name of the operation, and that of its undo if it is measured."""
+        name = f"{self.kind} of {self.state} jobs"
+        return [name, f"undo of {name}"] if (self.kind, self.state) in UNDONE else [name]
+
+    def bound(self, name: str) -> int:
+        """Return how many times as long as a plain UPDATE it may take."""
+        is_main = self.kind in MAIN_KINDS and self.state == "available"
+        return 4 if is_main and name == self.names[0] else 7
+
+
+CELLS = (
+    *(
+        Cell(name, DEAD_LETTER if kind.source.letters else state.value)
+        for name, kind in KINDS.items()
+        for state in JobState
+        if state in kind.eligible
+    ),
+    Cell("retry", "available"),
+)
+STEPS = tuple(Cell(kind, state) for kind, state in SEQUENCE)
+
+KIND_LINES = (
+    *(
+        Line(
+            f"{name}, {args}",
+            "kinds",
+            f"{name}, {args} arguments",
+            (at_most(cell.bound(name), of=UPDATE),),
+        )
+        for cell in CELLS
+        for name in cell.names
+        for args in ARGUMENTS
+    ),
+    *(
+        Line(
+            f"sequence-{number}",
+            "sequence",
+            f"operation {number} on the same 100,000 jobs: {step.names[0]}",
+            (at_most(step.bound(step.names[0]), of=UPDATE),),
+        )
+        for number, step in enumerate(STEPS, 1)
+    ),
+    Line(
+        "sequence-growth",
+        "sequence",
+        "the one of these that grows most, compared with 10,000 jobs",
+        (at_most(12, of="10,000"),),
+    ),
+)
