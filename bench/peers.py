@@ -37,12 +37,14 @@ class System:
     """A job queue: its name in the table, its program, and the packages to install.
 
     Awa needs none. `interpreter` is the command of another Python, if the packages need one.
+    `source` is the folder with another version of Awa.
     """
 
     name: str
     runner: str
     requirements: tuple[str, ...] = ()
     interpreter: str = sys.executable
+    source: Path | None = None
 
     def python(self) -> Path:
         """Return the path of its Python. The first use creates the environment."""
@@ -192,6 +194,8 @@ def _environment_variables(system: System) -> dict[str, str]:
         for name, value in os.environ.items()
         if not system.requirements or name not in kept_from_peers
     }
+    if system.source is not None:
+        kept["PYTHONPATH"] = str(system.source)
     # pyenv installs the command of each version, but it works only for selected ones.
     version = Path(system.interpreter).name.removeprefix("python")
     return kept | ({"PYENV_VERSION": version} if system.interpreter != sys.executable else {})

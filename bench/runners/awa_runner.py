@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from statistics import median
 from typing import Any
@@ -93,6 +94,51 @@ async def drain(order: words.Order) -> dict[str, Any]:
     await words.until_none_left(lambda: _unfinished(client))
     seen: dict[str, Any] = watch.read()
     return seen | ({"shares": sampler.stop()} if order.sample else {})
+
+
+async def enqueue_calls(order: words.Order) -> dict[str, Any]:
+    """Enqueue the jobs for `drain_defaults`."""
+    calls = [{"payload": payload} for payload in words.arguments(order)]
+    async with _client(order) as client:
+        for batch in words.batches(calls, order.batch):
+            await client.insert_many(batch, kind="noop", queue=order.queue)
+    return {}
+
+
+async def drain_defaults(order: words.Order) -> dict[str, Any]:
+    """Drain with a function task and the default settings, as in the README."""
+    tally = words.Tally(order.count)
+    client = awa.AsyncClient(order.url)
+
+    def on_thread(payload: dict[str, Any]) -> None:
+        tally.one()
+
+    async def on_loop(payload: dict[str, Any]) -> None:
+        tally.one()
+
+    client.task(kind="noop", queue=order.queue)(on_thread if order.plain else on_loop)
+    await client.open()
+    watch = words.Stopwatch()
+    await client.start([order.queue])
+    await tally.wait()
+    await words.until_none_left(lambda: _unfinished(client))
+    return watch.read()
+
+
+async def singles_defaults(order: words.Order) -> dict[str, Any]:
+    """Enqueue single calls of a function task, with a connection for each asyncio task."""
+    client = awa.AsyncClient(order.url, pool_max_size=order.concurrency)
+
+    @client.task(queue=order.queue)
+    async def noop(n: int) -> None: ...
+
+    # PgQueuer's connections are also open before the measurement.
+    async with AsyncExitStack() as borrowed:
+        for _ in range(order.concurrency):
+            await borrowed.enter_async_context(client.connection())
+    watch = words.Stopwatch()
+    await words.concurrently(order.count, order.concurrency, lambda: noop.enqueue(1))
+    return watch.read()
 
 
 async def listen(order: words.Order) -> dict[str, Any]:
@@ -204,6 +250,9 @@ COMMANDS = {
     "singles": singles,
     "alternate": alternate,
     "drain": drain,
+    "enqueue_calls": enqueue_calls,
+    "drain_defaults": drain_defaults,
+    "singles_defaults": singles_defaults,
     "listen": listen,
     "produce": produce,
     "attend": attend,

@@ -59,19 +59,43 @@ async def singles(order: words.Order) -> dict[str, Any]:
     return watch.read()
 
 
+async def singles_defaults(order: words.Order) -> dict[str, Any]:
+    """Enqueue single jobs, with a connection for each task. Its pool would add a round trip."""
+    connections = [await asyncpg.connect(order.url) for _ in range(order.concurrency)]
+    free = [Queries.from_asyncpg_connection(connection) for connection in connections]
+
+    async def one() -> None:
+        queries = free.pop()
+        await queries.enqueue(ENTRYPOINT, json.dumps(words.SMALL).encode())
+        free.append(queries)
+
+    watch = words.Stopwatch()
+    await words.concurrently(order.count, order.concurrency, one)
+    return watch.read()
+
+
 async def drain(order: words.Order) -> dict[str, Any]:
     """Run one worker until the queue's table is empty."""
+    return await _drain(order, batch_size=DEQUEUE_BATCH)
+
+
+async def _drain(order: words.Order, **settings: Any) -> dict[str, Any]:
     tally = words.Tally(order.count)
     pool = await _pool(order, POOL_SIZE)
     pgq = PgQueuer.from_asyncpg_pool(pool)
 
-    @pgq.entrypoint(ENTRYPOINT)
     async def handle(job: Job) -> None:
         json.loads(job.payload or b"{}")
         tally.one()
 
+    async def in_thread(job: Job) -> None:
+        """PgQueuer accepts only async functions, and recommends this for plain ones."""
+        json.loads(job.payload or b"{}")
+        await asyncio.to_thread(tally.one)
+
+    pgq.entrypoint(ENTRYPOINT)(in_thread if order.plain else handle)
     watch = words.Stopwatch()
-    worker = asyncio.create_task(pgq.run(batch_size=DEQUEUE_BATCH))
+    worker = asyncio.create_task(pgq.run(**settings))
     await tally.wait()
     await words.until_none_left(lambda: pool.fetchval(words.statement("pgqueuer_unfinished")))
     seen = watch.read()
@@ -138,6 +162,9 @@ if __name__ == "__main__":
             "enqueue": enqueue,
             "singles": singles,
             "drain": drain,
+            "enqueue_calls": enqueue,
+            "drain_defaults": _drain,
+            "singles_defaults": singles_defaults,
             "listen": listen,
             "produce": produce,
             "attend": attend,

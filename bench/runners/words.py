@@ -6,6 +6,7 @@ machine's monotonic clock, so a job can contain the time at which its producer s
 
 import asyncio
 import gzip
+import itertools
 import json
 import os
 import resource
@@ -43,6 +44,8 @@ class Order:
     """Sample the CPU time of the process."""
     results: bool = False
     """Handlers return their arguments."""
+    plain: bool = False
+    """Handlers are plain functions, which run in threads."""
     worker_only: bool = False
     """Another process runs the maintenance."""
     lead: bool = False
@@ -96,15 +99,16 @@ class Tally:
 
     def __init__(self, expected: int) -> None:
         self._expected = expected
+        self._numbers = itertools.count(1)
         self._seen = 0
         self._loop = asyncio.get_running_loop()
         self._all = asyncio.Event()
         self.latencies_ms: list[float] = []
 
     def one(self) -> None:
-        """Record a handled job."""
-        self._seen += 1
-        if self._seen == self._expected:
+        """Record a handled job. May be called from any thread."""
+        self._seen = number = next(self._numbers)
+        if number == self._expected:
             self._loop.call_soon_threadsafe(self._all.set)
 
     def picked_up(self, sent: float) -> None:
