@@ -34,13 +34,13 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     return clock
 
 
-async def run_at(slots: Slots, clock: Clock, jobs_per_s: int, seconds: float) -> None:
+async def run_at(slots: Slots, clock: Clock, jobs_per_s: int, seconds: float, backlog=False):
     for _ in range(int(seconds * 100)):
         jobs = jobs_per_s // 100
         slots.take(jobs)
         slots.free(jobs)
         clock.now_s += 0.01
-        await slots.wait_for_room(backlog=False)
+        await slots.wait_for_room(backlog=backlog)
 
 
 async def test_short_jobs_are_claimed_ahead(clock: Clock) -> None:
@@ -57,6 +57,39 @@ async def test_long_jobs_are_not_claimed_ahead(clock: Clock) -> None:
     await run_at(slots, clock, 10_000, 1.0)
     await run_at(slots, clock, 0, 1.0)
     assert slots.ahead == 0
+
+
+@pytest.mark.parametrize(("jobs_per_s", "ahead"), [(5_200, 100), (400, 0)])
+async def test_backlog_is_claimed_further_ahead_only_if_jobs_are_very_short(
+    clock, jobs_per_s, ahead
+):
+    slots = Slots(10)
+    slots.round_trip_s = 0.001
+    await run_at(slots, clock, jobs_per_s, 1.0, backlog=True)
+    assert slots.ahead == ahead
+
+
+async def test_short_jobs_are_forgotten_soon_when_jobs_become_long(clock):
+    slots = Slots(10)
+    await run_at(slots, clock, 30_000, 1.0, backlog=True)
+    for _ in range(3):
+        clock.now_s += worker.FULL_LOOK_S
+        await slots.wait_for_room(backlog=True)
+    assert slots.ahead == 0
+
+
+async def test_next_claim_waits_until_half_of_the_jobs_claimed_ahead_have_started(monkeypatch):
+    monkeypatch.setattr(worker, "FULL_LOOK_S", 60.0)
+    monkeypatch.setattr(Slots, "_look_ahead", lambda self: setattr(self, "ahead", 100))
+    slots = Slots(10)
+    slots.take(110)
+    waiting = asyncio.create_task(slots.wait_for_room(backlog=True))
+    await asyncio.sleep(0)
+    slots.free(49)
+    assert not (await asyncio.wait([waiting], timeout=0.01))[0]
+    slots.free()
+    async with asyncio.timeout(30):
+        await waiting
 
 
 async def test_nothing_is_claimed_ahead_with_a_single_slot(clock: Clock) -> None:
@@ -80,6 +113,36 @@ async def test_wait_for_room_ends_when_a_slot_becomes_free() -> None:
     async with asyncio.timeout(60):
         await waiting
     assert slots.room == 1
+
+
+async def test_only_a_saturated_worker_collects_outcomes_between_calls(
+    client, monkeypatch, worker_of, eventually
+):
+    monkeypatch.setattr("awa.apps.worker.finisher.SATURATED_INTERVAL_S", 3600.0)
+    monkeypatch.setattr(Slots, "_look_ahead", lambda self: setattr(self, "ahead", 6))
+    turns = asyncio.Semaphore(0)
+
+    @client.task
+    async def work() -> None:
+        await turns.acquire()
+
+    await client.start([("default", 2)], roles=["worker"])
+    for _ in range(2):
+        turns.release()
+        await client.wait_job((await work.enqueue()).id, timeout=30)
+    await work.enqueue_many([()] * 6)
+    running = worker_of(client)
+
+    async def holds(claimed, unrecorded):
+        return (running.queues["default"].slots.held, len(running.ledger)) == (claimed, unrecorded)
+
+    await eventually(lambda: holds(6, 6))
+    turns.release()
+    await eventually(lambda: holds(5, 5))
+    turns.release()
+    await eventually(lambda: holds(4, 5))
+    assert len(await client.list_jobs(state="completed")) == 3
+    assert len(running.finisher._waiting) == 1
 
 
 async def test_jobs_claimed_ahead_are_returned_if_the_running_jobs_take_long(

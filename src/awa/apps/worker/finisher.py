@@ -47,12 +47,15 @@ from awa.core.errors import AwaError
 from awa.core.formatting import quantity
 from awa.core.logs import Log
 from awa.core.prepare import NewJob
+from awa.core.waiting import wait
 
 BATCH_MAX_ENDINGS: Final = 2_000
 WAITING_MAX_ENDINGS: Final = 10_000
 # Limits on the total size of the results.
 BATCH_MAX_BYTES: Final = 16 * 1024 * 1024
 WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
+# A call costs as much as dozens of short jobs, so a worker that can't keep up makes fewer calls.
+SATURATED_INTERVAL_S: Final = 0.01
 LOGGED_MAX_IDS: Final = 20
 # How often a single attempt is sent if the worker's own code raises an error: for about 8 seconds.
 UNEXPECTED_MAX_TRIES: Final = 8
@@ -65,7 +68,8 @@ class Finisher:
     """Reports how attempts ended.
 
     Calls `on_not_owned()` if an attempt no longer belonged to this process, and `on_ended(queues)`
-    when the database has recorded ends in these queues.
+    when the database has recorded ends in these queues. `is_saturated()` returns whether claimed
+    jobs wait for a slot.
     """
 
     def __init__(
@@ -74,16 +78,18 @@ class Finisher:
         on_not_owned: Callable[[], None],
         on_ended: Callable[[Iterable[str]], None] = lambda queues: None,
         hooks: Hooks | None = None,
+        is_saturated: Callable[[], bool] = lambda: False,
     ) -> None:
         self._pool = pool
         self._hooks = hooks if hooks is not None and hooks.wants_ends() else None
         self._on_not_owned = on_not_owned
         self._on_ended = on_ended
+        self._is_saturated = is_saturated
         self._waiting: deque[Ended] = deque()
         self._batch: list[Ended] = []  # being sent
         self._waiting_bytes = 0
         self._something = asyncio.Event()
-        self._stopping = False
+        self._stopping = asyncio.Event()
         self._has_room = asyncio.Event()
         self._failures = FailureLog(pool)
         self.returned = 0  # attempts handed back so far
@@ -114,15 +120,19 @@ class Finisher:
             self._batch = [ended for ended in self._batch if ended.attempt.is_open()]
             if self._batch:
                 await self._send_calls()
-            while self._waiting or not self._stopping:
+            while self._waiting or not self._stopping.is_set():
                 if not self._waiting:
                     self._something.clear()
                     await self._something.wait()
                     continue
+                next_s = monotonic() + SATURATED_INTERVAL_S
                 await self._send_batch()
                 self._has_room.set()
+                pause_s = next_s - monotonic()
+                if pause_s > 0 and len(self._waiting) < BATCH_MAX_ENDINGS and self._is_saturated():
+                    await wait(self._stopping, pause_s)
         except asyncio.CancelledError:
-            if self._stopping:
+            if self._stopping.is_set():
                 self._log_unrecorded(
                     [e for e in (*self._batch, *self._waiting) if e.attempt.is_open()],
                     "the database didn't respond before the worker stopped",
@@ -165,13 +175,13 @@ class Finisher:
         """Wait while too many outcomes are unsent. Otherwise fast claims would fill the memory."""
         while (
             len(self._waiting) > WAITING_MAX_ENDINGS or self._waiting_bytes > WAITING_MAX_BYTES
-        ) and not self._stopping:
+        ) and not self._stopping.is_set():
             self._has_room.clear()
             await self._has_room.wait()
 
     def stop(self) -> None:
         """Stop after everything is sent."""
-        self._stopping = True
+        self._stopping.set()
         self._something.set()
         self._has_room.set()
 

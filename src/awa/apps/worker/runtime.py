@@ -94,7 +94,9 @@ class Worker:
         self.heartbeat = Heartbeat(self)
         self.watchdog = Watchdog(self)
         self.hooks = Hooks(hooks) if hooks and any(hooks.values()) else None
-        self.finisher = Finisher(self.pool, self.heartbeat.soon, self._ended, self.hooks)
+        self.finisher = Finisher(
+            self.pool, self.heartbeat.soon, self._ended, self.hooks, self._is_saturated
+        )
         self._max_workers = max_workers
         self.queues = self._make_queues(queues)
         self._new_rules = NewRules(self, self.queues.values())
@@ -326,6 +328,9 @@ class Worker:
         with contextlib.suppress(AwaError, TimeoutError):
             async with asyncio.timeout(timeout_s), connection(self.pool) as conn:
                 await runtimes.stop(conn, runtime_id)
+
+    def _is_saturated(self) -> bool:
+        return any(loop.slots.held > loop.slots.limit for loop in self.queues.values())
 
     def _ready(self, queue: str) -> None:
         if (sleeper := self._sleepers.get(queue)) is not None:

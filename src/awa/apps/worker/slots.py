@@ -2,8 +2,9 @@
 
 A few jobs are claimed in advance, so that handlers don't wait during a claim: as many as currently
 end during one claim. With long jobs that is none, so no job waits here while another worker could
-run it. None is claimed in advance with a single slot (to keep the order), with a limit that counts
-claimed jobs, or if queues share slots.
+run it. A backlog of very short jobs is claimed further ahead, because small claims would cost more
+than their jobs. None is claimed in advance with a single slot (to keep the order), with a limit
+that counts claimed jobs, or if queues share slots.
 """
 
 from __future__ import annotations
@@ -79,7 +80,10 @@ CLAIM_MAX_JOBS: Final = 2_000
 LINGER_S: Final = 0.002
 # How often a full queue checks whether jobs claimed in advance wait too long.
 FULL_LOOK_S: Final = 0.5
+# With a backlog, jobs that are shorter than this are claimed in advance for this long.
+AHEAD_S: Final = 0.02
 _MEMORY: Final = 0.7  # weight of the past in the averages
+_MEMORY_S: Final = 0.05  # a longer time counts as several measurements of the rate
 _NO_WAITER: Final = 1 << 62
 
 
@@ -90,6 +94,7 @@ class Slots:
         "_ended",
         "_ended_at_s",
         "_freed",
+        "_has_backlog",
         "_rate_hz",
         "_shared",
         "_wanted",
@@ -121,6 +126,7 @@ class Slots:
         self.held = 0
         self.ahead = 0
         self.round_trip_s = 0.005
+        self._has_backlog = False
         self._rate_hz = 0.0
         self._ended = 0
         self._ended_at_s = monotonic()
@@ -177,10 +183,11 @@ class Slots:
         """
         if not self.wants and self._shared is not None:
             self._shared.begins_to_want(self)
-        self.wants = True
+        self.wants, self._has_backlog = True, backlog
         self._look_ahead()
-        if self.room <= 0:
-            await self._wait(1, FULL_LOOK_S)
+        # Half of the jobs claimed in advance keep the handlers busy during the next claim.
+        if self.room < (half := max(self.ahead // 2, 1)):
+            await self._wait(half, FULL_LOOK_S)
         elif (
             backlog
             and self._shared is None
@@ -198,9 +205,12 @@ class Slots:
         elapsed_s = now_s - self._ended_at_s
         if elapsed_s < 0.001:
             return
-        self._rate_hz = _MEMORY * self._rate_hz + (1 - _MEMORY) * self._ended / elapsed_s
+        memory = _MEMORY ** max(elapsed_s / _MEMORY_S, 1.0)
+        self._rate_hz = memory * self._rate_hz + (1 - memory) * self._ended / elapsed_s
         self._ended, self._ended_at_s = 0, now_s
         due = int(self._rate_hz * self.round_trip_s * 1.5)
+        if self._has_backlog:
+            due = max(due, int(self._rate_hz * AHEAD_S / self.limit) * self.limit)
         self.ahead = min(due, CLAIM_MAX_JOBS) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:

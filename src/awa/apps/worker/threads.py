@@ -12,7 +12,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
 from queue import SimpleQueue
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from awa.core.errors import Conflict
 
@@ -36,21 +36,10 @@ def from_thread(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, 
     return asyncio.run_coroutine_threadsafe(coroutine, loop).result()
 
 
-class _Call(NamedTuple):
-    context: contextvars.Context
-    function: Callable[[Any], Any]
-    argument: Any
-    future: asyncio.Future[_Result]
-
-
-class _Result(NamedTuple):
-    """The result or the error of a function.
-
-    It is passed as a value, because futures don't accept all exceptions.
-    """
-
-    value: Any
-    problem: BaseException | None
+# Plain tuples, because each job needs them. The result or the error of a function is passed as a
+# value, because futures don't accept all exceptions.
+_Result: TypeAlias = tuple[Any, BaseException | None]
+_Call: TypeAlias = tuple[contextvars.Context, Callable[[Any], Any], Any, asyncio.Future[_Result]]
 
 
 class Threads:
@@ -62,8 +51,7 @@ class Threads:
         self._done: deque[tuple[asyncio.Future[_Result], _Result]] = deque()
         self._threads = 0
         self._busy = 0
-        self._warned = False
-        self._lock = threading.Lock()
+        self._will_collect = False
 
     async def run(self, function: Callable[[Any], Any], argument: Any) -> Any:
         """Call `function(argument)` in a thread. Cancelling the caller doesn't stop the thread."""
@@ -74,7 +62,7 @@ class Threads:
             threading.Thread(
                 target=self._serve, name=f"awa-handler-{self._threads}", daemon=True
             ).start()
-        self._calls.put(_Call(contextvars.copy_context(), function, argument, future))
+        self._calls.put((contextvars.copy_context(), function, argument, future))
         value, problem = await future
         if problem is not None:
             raise problem
@@ -88,24 +76,23 @@ class Threads:
 
     def _serve(self) -> None:
         while (call := self._calls.get()) is not None:
+            context, function, argument, future = call
             try:
-                result = _Result(call.context.run(call.function, call.argument), None)
+                self._done.append((future, (context.run(function, argument), None)))
             except BaseException as problem:
-                result = _Result(None, problem)
-            self._done.append((call.future, result))
-            with self._lock:
-                warned, self._warned = self._warned, True
-            if not warned:
+                self._done.append((future, (None, problem)))
+            if not self._will_collect:  # without a lock, because collecting twice does no harm
+                self._will_collect = True
                 try:
                     self._loop.call_soon_threadsafe(self._collect)
                 except RuntimeError:
                     return  # the event loop is closed
-            del call, result  # so that an idle thread doesn't keep the last job in memory
+            # An idle thread must not keep the last job in memory.
+            del call, context, function, argument, future
 
     def _collect(self) -> None:
         """Pass results to their callers, on the event loop."""
-        with self._lock:
-            self._warned = False
+        self._will_collect = False
         while self._done:
             future, result = self._done.popleft()
             self._busy -= 1
