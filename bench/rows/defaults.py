@@ -9,6 +9,7 @@ from bench.rows.steps import BATCHES, REAL_BATCHES, fill, real_payloads
 from bench.wanted import Figure
 
 CONCURRENCY = 20
+DRIVERS = ("psycopg", "asyncpg")
 # Enough for a few seconds each. Otherwise the start of the worker dominates.
 SMALL_JOBS = {"awa": 100_000, "PgQueuer": 10_000}
 REAL_JOBS = {"awa": 255 * 80, "PgQueuer": 255 * 20}
@@ -29,13 +30,17 @@ def measure(arena: Arena) -> dict[str, Figure]:
             f"{system.name} {name}": partial(step, arena, system)
             for name, step in steps.items()
             for system in (AWA, PGQUEUER)
-        },
+        }
+        | {driver: partial(_singles, arena, AWA, driver) for driver in DRIVERS},
     )
     rates = {name: median(runs) for name, runs in seen.items()}
+    pairs = {name: (f"awa {name}", f"PgQueuer {name}") for name in steps}
+    pairs |= {driver: (driver, "PgQueuer singles") for driver in DRIVERS}
+    pairs["threads"] = "awa plain", "awa async"
     return {
-        f"defaults-{name}": Figure(rates[f"awa {name}"], "jobs/s", rates[f"PgQueuer {name}"])
-        for name in steps
-    } | {"defaults-threads": Figure(rates["awa plain"], "jobs/s", rates["awa async"])}
+        f"defaults-{name}": Figure(rates[own], "jobs/s", rates[other])
+        for name, (own, other) in pairs.items()
+    }
 
 
 def _drain(arena: Arena, system: System, *, plain: bool, real: bool) -> float:
@@ -49,12 +54,14 @@ def _drain(arena: Arena, system: System, *, plain: bool, real: bool) -> float:
     return _reported(arena, f"{system.name}, {what}", count, done)
 
 
-def _singles(arena: Arena, system: System) -> float:
-    count = arena.scaled(20_000, 200)
+def _singles(arena: Arena, system: System, driver: str | None = None) -> float:
+    count = arena.scaled(15_000, 200)
     with arena.fresh(system) as url:
         fill(url, system, 1)  # the first job of a queue creates a lane
-        done = run(system, "singles_defaults", url, count=count, concurrency=CONCURRENCY)
-    return _reported(arena, f"{system.name}, single inserts", count, done)
+        done = run(
+            system, "singles_defaults", url, count=count, concurrency=CONCURRENCY, driver=driver
+        )
+    return _reported(arena, f"{system.name}, single inserts, {driver or 'default'}", count, done)
 
 
 def _reported(arena: Arena, what: str, count: int, done: dict[str, float]) -> float:

@@ -4,9 +4,12 @@ import asyncio
 import time
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 from statistics import median
 from typing import Any
 
+import asyncpg
+import psycopg
 import sampling
 import words
 
@@ -19,6 +22,10 @@ MAX_WORKERS = 2_000
 unfinished = "awa_unfinished"
 storage: Storage | None = None
 CONNECTIONS = 10
+DRIVERS: dict[str, Any] = {
+    "psycopg": partial(psycopg.AsyncConnection.connect, autocommit=True),
+    "asyncpg": asyncpg.connect,
+}
 
 
 def _client(order: words.Order, connections: int = CONNECTIONS) -> awa.AsyncClient:
@@ -132,12 +139,21 @@ async def singles_defaults(order: words.Order) -> dict[str, Any]:
     @client.task(queue=order.queue)
     async def noop(n: int) -> None: ...
 
-    # PgQueuer's connections are also open before the measurement.
-    async with AsyncExitStack() as borrowed:
+    async with AsyncExitStack() as borrowed:  # all connections are open before the measurement
         for _ in range(order.concurrency):
             await borrowed.enter_async_context(client.connection())
+    free = [noop] * order.concurrency
+    if order.driver is not None:
+        connect = DRIVERS[order.driver]
+        free = [noop.options(connection=await connect(order.url)) for _ in free]
+
+    async def one() -> None:
+        task = free.pop()
+        await task.enqueue(1)
+        free.append(task)
+
     watch = words.Stopwatch()
-    await words.concurrently(order.count, order.concurrency, lambda: noop.enqueue(1))
+    await words.concurrently(order.count, order.concurrency, one)
     return watch.read()
 
 

@@ -46,6 +46,8 @@ class Order:
     """Handlers return their arguments."""
     plain: bool = False
     """Handlers are plain functions, which run in threads."""
+    driver: str | None = None
+    """Insert through connections of this driver instead of the client's pool."""
     worker_only: bool = False
     """Another process runs the maintenance."""
     lead: bool = False
