@@ -60,7 +60,7 @@ test: $(STAMP) ## Check style, types and imports, and run all tests
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
-	@printed=$$($(BIN)/python -m pytest --collect-only -qq) || { echo "$$printed"; exit 1; }
+	@printed=$$($(BIN)/python -m pytest --collect-only -qq) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
 
 .PHONY: unit
 unit: $(STAMP) ## Run tests: make unit ARGS="tests/cron -k pause"
