@@ -70,10 +70,10 @@ async def relay(request, database_url, conn):
     port = server.sockets[0].getsockname()[1]
     made.url = make_conninfo(database_url, host="127.0.0.1", port=port, sslmode="disable")
     with ExitStack() as stack:
+        stack.callback(server.close)  # also if the test is skipped for want of PgBouncer
         if request.param == "PgBouncer":
             made.url = await asyncio.to_thread(stack.enter_context, pooler(made.url))
         yield made
-    server.close()
     for writer in made.writers:
         writer.close()
 
