@@ -11,8 +11,8 @@ from awa.core.errors import ValidationError
 from awa.core.options import check_run_at
 from awa.core.query import search
 from awa.core.query.filter import JobFilter
+from awa.core.rates import read_rate
 from awa.core.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, time_of_day
-from awa.queues.service import read_rate
 from awa.toolkit.cli.values import aware_time, time_or_date
 
 NOW = datetime(2037, 1, 5, 12, tzinfo=UTC)
