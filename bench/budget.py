@@ -187,6 +187,36 @@ LINES: tuple[Line, ...] = (
     ),
     *KIND_LINES,
     Line(
+        "rules-late",
+        "rules",
+        "matching jobs that start after a hold has returned, four busy workers",
+        (at_most(0, "jobs"),),
+    ),
+    Line(
+        "rules-flat",
+        "rules",
+        "time until the hold returns with 1 million waiting jobs",
+        (at_most(1.5, of="10,000"),),
+    ),
+    Line(
+        "rules-pgqueuer",
+        "rules",
+        "the same compared with cancelling 100,000 jobs",
+        (at_most(0.1, of="PgQueuer"),),
+    ),
+    Line(
+        "rules-drain",
+        "rules",
+        "drain with ten rules on the queue that match nothing",
+        (at_least(0.7, of="no rules"),),
+    ),
+    Line(
+        "rules-flood",
+        "rules",
+        "pickup latency of others while a tenant floods under a limit, 99th percentile",
+        (at_most(2, of="no flood"),),
+    ),
+    Line(
         "far-5ms",
         "far",
         "batch move of 50,000 jobs with round trips of 5 ms",

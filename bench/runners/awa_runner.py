@@ -232,6 +232,16 @@ async def move(order: words.Order) -> dict[str, Any]:
     return {"seconds": took.total_seconds()} | {name: ended[name] for name in names}
 
 
+async def cancel(order: words.Order) -> dict[str, Any]:
+    """Cancel all jobs of the queue with a batch operation."""
+    async with _client(order) as client:
+        await client.start([], roles={"maintenance"})
+        watch = words.Stopwatch()
+        operation = await client.submit_batch_operation("cancel", {}, {"queue": order.queue})
+        await client.wait_batch_operation(operation["id"], timeout=words.DRAIN_TIMEOUT_S)
+        return watch.read()
+
+
 async def stir(order: words.Order) -> dict[str, Any]:
     """Run one operation after another on all waiting jobs, except those of the busy queue, until
     standard input is closed.
@@ -274,6 +284,7 @@ COMMANDS = {
     "attend": attend,
     "maintain": maintain,
     "move": move,
+    "cancel": cancel,
     "stir": stir,
 }
 

@@ -103,6 +103,17 @@ async def _drain(order: words.Order, **settings: Any) -> dict[str, Any]:
     return seen
 
 
+async def cancel(order: words.Order) -> dict[str, Any]:
+    """Cancel all jobs. The ids of one call must fit into a notification."""
+    connection = await asyncpg.connect(order.url)
+    queries = Queries.from_asyncpg_connection(connection)
+    watch = words.Stopwatch()
+    ids = await connection.fetchval(words.statement("pgqueuer_ids"))
+    for batch in words.batches(ids, order.batch):
+        await queries.mark_job_as_cancelled(batch)
+    return watch.read()
+
+
 async def listen(order: words.Order) -> dict[str, Any]:
     """Run one worker and record the latency of each job."""
     tally = words.Tally(order.count)
@@ -168,5 +179,6 @@ if __name__ == "__main__":
             "listen": listen,
             "produce": produce,
             "attend": attend,
+            "cancel": cancel,
         }
     )
