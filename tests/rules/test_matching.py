@@ -123,3 +123,9 @@ async def test_job_that_cant_be_evaluated_is_held_by_a_hold_and_left_alone_by_ot
 async def test_sql_cant_store_a_rule_that_a_claim_cant_apply(world, action, spec, filter):
     with pytest.raises(InvalidParameterValue):
         await create(world, action, spec, **filter)
+
+
+async def test_hold_on_arguments_doesnt_claim_to_leave_large_ones_out(client):
+    rule = await client.create_rule("hold", {}, {"args_contains": {"customer": 7}})
+    (about_large,) = [text for text in rule["warnings"] if "1 MiB" in text]
+    assert "are held" in about_large

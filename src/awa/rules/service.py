@@ -54,7 +54,6 @@ async def preview(databases: Databases, action: str, spec: Any, filter: Any, **l
     running = run.statement("rules/running").format(filter=predicate.sql)
     found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
     row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
-    own = [text for text in seen["warnings"] if text not in rule.filter.warnings()]
     return (
         row
         | {name: seen[name] for name in _PREVIEWED if name in seen}
@@ -63,9 +62,14 @@ async def preview(databases: Databases, action: str, spec: Any, filter: Any, **l
             "noop": seen["noop"] if moves else 0,
             "running": sum(rows[0]["jobs"] for rows in found.results.values()),
             "requires_allow_all": rule.filter.is_empty(),
-            "warnings": own + await _warnings(databases, rule),
+            "warnings": _for_rule(rule, seen["warnings"]) + await _warnings(databases, rule),
         }
     )
+
+
+def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
+    """Leave out what an operation does with large arguments. A rule has its own warning."""
+    return [text for text in warnings if text not in rule.filter.warnings()]
 
 
 def _any_kind(rule: Rule) -> tuple[str, Any, Row]:
@@ -115,7 +119,7 @@ async def create(
     )
     # A name is unknown only if no database knows it.
     texts = list(unknown.results.values())
-    row["warnings"] += [text for text in texts[0] if all(text in one for one in texts)]
+    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in one for one in texts)])
     row["warnings"] += await _warnings(_only(databases, stored.results), rule, params["id"])
     return row
 
