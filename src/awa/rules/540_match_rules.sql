@@ -74,7 +74,26 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     lane constant awa.lanes := (SELECT l FROM awa.lanes l WHERE l.lane_id = p_lane);
+    candidates uuid[];
 BEGIN
+    -- Jobs have few kinds and tags, so these exclude most rules without a look at each job.
+    IF p_deferred IS NULL THEN
+        WITH shapes AS MATERIALIZED (
+            SELECT DISTINCT e.kind, coalesce(e.tags, '{}') AS tags
+              FROM unnest(p_seqs) g
+             CROSS JOIN LATERAL (SELECT x.kind, x.tags FROM awa.ready_entries x
+                                  WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
+                                    AND x.lane_seq < upper(g) OFFSET 0) e
+        )
+        SELECT array_agg(r.id) INTO candidates
+          FROM awa.active_rules r CROSS JOIN LATERAL awa.rule_filter(r.filter) f
+         WHERE (r.queues IS NULL OR lane.queue = ANY (r.queues))
+           AND EXISTS (SELECT FROM shapes s
+                        WHERE (s.kind = f.kind AND s.kind = ANY (f.kinds)
+                               AND starts_with(s.kind, f.kind_prefix) AND s.tags && f.tags_any
+                               AND (f.tag IS NULL OR f.tag = ANY (s.tags))) IS NOT FALSE);
+        IF candidates IS NULL THEN RETURN; END IF;
+    END IF;
     RETURN QUERY
     WITH jobs AS MATERIALIZED (
         SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
@@ -140,8 +159,7 @@ BEGIN
                                                  WHERE c.rule_id = r.id AND c.job_id = j.job_id
                                                    AND c.outcome = 'changed' OFFSET 0) END
                OFFSET 0) j
-         WHERE (p_lane IS NULL OR r.queues IS NULL OR lane.queue = ANY (r.queues))
-           AND j.verdict IS NOT FALSE
+         WHERE (candidates IS NULL OR r.id = ANY (candidates)) AND j.verdict IS NOT FALSE
     )
     SELECT v.id, v.action, v.job_id, v.lane_seq, v.slot, v.verdict IS NOT NULL,
            v.applies AND row_number() OVER (

@@ -95,6 +95,16 @@ BEGIN
     RETURN next_ids;
 END $$;
 
+-- Returns the active limits that hold jobs of a queue.
+-- index: deferred_jobs_held
+CREATE OR REPLACE FUNCTION awa.limits_holding(p_queue text) RETURNS TABLE (id uuid, spec jsonb)
+LANGUAGE sql STABLE AS $$
+    SELECT r.id, r.spec FROM awa.active_rules r
+     WHERE r.action = 'limit'
+       AND (SELECT d.job_id FROM awa.deferred_jobs d WHERE d.held_by = r.id AND d.queue = p_queue
+             ORDER BY d.priority, d.run_at, d.job_id LIMIT 1) IS NOT NULL;
+$$;
+
 -- Puts jobs of a queue that limits hold back into their lanes, as far as there is room. Returns the
 -- seconds until another claim is worthwhile, or null if no limit holds a job of this queue.
 -- moves: available (held) -> available
@@ -109,11 +119,7 @@ DECLARE
     room bigint;
     ids bigint[];
 BEGIN
-    FOR rule IN SELECT r.id, r.spec FROM awa.active_rules r
-                 WHERE r.action = 'limit'
-                   AND (SELECT d.job_id FROM awa.deferred_jobs d
-                         WHERE d.held_by = r.id AND d.queue = p_queue
-                         ORDER BY d.priority, d.run_at, d.job_id LIMIT 1) IS NOT NULL LOOP
+    FOR rule IN SELECT * FROM awa.limits_holding(p_queue) LOOP
         again_s := least(again_s, poll_s);
         room := least(awa.room_in_limit(rule.id, rule.spec), p_limit);
         CONTINUE WHEN room = 0;

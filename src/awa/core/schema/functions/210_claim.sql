@@ -31,6 +31,7 @@ DECLARE
     cut record;
     note awa.claimed_job;  -- has a kind if something reduced this claim
     ruled boolean;
+    flooded boolean := false;
     sweeps int := 4;  -- how often this claim may clear the way before it returns
     again_s float8;
 BEGIN
@@ -55,6 +56,7 @@ BEGIN
         note.kind := cut.held; note.claimed_at := claimed_at_;
         note.run_at := claimed_at_ + make_interval(secs => cut.again_s);
     END IF;
+    IF ruled THEN flooded := EXISTS (SELECT FROM awa.limits_holding(p_queue)); END IF;
     deadline := claimed_at_ + make_interval(secs => p_deadline_s);
     turns := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
     IF cardinality(turns) > 1 THEN
@@ -68,6 +70,8 @@ BEGIN
         room := CASE WHEN aged_turns > 0 THEN aged_share ELSE p_limit END - served;
         aged_turns := aged_turns - 1;
         CONTINUE WHEN room <= 0;
+        -- One large step is cheaper than meeting the flood with a small claim first.
+        IF flooded THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
         LOOP
             one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline, ruled);
             more := more OR one.o_more;
