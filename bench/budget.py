@@ -23,6 +23,41 @@ LINES: tuple[Line, ...] = (
         (at_least(12, of="awa-pg"),),
     ),
     Line("drain-cpu", "drain", "CPU time of worker and server per drained job", of="PgQueuer"),
+    *(
+        Line(f"defaults-{key}", "defaults", f"default settings: {what}", of="PgQueuer")
+        for key, what in (
+            ("async", "drain of async functions"),
+            ("plain", "drain of plain functions"),
+            ("async-real", "drain of async functions, real payloads"),
+            ("plain-real", "drain of plain functions, real payloads"),
+        )
+    ),
+    Line(
+        "defaults-threads",
+        "defaults",
+        "default settings: drain of plain functions",
+        (at_least(0.4, of="async functions"),),
+    ),
+    *(
+        Line(
+            f"defaults-{key}",
+            "defaults",
+            f"single enqueues by 20 tasks with a connection each, {what}",
+            (at_least(1.2, of="PgQueuer"),),
+        )
+        for key, what in (
+            ("singles", "from the client's pool"),
+            ("psycopg", "their own of psycopg"),
+            ("asyncpg", "their own of asyncpg"),
+        )
+    ),
+    Line(
+        "release-drain",
+        "release",
+        "drain of jobs without work by one worker process",
+        (at_least(0.97, of="previous release"),),
+    ),
+    Line("release-cpu", "release", "CPU time per drained job", of="previous release"),
     Line("results-cpu", "results", "CPU time per drained job with a result", of="no result"),
     Line("bulk-pgqueuer", "enqueue", "bulk enqueue", of="PgQueuer"),
     Line("bulk-cpu", "enqueue", "CPU time of client and server per enqueued job", of="awa-pg"),

@@ -7,6 +7,7 @@ from bench.rows import (
     backlog,
     canonical,
     dead_rows,
+    defaults,
     drain,
     enqueue,
     far,
@@ -21,6 +22,7 @@ from bench.rows import (
     payloads,
     profile,
     reader,
+    release,
     results,
     rules,
     singles,
@@ -35,6 +37,8 @@ Row = Callable[[Arena], dict[str, Figure]]
 
 ROWS: dict[str, Row] = {
     "drain": drain.measure,
+    "defaults": defaults.measure,
+    "release": release.measure,
     "enqueue": enqueue.measure,
     "singles": singles.measure,
     "payloads": payloads.measure,
