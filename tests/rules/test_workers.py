@@ -8,6 +8,7 @@ import pytest
 import awa
 from awa.apps.worker import queue_loop, slots
 from awa.core.engine import confirm
+from tests.fixtures.process_tasks import mark_and_wait
 from tests.pooler.conftest import pooler
 
 
@@ -106,3 +107,25 @@ async def test_worker_that_doesnt_confirm_is_named(client, world, monkeypatch, c
     assert "didn't confirm" in caplog.text
     operation = await client.move_queue("b", filter={"kind": "k"}, hold_jobs=True)
     assert [one["runtime_id"] for one in operation["unconfirmed"]] == [world.runtime_id]
+
+
+async def test_jobs_that_wait_for_a_process_dont_start_after_a_hold(
+    database_url, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("AWA_PROCESS_POOL_SIZE", "1")
+    async with awa.AsyncClient(database_url) as client:
+        work = client.task(executor="process")(mark_and_wait)
+        first = await work.enqueue(str(tmp_path), "first")
+        held = await work.options(tags=["bad"]).enqueue(str(tmp_path), "held")
+        last = await work.enqueue(str(tmp_path), "last")
+        await client.start([("default", 3)])
+        await until((tmp_path / "first").exists)
+        rule = await client.create_rule("hold", {}, {"tag": "bad"})
+        (tmp_path / "go").touch()
+        for job in (first, last):
+            await client.wait_job(job)
+        assert not (tmp_path / "held").exists()
+        await holding(client, rule, 1)
+        await client.end_rule(rule["id"])
+        ended = await client.wait_job(held)
+        assert (ended.state, ended.attempt) == ("completed", 1)

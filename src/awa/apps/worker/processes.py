@@ -11,13 +11,14 @@ import os
 import pickle
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from time import monotonic
 from typing import Any, Final
 
 from awa.apps.worker import process_child as child
 from awa.apps.worker import process_keeper as keeper
-from awa.apps.worker.attempt import Attempt, StopReason
+from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.cancellation import stop
 from awa.apps.worker.process_turns import Turn, Turns
 from awa.apps.worker.stacks import Stack
 from awa.core.formatting import describe_exit
@@ -42,6 +43,7 @@ class Processes:
         self._turns = Turns(size or _cores())
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
+        self.waiting: set[Attempt] = set()
 
     def pids(self) -> list[int]:
         """Return the ids of the running processes."""
@@ -49,6 +51,20 @@ class Processes:
 
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
         """Return or raise what the handler does. Cancelling the call kills its process."""
+        self.waiting.add(attempt)
+        try:
+            return await self._run(attempt, task, job)
+        finally:
+            self.waiting.discard(attempt)
+
+    def hand_back_these(self, ledger: HeldAttempts, positions: Container[int]) -> None:
+        """Hand back the jobs at these positions of one database that still wait for a process."""
+        for attempt in list(self.waiting):
+            if attempt.ledger is ledger and attempt.row.lane_seq in positions:
+                self.waiting.remove(attempt)
+                stop(attempt, StopReason.SHUTDOWN, 0.0)
+
+    async def _run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
         async with self._turns.take(job.id) as turn:
             if job.should_stop():  # since it began to wait for a process
                 if attempt.why is None:
@@ -57,6 +73,9 @@ class Processes:
             process = await self._take()
             try:
                 await process.load(task, self._tasks)
+                if attempt not in self.waiting:  # middleware can delay the cancellation
+                    raise asyncio.CancelledError
+                self.waiting.remove(attempt)
                 reply = await process.run(attempt, task, job, turn)
             except BaseException:
                 process.kill()

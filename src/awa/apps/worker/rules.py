@@ -10,6 +10,7 @@ from typing import Final
 
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.pacing import Retry
+from awa.apps.worker.processes import Processes
 from awa.apps.worker.queue_loop import QueueLoop
 from awa.core.db import run
 from awa.core.db.pool import connection
@@ -24,7 +25,10 @@ CLAIM_CHECK_S: Final = 0.001
 class NewRules:
     """Confirms new rules for one worker."""
 
-    def __init__(self, worker: WorkerContext, loops: Collection[QueueLoop]) -> None:
+    def __init__(
+        self, worker: WorkerContext, loops: Collection[QueueLoop], processes: Processes
+    ) -> None:
+        self._processes = processes
         self._worker = worker
         self._loops = loops
         self._announced = asyncio.Event()
@@ -65,8 +69,9 @@ class NewRules:
             await asyncio.sleep(CLAIM_CHECK_S)
         params = {**own, "rules": rules}
         async with connection(pool) as conn:
-            if any(loop.runners.buffered for loop in self._loops):
+            if self._processes.waiting or any(loop.runners.buffered for loop in self._loops):
                 matching = set(await run.value(conn, "worker/attempts_under", params))
                 for loop in self._loops:
                     loop.hand_back_these(matching)
+                self._processes.hand_back_these(self._worker.ledger, matching)
             await run.count(conn, "worker/confirm_rules", params)

@@ -99,7 +99,7 @@ class Worker:
         )
         self._max_workers = max_workers
         self.queues = self._make_queues(queues)
-        self._new_rules = NewRules(self, self.queues.values())
+        self._new_rules = NewRules(self, self.queues.values(), self.processes)
         self._sleepers = {
             one.name: one for one in (*sleepers, *(q.wake for q in self.queues.values()))
         }
