@@ -41,9 +41,12 @@ $$;
 -- Returns whether the slot has rows that the snapshot doesn't show.
 -- index: ready_entries (lane_id, txid, lane_seq)
 -- bound: one probe per lane, and one per transaction that was running at the snapshot
--- A range scan from the oldest running transaction id could read the whole slot.
+-- A range scan from the oldest running transaction id could read the whole slot. ORDER BY, with
+-- sorting turned off, makes the planner choose this index.
 CREATE OR REPLACE FUNCTION awa.has_newer_rows(p_slot int, p_seen pg_snapshot) RETURNS boolean
-LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
+LANGUAGE sql VOLATILE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+SET enable_incremental_sort = off AS $$
     WITH trusted AS MATERIALIZED (
         SELECT g.trusted_from FROM awa.ring g
     )
@@ -51,20 +54,22 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
         SELECT FROM awa.ready_entries r
          WHERE r.slot = p_slot AND r.lane_id = l.lane_id AND r.txid >= pg_snapshot_xmax(p_seen)
            AND r.lane_seq >= g.trusted_from
-         LIMIT 1) later)
+         ORDER BY r.txid LIMIT 1) later)
         OR EXISTS (SELECT FROM awa.lanes l CROSS JOIN trusted g CROSS JOIN pg_snapshot_xip(p_seen) x
                     CROSS JOIN LATERAL (
         SELECT FROM awa.ready_entries r
-         WHERE r.slot = p_slot AND r.lane_id = l.lane_id AND r.txid = x
+         WHERE r.slot = p_slot AND r.lane_id = l.lane_id AND r.txid >= x AND r.txid <= x
            AND r.lane_seq >= g.trusted_from
-         LIMIT 1) running);
+         ORDER BY r.txid LIMIT 1) running);
 $$;
 
 -- Returns lanes whose head is only in this slot.
 -- index: lane_claims (lane_id, claim_no)
 -- bound: p_limit results; two probes per lane
 CREATE OR REPLACE FUNCTION awa.lanes_headed_in(p_slot int, p_limit int) RETURNS int[]
-LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
+LANGUAGE sql VOLATILE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off
+SET enable_mergejoin = off AS $$
     SELECT coalesce(array_agg(k.lane_id ORDER BY k.lane_id), '{}')
       FROM (SELECT l.lane_id
               FROM awa.lanes l

@@ -11,22 +11,28 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off
 SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
     open_slot smallint;
-    lanes int[];
-    seqs bigint[];
+    -- Rows are addressed directly. With outdated statistics, a join could read the whole slot.
+    entries tid[];
+    claims tid[];
     still int8multirange;
 BEGIN
     IF p_live IS NULL THEN RETURN; END IF;
     SELECT g.current_slot INTO open_slot FROM awa.ring g;
     -- Rows that ended between the count and the lock aren't copied.
-    SELECT array_agg(u.lane_id), array_agg(u.seq),
-           coalesce(range_agg(int8range(u.seq, u.seq + 1)), '{}') INTO lanes, seqs, still
+    SELECT array_agg(r.ctid), array_agg(DISTINCT c.ctid) FILTER (WHERE c.ctid IS NOT NULL),
+           range_agg(int8range(u.seq, u.seq + 1)) INTO entries, claims, still
       FROM unnest(p_lanes, p_live) u(lane_id, seq)
-     WHERE (SELECT x.claim_no
-              FROM (SELECT k.lane_id, k.claim_no FROM awa.lane_claims k
-                     WHERE k.slot = p_slot AND k.jobs > 0 AND k.seqs @> u.seq OFFSET 0) c
-              JOIN awa.attempt_closures x ON x.slot = p_slot AND x.lane_id = c.lane_id
-               AND x.claim_no = c.claim_no AND x.seqs @> u.seq
-             LIMIT 1) IS NULL
+      -- The range condition and ORDER BY force an index scan, as in awa.finish_variously.
+     CROSS JOIN LATERAL (SELECT e.ctid FROM awa.ready_entries e
+                          WHERE e.slot = p_slot AND e.lane_id = u.lane_id
+                            AND e.lane_seq >= u.seq AND e.lane_seq < u.seq + 1
+                          ORDER BY e.lane_seq LIMIT 1) r
+      LEFT JOIN LATERAL (SELECT k.ctid, k.claim_no FROM awa.lane_claims k
+                          WHERE k.slot = p_slot AND k.jobs > 0 AND k.seqs @> u.seq
+                         OFFSET 0) c ON true
+     WHERE NOT EXISTS (SELECT FROM awa.attempt_closures x
+                        WHERE x.slot = p_slot AND x.lane_id = u.lane_id AND x.claim_no = c.claim_no
+                          AND x.seqs @> u.seq OFFSET 0)
        AND coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
                       WHERE t.slot = p_slot AND t.lane_id = u.lane_id AND t.first_seq <= u.seq
                       ORDER BY t.first_seq DESC LIMIT 1), -1) < u.seq;
@@ -37,47 +43,28 @@ BEGIN
     SELECT r.lane_seq, r.job_id, r.txid, r.ready_at, r.created_at, r.run_at, r.lane_id, open_slot,
            r.attempt, r.max_attempts,
            r.route_shard, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
-      FROM unnest(lanes, seqs) u(lane_id, seq)
-      -- The range condition and ORDER BY force an index scan, as in awa.finish_variously.
-     CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                          WHERE e.slot = p_slot AND e.lane_id = u.lane_id
-                            AND e.lane_seq >= u.seq AND e.lane_seq < u.seq + 1
-                          ORDER BY e.lane_seq LIMIT 1) r;
+      FROM awa.ready_entries r WHERE r.slot = p_slot AND r.ctid = ANY (entries);
     INSERT INTO awa.lane_claims
            (claim_no, cursor, claimed_at, deadline_at, total, runtime_id, lane_id, jobs, slot, seqs,
             seen, owed, keyed)
     SELECT c.claim_no, c.cursor, c.claimed_at, c.deadline_at, c.total, c.runtime_id, c.lane_id,
            awa.positions_in(c.seqs * still), open_slot,
            c.seqs * still, c.seen, c.owed, nullif(c.keyed * still, '{}')
-      FROM (SELECT DISTINCT f.lane_id, f.claim_no
-              FROM unnest(seqs) u(seq)
-             CROSS JOIN LATERAL (SELECT k.lane_id, k.claim_no FROM awa.lane_claims k
-                                  WHERE k.slot = p_slot AND k.jobs > 0 AND k.seqs @> u.seq
-                                 OFFSET 0) f) d
-      JOIN awa.lane_claims c ON c.slot = p_slot AND c.lane_id = d.lane_id
-       AND c.claim_no = d.claim_no
-     WHERE c.jobs > 0 AND NOT isempty(c.seqs * still);
+      FROM awa.lane_claims c WHERE c.slot = p_slot AND c.ctid = ANY (claims);
     -- Deleted row by row, so that readers with an older snapshot still see them. TRUNCATE would
     -- hide them.
     UPDATE awa.lane_claims c
        SET seqs = c.seqs - still, jobs = awa.positions_in(c.seqs - still),
            keyed = nullif(c.keyed - still, '{}')
-      FROM (SELECT DISTINCT f.lane_id, f.claim_no
-              FROM unnest(seqs) u(seq)
-             CROSS JOIN LATERAL (SELECT k.lane_id, k.claim_no FROM awa.lane_claims k
-                                  WHERE k.slot = p_slot AND k.jobs > 0 AND k.seqs @> u.seq
-                                 OFFSET 0) f) d
-     WHERE c.slot = p_slot AND c.lane_id = d.lane_id AND c.claim_no = d.claim_no AND c.jobs > 0;
-    DELETE FROM awa.ready_entries r
-     USING unnest(lanes, seqs) u(lane_id, seq)
-     WHERE r.slot = p_slot AND r.lane_id = u.lane_id AND r.lane_seq = u.seq;
+     WHERE c.slot = p_slot AND c.ctid = ANY (claims);
+    DELETE FROM awa.ready_entries r WHERE r.slot = p_slot AND r.ctid = ANY (entries);
 END $$;
 
 -- Copies the heads of lanes from a slot into the current one, without positions. The old row stays.
 -- index: lane_claims (lane_id, claim_no)
 -- bound: the lanes, whose locks the caller holds
 CREATE OR REPLACE FUNCTION awa.carry_heads(p_slot int, p_lanes int[]) RETURNS void
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
     INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, total, lane_id, jobs, slot, seqs,
                                  seen, owed)
     SELECT h.claim_no, h.cursor, h.claimed_at, h.total, h.lane_id, 0, g.current_slot, '{}', h.seen,

@@ -13,7 +13,8 @@
 -- that.
 CREATE OR REPLACE FUNCTION awa.prune_slot(
     p_slot int, p_keep_s float8, p_carry_limit int, p_now timestamptz DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms' AS $$
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms' SET jit = off
+SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     -- Claims that a rate limit still counts are kept, too.
     keep_from constant timestamptz := coalesce(p_now, clock_timestamp()) - make_interval(
