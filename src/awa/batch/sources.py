@@ -83,7 +83,7 @@ def _ended(*states: str, letters: bool = False) -> JobSource:
 
 
 WAITING: Final = JobSource(
-    sql.SQL("awa.waiting_jobs"), sql.SQL("awa.waiting_backlog"), _waiting_phases
+    sql.SQL("awa.waiting_places"), sql.SQL("awa.waiting_backlog"), _waiting_phases
 )
 UNENDED: Final = JobSource(
     _statement("batch/unended_by_id"), _statement("batch/unended_by_walk"), _waiting_phases

@@ -33,9 +33,9 @@ SELECT r.*, NULL::int, NULL::bigint, NULL::smallint FROM awa.running_jobs r
 
 
 -- name: unended_by_id
--- Returns the jobs of awa.waiting_jobs, and those that wait for a callback.
--- index: that of awa.waiting_jobs
-SELECT * FROM awa.waiting_jobs
+-- Returns the jobs of awa.waiting_places, and those that wait for a callback.
+-- index: that of awa.waiting_places
+SELECT * FROM awa.waiting_places
 UNION ALL
 SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
   FROM awa.deferred_places d WHERE d.state = 'waiting_external'

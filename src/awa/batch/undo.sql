@@ -98,8 +98,8 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
 
 -- name: undone_by_id
 -- Looks up the waiting job of one item of batch/undone. For few jobs.
--- index: that of awa.waiting_jobs
-SELECT w.* FROM awa.waiting_jobs w WHERE w.id = i.job_id OFFSET 0
+-- index: that of awa.waiting_places
+SELECT w.* FROM awa.waiting_places w WHERE w.id = i.job_id OFFSET 0
 
 
 -- name: undone_by_walk

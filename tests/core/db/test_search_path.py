@@ -88,13 +88,21 @@ def test_standard_bodies_are_inlined(rows: Rows, query: str, function: str) -> N
     assert function not in str(rows(f"EXPLAIN VERBOSE {query}"))
 
 
-def test_only_functions_for_producers_run_as_the_owner_and_need_a_grant(rows: Rows) -> None:
-    """Producers get the right to execute all of these."""
+def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> None:
+    """Producers get the right to execute theirs. Public ones must not return jobs' contents."""
     found = rows(
         f"SELECT proname, has_function_privilege('public', oid, 'EXECUTE') {ROUTINES} AND prosecdef"
     )
     names = ("enqueue", "enqueue_alike", "enqueue_many", "fleet_name", "fleet_names")
-    assert sorted(found) == [(name, False) for name in names]
+    public = (
+        "attempt_at",
+        "dead_in_span",
+        "lane_spans",
+        "last_single_lookup",
+        "state_at",
+        "state_map",
+    )
+    assert dict(found) == dict.fromkeys(names, False) | dict.fromkeys(public, True)
 
 
 @pytest.mark.parametrize("role", ["PUBLIC", "pg_monitor"])

@@ -122,6 +122,7 @@ async def test_waiting_jobs_are_found_without_reading_completed_jobs(
     if statistics:
         await world.conn.execute("ANALYZE")
     explain = "EXPLAIN (ANALYZE, BUFFERS, TIMING OFF, FORMAT JSON) SELECT id FROM awa.waiting_jobs"
+    await world.fetch(explain)  # its functions read the catalog when they are first planned
     (report,) = await world.fetch(explain)
     plan = report[0]["Plan"]
     assert plan["Actual Rows"] == 1

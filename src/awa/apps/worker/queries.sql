@@ -20,11 +20,12 @@ SELECT pg_notify('awa_control', %(message)s);
 
 -- name: next_steps
 -- Returns when failed jobs run again, the current time, and whether they are dead letters.
--- index: as the view awa.jobs by id
+-- index: that of awa.job_places
 -- bound: the given jobs
 -- params: ids
 SELECT j.id, j.run_at, clock_timestamp(), d.job_id IS NOT NULL
-  FROM awa.jobs j LEFT JOIN awa.dlq_entries d ON d.job_id = j.id WHERE j.id = ANY (%(ids)s);
+  FROM awa.job_places j LEFT JOIN awa.dlq_entries d ON d.job_id = j.id
+ WHERE j.id = ANY (%(ids)s);
 
 
 -- name: stack_requests

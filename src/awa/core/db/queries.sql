@@ -253,14 +253,15 @@ SELECT set_config('search_path', 'pg_catalog, pg_temp', false) WHERE pg_backend_
 -- limits.
 -- params: statement_ms
 -- The partitions of the ring are truncated and refilled all day, so the planner's statistics about
--- them are outdated. With these settings, it doesn't choose sequential scans or compile plans (JIT)
--- because of wrong estimates. The memory is enough to sort 100,000 ids.
+-- them are outdated. With these settings, it doesn't read and sort a whole table for a page, or
+-- compile plans (JIT), because of wrong estimates. The memory is enough to sort 100,000 ids.
 SELECT current_setting('statement_timeout') AS statement_timeout,
        current_setting('work_mem') AS work_mem, current_setting('search_path') AS search_path,
        set_config('search_path', 'pg_catalog, pg_temp', true) AS pinned,
        set_config('statement_timeout', %(statement_ms)s::text, true) AS bounded,
        set_config('work_mem', '32MB', true) AS roomy,
-       set_config('jit', 'off', true) AS jit, set_config('enable_seqscan', 'off', true) AS seqscan
+       set_config('jit', 'off', true) AS jit, set_config('enable_seqscan', 'off', true) AS seqscan,
+       set_config('enable_bitmapscan', 'off', true) AS bitmapscan
 
 
 -- name: now

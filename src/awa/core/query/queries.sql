@@ -42,10 +42,10 @@ SELECT count(*) FILTER (WHERE k.hit = 'failed') AS failed,
 
 -- name: count_ids
 -- Counts matching jobs by state, among those selected by id.
--- index: that of awa.jobs by id
+-- index: that of awa.job_places
 -- bound: the ids given
 -- params: those of the filter, {predicate} over alias j
-SELECT j.state, count(*) AS jobs FROM awa.jobs j WHERE {predicate} GROUP BY j.state
+SELECT j.state, count(*) AS jobs FROM awa.job_places j WHERE {predicate} GROUP BY j.state
 
 
 -- name: count_running

@@ -57,7 +57,7 @@ EXCEPT SELECT f.kind FROM awa.finished_jobs f WHERE f.kind = ANY (%(names)s::tex
 -- bound: one look-up per id
 -- params: ids
 SELECT unnest(%(ids)s::bigint[]) AS id
-EXCEPT SELECT j.id FROM awa.jobs j WHERE j.id = ANY (%(ids)s::bigint[])
+EXCEPT SELECT j.id FROM awa.job_places j WHERE j.id = ANY (%(ids)s::bigint[])
 
 
 -- name: may_read_names

@@ -35,13 +35,25 @@ BEGIN
     ON CONFLICT (name) DO UPDATE SET purpose = excluded.purpose;
 END $$;
 
+-- Returns the functions that run as the owner and need a right. Those that Awa's views call don't,
+-- because the right to read a view has to be enough.
+CREATE OR REPLACE FUNCTION awa.guarded_functions() RETURNS SETOF oid
+LANGUAGE sql VOLATILE AS $$
+    SELECT p.oid FROM pg_proc p
+     WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef AND NOT EXISTS (
+           SELECT FROM pg_depend d JOIN pg_rewrite w ON w.oid = d.objid
+             JOIN pg_class v ON v.oid = w.ev_class
+            WHERE d.refclassid = 'pg_proc'::regclass AND d.refobjid = p.oid
+              AND d.classid = 'pg_rewrite'::regclass AND v.relnamespace = p.pronamespace);
+$$;
+
 -- Returns the rights that a purpose needs. Rights on a table cover its partitions, except for
 -- locking and truncating a single one.
 CREATE OR REPLACE FUNCTION awa.rights_of(p_purpose text)
 RETURNS TABLE (privilege text, kind text, name text)
 LANGUAGE sql VOLATILE AS $$
     SELECT 'EXECUTE', 'FUNCTION', p.oid::regprocedure::text FROM pg_proc p
-     WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef
+     WHERE p.oid IN (SELECT awa.guarded_functions())
        AND (p_purpose <> 'viewer' OR p.proname IN ('fleet_name', 'fleet_names'))
     UNION ALL
     SELECT unnest(CASE
@@ -87,7 +99,7 @@ BEGIN
                            WHERE c.oid = 'awa.ready_entries'::regclass AND a.grantee <> 0
                              AND a.privilege_type = 'INSERT')))
           FROM pg_proc p
-         WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef
+         WHERE p.oid IN (SELECT awa.guarded_functions())
            AND has_function_privilege('public', p.oid, 'EXECUTE')
         UNION ALL
         -- A published table without a replica identity refuses UPDATE and DELETE.

@@ -28,7 +28,14 @@ SELECT f.job_id, f.kind, f.queue, f.state, f.priority, f.attempt, f.max_attempts
   FROM awa.finished_jobs f;
 
 -- All jobs, each exactly once, in one snapshot.
--- bound: the whole store, without a condition on id
+-- bound: the whole store, without a condition on id or state
 CREATE OR REPLACE VIEW awa.jobs AS
-SELECT * FROM awa.lane_places UNION ALL SELECT * FROM awa.deferred_places UNION ALL SELECT *
-  FROM awa.finished_places;
+SELECT * FROM awa.lane_jobs UNION ALL SELECT * FROM awa.deferred_places
+UNION ALL SELECT * FROM awa.finished_places;
+
+-- The same jobs, for Awa's own searches by id, which run without sequential scans and JIT.
+-- index: those of awa.lane_places; primary keys
+-- bound: the ids given
+CREATE OR REPLACE VIEW awa.job_places AS
+SELECT * FROM awa.lane_places UNION ALL SELECT * FROM awa.deferred_places
+UNION ALL SELECT * FROM awa.finished_places;

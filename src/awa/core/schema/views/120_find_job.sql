@@ -8,5 +8,5 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_has
 SET enable_mergejoin = off
 SET jit = off AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM awa.jobs j WHERE j.id = p_id;
+    RETURN QUERY SELECT * FROM awa.job_places j WHERE j.id = p_id;
 END $$;

@@ -3,13 +3,13 @@
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.running_attempts(p_ids bigint[])
 RETURNS TABLE (job_id bigint, lane_id int, claim_no bigint, lane_seq bigint, runtime_id uuid)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     SELECT r.job_id, c.lane_id, c.claim_no, r.lane_seq, c.runtime_id
       FROM unnest(p_ids) u(id)
      CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = u.id
                           ORDER BY e.lane_seq DESC LIMIT 1) r
-      JOIN awa.lane_claims c ON c.slot = r.slot AND c.jobs > 0 AND c.seqs @> r.lane_seq
-       AND c.lane_id = r.lane_id
+     CROSS JOIN LATERAL (SELECT k.* FROM awa.lane_claims k
+                          WHERE k.slot = r.slot AND k.jobs > 0 AND k.seqs @> r.lane_seq LIMIT 1) c
      WHERE NOT EXISTS (SELECT FROM awa.attempt_closures x
                         WHERE x.slot = c.slot AND x.lane_id = c.lane_id AND x.claim_no = c.claim_no
                           AND x.seqs @> r.lane_seq);

@@ -22,7 +22,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                           ORDER BY e.lane_seq DESC LIMIT 1) r ON true
       LEFT JOIN LATERAL (SELECT k.* FROM awa.lane_claims k
                           WHERE k.slot = r.slot AND k.jobs > 0 AND k.seqs @> r.lane_seq
-                            AND k.lane_id = r.lane_id LIMIT 1) c ON true
+                          LIMIT 1) c ON true
       LEFT JOIN LATERAL (SELECT k.outcome FROM awa.attempt_closures k
                           WHERE k.slot = c.slot AND k.lane_id = c.lane_id
                             AND k.claim_no = c.claim_no

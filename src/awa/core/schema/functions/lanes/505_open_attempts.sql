@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION awa.open_attempts(p_runtime uuid, p_since timestamptz)
 RETURNS TABLE (lane_id int, claim_no bigint, lane_seq bigint, claimed_at timestamptz,
                deadline_at timestamptz)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH claims AS (
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.deadline_at, c.seqs AS wanted
           FROM awa.lane_claims c WHERE c.runtime_id = p_runtime AND c.claimed_at >= p_since

@@ -4,7 +4,7 @@
 -- Writers are locked out: a row of an open transaction below the new trusted_from would never be
 -- found again.
 CREATE OR REPLACE FUNCTION awa.recover_after_restore() RETURNS boolean
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     high bigint;
 BEGIN
@@ -24,8 +24,8 @@ BEGIN
                        FROM awa.ready_entries r
                       WHERE r.lane_id = h.lane_id
                         AND NOT EXISTS (SELECT FROM awa.lane_claims c
-                                         WHERE c.slot = r.slot AND c.lane_id = r.lane_id
-                                           AND c.jobs > 0 AND c.seqs @> r.lane_seq)
+                                         WHERE c.slot = r.slot AND c.jobs > 0
+                                           AND c.seqs @> r.lane_seq OFFSET 0)
                         AND coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
                                        WHERE t.slot = r.slot AND t.lane_id = r.lane_id
                                          AND t.first_seq <= r.lane_seq

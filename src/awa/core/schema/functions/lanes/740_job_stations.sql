@@ -9,7 +9,7 @@ RETURNS TABLE (lane_seq bigint, queue text, priority smallint, ready_at timestam
                claimed_at timestamptz, runtime_id uuid, host text, pid int,
                outcome awa.attempt_outcome, closed_at timestamptz,
                dead_reason text, dead_at timestamptz)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     SELECT r.lane_seq, l.queue, l.priority, r.ready_at, r.created_at, r.attempt, c.claimed_at,
            c.runtime_id, t.host, t.pid, x.outcome, x.closed_at,
            d.reason AS dead_reason, d.at AS dead_at
@@ -18,8 +18,7 @@ LANGUAGE sql VOLATILE AS $$
       JOIN awa.lanes l ON l.lane_id = r.lane_id
       LEFT JOIN LATERAL (
            SELECT k.claim_no, k.claimed_at, k.runtime_id FROM awa.lane_claims k
-            WHERE k.slot = r.slot AND k.lane_id = r.lane_id AND k.jobs > 0 AND k.seqs @> r.lane_seq
-            LIMIT 1) c ON true
+            WHERE k.slot = r.slot AND k.jobs > 0 AND k.seqs @> r.lane_seq LIMIT 1) c ON true
       LEFT JOIN LATERAL (
            SELECT k.outcome, k.closed_at FROM awa.attempt_closures k
             WHERE k.slot = r.slot AND k.lane_id = r.lane_id AND k.claim_no = c.claim_no

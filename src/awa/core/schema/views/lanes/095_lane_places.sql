@@ -3,6 +3,8 @@
 -- was.
 -- index: ready_entries (job_id), lane_claims gist (seqs), attempt_closures (lane_id, claim_no)
 -- bound: the ring
+-- For reading a few rows; awa.lane_jobs reads many. A position belongs to one lane, so its claim is
+-- found without a condition on the lane, which could make the planner read all its claims.
 CREATE OR REPLACE VIEW awa.lane_places AS
 SELECT r.job_id AS id, r.kind, h.queue,
        CASE WHEN c.claim_no IS NULL THEN 'available' WHEN x.outcome IS NULL THEN 'running'
@@ -27,7 +29,7 @@ SELECT r.job_id AS id, r.kind, h.queue,
   LEFT JOIN LATERAL (
       SELECT k.claim_no, k.claimed_at, k.deadline_at, k.runtime_id
         FROM awa.lane_claims k
-       WHERE k.slot = r.slot AND k.lane_id = r.lane_id AND k.jobs > 0 AND k.seqs @> r.lane_seq
+       WHERE k.slot = r.slot AND k.jobs > 0 AND k.seqs @> r.lane_seq
          AND NOT (r.lane_seq >= h.cursor OR r.lane_seq <@ h.owed
                   OR (r.lane_seq >= g.trusted_from AND NOT pg_visible_in_snapshot(r.txid, h.seen)))
        LIMIT 1) c ON true
