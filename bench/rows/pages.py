@@ -51,7 +51,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
         ):
             worker.event("ready")
             operator.event("submitted")
-            seen = asyncio.run(_look(url, stored, looks))
+            seen = asyncio.run(look(url, reads_of(stored), looks))
     for name, took_ms in seen.items():
         at_99 = percentile(took_ms, 0.99)
         arena.say(f"{name}: median {median(took_ms):.0f}, p99 {at_99:.0f} ms")
@@ -88,7 +88,9 @@ def _enqueue(session: psycopg.Connection[Any], number: int, jobs_: int) -> None:
         session.execute(statement("enqueue_mixed").encode(), params)
 
 
-def _reads(stored: int) -> dict[str, Read]:
+def reads_of(stored: int) -> dict[str, Read]:
+    """Return the console's queries by name, for a database with this many jobs."""
+
     def page(**fields: Any) -> Read:
         return lambda conn: jobs.page(conn, JobFilter.parse(fields))
 
@@ -132,8 +134,8 @@ def _reads(stored: int) -> dict[str, Read]:
     }
 
 
-async def _look(url: str, stored: int, looks: int) -> dict[str, list[float]]:
-    reads = _reads(stored)
+async def look(url: str, reads: dict[str, Read], looks: int) -> dict[str, list[float]]:
+    """Run the queries alternately, and return their times in milliseconds."""
     seen: dict[str, list[float]] = {name: [] for name in reads}
     pool = make_pool(url, min_size=1, max_size=2)
     await pool.open()
