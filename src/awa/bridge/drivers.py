@@ -6,15 +6,17 @@ import sys
 from typing import TYPE_CHECKING, Any, cast
 
 import psycopg
+from psycopg.adapt import AdaptersMap, PyFormat
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
 from awa.bridge.statements import named, numbered
-from awa.core.db.arrays import register_dumpers
+from awa.core.db.arrays import JsonArray, register_dumpers
 
 if TYPE_CHECKING:
     from psycopg import sql
+    from psycopg.pq.abc import PGresult
 
 
 class Psycopg:
@@ -30,9 +32,9 @@ class Psycopg:
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         async with psycopg.AsyncCursor(self._connection, row_factory=tuple_row) as cursor:
-            register_dumpers(cursor.adapters)
+            _ensure_dumpers(cursor.adapters)
             await cursor.execute(cast("sql.Composed", statement), params, binary=binary)
-            columns = [column.name for column in cursor.description or ()]
+            columns = _columns(cursor.pgresult)
             return Result(columns, await cursor.fetchall() if columns else ())
 
     async def in_transaction(self) -> bool:
@@ -49,9 +51,9 @@ class BlockingPsycopg:
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         with psycopg.Cursor(self._connection, row_factory=tuple_row) as cursor:
-            register_dumpers(cursor.adapters)
+            _ensure_dumpers(cursor.adapters)
             cursor.execute(cast("sql.Composed", statement), params, binary=binary)
-            columns = [column.name for column in cursor.description or ()]
+            columns = _columns(cursor.pgresult)
             return Result(columns, cursor.fetchall() if columns else ())
 
     async def in_transaction(self) -> bool:
@@ -135,6 +137,21 @@ def _of_psycopg2(given: Any) -> DriverAdapter | None:
     if isinstance(given, extensions.cursor):
         given = given.connection
     return Psycopg2(given) if isinstance(given, extensions.connection) else None
+
+
+def _ensure_dumpers(adapters: AdaptersMap) -> None:
+    """Register only if necessary, because that copies all adapters of the connection."""
+    try:
+        adapters.get_dumper(JsonArray, PyFormat.BINARY)
+    except psycopg.ProgrammingError:
+        register_dumpers(adapters)
+
+
+def _columns(result: PGresult | None) -> list[str]:
+    """Return the names of the columns. `cursor.description` would also look up their types."""
+    if result is None:
+        return []
+    return [(result.fname(place) or b"").decode() for place in range(result.nfields)]
 
 
 def _psycopg_in_transaction(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, Final
 
 import orjson
@@ -17,6 +18,7 @@ from psycopg.types.json import Jsonb
 from awa.bridge.adapter import Statement
 from awa.core.db.arrays import JsonArray
 
+CACHED_MAX_STATEMENTS: Final = 32
 _PLACEHOLDER: Final = re.compile(r"%\((\w+)\)[sbt](::jsonb?\b(?:\[\])?)?")
 _BINARY: Final = re.compile(r"%\((\w+)\)b")
 
@@ -33,6 +35,13 @@ def numbered(statement: Statement, params: Mapping[str, Any] | None) -> tuple[st
     """Convert for drivers with `$1`. JSON is sent as text, whatever codec the program uses."""
     if params is None:
         return _text(statement), ()
+    text, names = _with_numbers(_text(statement))
+    return text, tuple(_plain(params[name]) for name in names)
+
+
+@lru_cache(CACHED_MAX_STATEMENTS)
+def _with_numbers(text: str) -> tuple[str, tuple[str, ...]]:
+    """Return the statement with `$1`, and the names of its parameters in order."""
     places: dict[str, int] = {}
 
     def place(found: re.Match[str]) -> str:
@@ -42,8 +51,7 @@ def numbered(statement: Statement, params: Mapping[str, Any] | None) -> tuple[st
             return f"${number}"
         return f"${number}::text{'[]' if cast.endswith('[]') else ''}{cast}"
 
-    text = _PLACEHOLDER.sub(place, _text(statement)).replace("%%", "%")
-    return text, tuple(_plain(params[name]) for name in places)
+    return _PLACEHOLDER.sub(place, text).replace("%%", "%"), tuple(places)
 
 
 def _text(statement: Statement) -> str:

@@ -128,6 +128,8 @@ def options_of(definition: type) -> dict[str, tuple[Any, Option]]:
 
 def check_options(options: JobOptions) -> Options:
     """Check the options, and return those that are set. Raises ValidationError with all errors."""
+    if options == {}:  # most inserts
+        return {}
     checked, problems = _checked(options, JOB_OPTIONS)
     if problems:
         raise invalid_fields("job", problems)
