@@ -102,3 +102,28 @@ async def test_sweep_follows_arrivals_in_a_queue_without_workers(world):
     jobs = await world.enqueue(3)
     await serve(world)
     assert await take_ids(world, queue="b") == jobs
+
+
+async def test_older_of_two_moves_wins_as_long_as_it_matches(world):
+    jobs = await world.enqueue()
+    older = await create(world, "move_queue", {"queue": "a"}, kind="k")
+    await create(world, "move_queue", {"queue": "b"}, kind="k")
+    for _ in range(2):
+        await sweep_again(world)
+    assert (await world.fetch("SELECT queue FROM awa.jobs"))[0] == "a"
+    await end(world, older)
+    assert await take_ids(world, queue="a") == []
+    assert await take_ids(world, queue="b") == jobs
+
+
+@pytest.mark.parametrize("held_already", [False, True])
+async def test_older_limit_doesnt_keep_a_job_from_being_moved(world, held_already):
+    jobs = await world.enqueue(3)
+    await create(world, "limit", {"max_running": 2}, kind="k")
+    if held_already:
+        await serve(world)
+    await create(world, "move_queue", {"queue": "b"}, kind="k")
+    await serve(world)
+    assert await take_ids(world) == []
+    await serve(world)
+    assert await take_ids(world, queue="b") == jobs[:2]

@@ -1,5 +1,7 @@
 """A limit lets matching jobs start only while it has room."""
 
+import pytest
+
 from awa.rules import service
 from tests.rules.kit import create, end, get, held, on, serve, take, take_ids
 
@@ -95,3 +97,26 @@ async def test_jobs_with_a_concurrency_key_obey_both_limits(world):
         await world.finish(running)
         done += ids
     assert sorted(done) == jobs
+
+
+@pytest.mark.parametrize("swept", [False, True])
+@pytest.mark.parametrize("strict_is_older", [False, True])
+async def test_job_starts_only_if_all_its_limits_have_room(world, swept, strict_is_older):
+    tagged = await world.enqueue(5, tags=["x"])
+    await world.enqueue(5)
+    limits = [
+        ({"rate_limit": 4, "rate_period_seconds": 3600}, {"kind": "k"}),
+        ({"max_running": 1}, {"tag": "x"}),
+    ]
+    for spec, wanted in reversed(limits) if strict_is_older else limits:
+        await create(world, "limit", spec, **wanted)
+    if swept:
+        await serve(world)
+    running = await take(world)
+    started = {job.job_id for job in running}
+    # Jobs that the strict limit holds use nothing of the rate.
+    assert len(started) == 4
+    assert len(started & set(tagged)) <= 1
+    await world.finish(running)
+    assert await take_ids(world) == []
+    await world.audit()

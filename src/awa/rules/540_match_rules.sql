@@ -61,10 +61,11 @@ END $$;
 -- index: the partial index of rules; ready_entries (lane_id, lane_seq); primary keys of
 --        deferred_jobs, rule_jobs and batch_operation_items
 -- bound: the given jobs, times the active rules
--- params: a lane and positions in it; ids of deferred jobs. `wins` marks the one rule that applies
---         to a job: cancel, then hold, then the oldest. Only a hold wins without being sure.
--- A rule that has changed a job, or would leave it as it is, doesn't match. Nor does the hold of an
--- operation that has reached the job.
+-- params: a lane and positions in it; ids of deferred jobs. `wins` marks what applies to a job now:
+--         cancel, else hold, else the oldest change, else all limits. Only a hold wins without
+--         being sure.
+-- A rule that has changed a job, or would leave it as it is, isn't returned, but it still overrules
+-- newer rules of its action. The hold of an operation that has reached the job doesn't match.
 CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[])
 RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot smallint,
                is_sure boolean, wins boolean)
@@ -121,7 +122,13 @@ BEGIN
                                              f.failed_at_gte, f.failed_at_lt))
                       AND (num_nonnulls(f.args_contains, f.args_match) = 0
                            OR awa.args_verdict(j.args, f.args_contains, f.args_match,
-                                               f.large_args IS NOT NULL)) AS verdict
+                                               f.large_args IS NOT NULL)) AS verdict,
+                      r.action NOT IN ('hold', 'limit')
+                      AND ((r.action = 'cancel' OR j.queue <> r.spec ->> 'queue'
+                            OR j.priority <> (r.spec ->> 'priority')::smallint) IS NOT TRUE
+                           OR EXISTS (SELECT FROM awa.rule_jobs c
+                                       WHERE c.rule_id = r.id AND c.job_id = j.job_id
+                                         AND c.outcome = 'changed' OFFSET 0)) AS is_done
                  FROM jobs j
                 WHERE CASE WHEN j.kind <> f.kind OR f.tag <> ALL (j.tags) AND f.tag IS NOT NULL
                                 OR j.kind <> ALL (f.kinds) OR j.queue <> ALL (r.queues)
@@ -152,19 +159,18 @@ BEGIN
                                 AND NOT EXISTS (SELECT FROM awa.batch_operation_items i
                                                  WHERE i.operation_id = r.id AND i.job_id = j.job_id
                                                    AND i.state <> 'pending' OFFSET 0)
-                           WHEN r.action IN ('hold', 'limit') THEN true
-                           ELSE (r.action = 'cancel' OR j.queue <> r.spec ->> 'queue'
-                                 OR j.priority <> (r.spec ->> 'priority')::smallint)
-                                AND NOT EXISTS (SELECT FROM awa.rule_jobs c
-                                                 WHERE c.rule_id = r.id AND c.job_id = j.job_id
-                                                   AND c.outcome = 'changed' OFFSET 0) END
+                           ELSE true END
                OFFSET 0) j
          WHERE (candidates IS NULL OR r.id = ANY (candidates)) AND j.verdict IS NOT FALSE
     )
     SELECT v.id, v.action, v.job_id, v.lane_seq, v.slot, v.verdict IS NOT NULL,
-           v.applies AND row_number() OVER (
-               PARTITION BY v.job_id
-               ORDER BY NOT v.applies, v.action <> 'cancel', v.action <> 'hold', v.created_at,
-                        v.id) = 1
-      FROM (SELECT *, verdict IS NOT NULL OR action = 'hold' AS applies FROM verdicts) v;
+           v.applies AND (row_number() OVER turn = 1 OR first_value(v.action) OVER turn = 'limit')
+      FROM (SELECT *, verdict IS NOT NULL OR action = 'hold' AS applies,
+                   action IN ('move_queue', 'set_priority') AND count(verdict) OVER (
+                       PARTITION BY job_id, action ORDER BY created_at, id) > 1 AS is_overruled
+              FROM verdicts) v
+     WHERE NOT v.is_done AND NOT v.is_overruled
+    WINDOW turn AS (PARTITION BY v.job_id
+                    ORDER BY NOT v.applies, v.action <> 'cancel', v.action <> 'hold',
+                             v.action = 'limit', v.created_at, v.id);
 END $$;

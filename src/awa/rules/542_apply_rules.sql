@@ -16,6 +16,8 @@ DECLARE
     lanes int[];
     omitted bigint[];
     gone int8multirange := '{}';
+    limits uuid[];
+    admitted int8multirange[];
 BEGIN
     FOR k IN
         SELECT m.rule_id, m.action, m.is_sure, m.wins, array_agg(m.job_id) AS ids,
@@ -33,7 +35,15 @@ BEGIN
         END IF;
         lanes := array_fill(p_lane, ARRAY[cardinality(k.ids)]);
         IF k.action = 'limit' THEN
-            omitted := awa.exempt_from_limit(k.rule_id, p_lane, k.ids, k.seqs, p_claim_no);
+            IF limits IS NOT NULL THEN  -- another limit may have held some of these jobs
+                SELECT array_agg(u.id), array_agg(p_lane), array_agg(u.seq), array_agg(u.slot)
+                  INTO k.ids, lanes, k.seqs, k.slots
+                  FROM unnest(k.ids, k.seqs, k.slots) u(id, seq, slot) WHERE NOT gone @> u.seq;
+                CONTINUE WHEN k.ids IS NULL;
+            END IF;
+            limits := limits || k.rule_id;
+            admitted := admitted || (SELECT range_agg(int8range(s, s + 1)) FROM unnest(k.seqs) s);
+            omitted := awa.exempt_from_limit(k.rule_id, p_lane, k.ids, p_claim_no);
             SELECT * INTO k.ids, lanes, k.seqs, k.slots
               FROM awa.without_jobs(k.ids, lanes, k.seqs, k.slots, omitted);
         END IF;
@@ -50,6 +60,10 @@ BEGIN
         PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l
           WHERE l.lane_id = p_lane AND k.action = 'limit' AND p_claim_no IS NULL;
     END LOOP;
+    IF p_claim_no IS NOT NULL AND limits IS NOT NULL THEN
+        PERFORM awa.count_starts(u.id, p_lane, u.seqs - gone, p_claim_no)
+           FROM unnest(limits, admitted) u(id, seqs) WHERE NOT isempty(u.seqs - gone);
+    END IF;
     RETURN gone;
 END $$;
 

@@ -46,22 +46,19 @@ BEGIN
 END $$;
 
 -- Returns which of the jobs that match a limit are not to be held. For a claim, these are the jobs
--- that start, and they are counted. A sweep leaves the jobs that were let through, and those that
--- wait for their concurrency key.
+-- that there is room for, and the rule stays locked. A sweep leaves the jobs that were let through,
+-- and those that wait for their concurrency key.
 -- index: rule_jobs primary key, deferred_jobs_held, those of awa.room_in_limit
 -- bound: the given jobs
 -- params: as awa.apply_rules, with the matching jobs in order
 -- A new job doesn't pass jobs of its queue that the rule holds. A claim never waits for the rule's
 -- lock: it holds the jobs, and a later claim lets them through.
 CREATE OR REPLACE FUNCTION awa.exempt_from_limit(p_rule uuid, p_lane int, p_ids bigint[],
-                                                 p_seqs bigint[], p_claim_no bigint)
-RETURNS bigint[]
+                                                 p_claim_no bigint) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     next_ids bigint[] := p_ids;
     spec jsonb;
-    room bigint;
-    open int8multirange;
 BEGIN
     IF p_lane IS NULL THEN RETURN p_ids; END IF;
     IF p_claim_no IS NULL OR (SELECT d.job_id FROM awa.deferred_jobs d
@@ -77,22 +74,29 @@ BEGIN
     IF NOT FOUND THEN RETURN '{}'; END IF;
     PERFORM awa.pause_point('rules.after_limit_lock');
     -- A new statement, so that it counts the claims of earlier holders of the lock.
-    room := awa.room_in_limit(p_rule, spec);
-    IF room = 0 THEN RETURN '{}'; END IF;
-    next_ids := next_ids[:room];
+    RETURN next_ids[:awa.room_in_limit(p_rule, spec)];
+END $$;
+
+-- Counts the positions that a claim takes towards a limit that it has locked.
+CREATE OR REPLACE FUNCTION awa.count_starts(p_rule uuid, p_lane int, p_seqs int8multirange,
+                                            p_claim_no bigint) RETURNS void
+LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+DECLARE
+    spec constant jsonb := (SELECT r.spec FROM awa.rules r WHERE r.id = p_rule);
+    jobs constant bigint := awa.positions_in(p_seqs);
+    open int8multirange;
+BEGIN
     IF spec ? 'max_running' THEN
         open := awa.running_under(p_rule);
         DELETE FROM awa.rule_attempts a WHERE a.rule_id = p_rule AND NOT open @> a.lane_seq;
         INSERT INTO awa.rule_attempts (rule_id, lane_seq, claim_no, lane_id)
-        SELECT p_rule, u.seq, p_claim_no, p_lane FROM unnest(p_ids, p_seqs) u(id, seq)
-         WHERE (u.id IN (SELECT unnest(next_ids))) IS TRUE;  -- hashed instead of joined
+        SELECT p_rule, generate_series(lower(g), upper(g) - 1), p_claim_no, p_lane
+          FROM unnest(p_seqs) g;
     END IF;
     IF spec ? 'rate_limit' THEN
         INSERT INTO awa.rule_starts (rule_id, total, jobs)
-        VALUES (p_rule, awa.starts_so_far(p_rule, clock_timestamp()) + cardinality(next_ids),
-                cardinality(next_ids));
+        VALUES (p_rule, awa.starts_so_far(p_rule, clock_timestamp()) + jobs, jobs);
     END IF;
-    RETURN next_ids;
 END $$;
 
 -- Returns the active limits that hold jobs of a queue.
