@@ -79,3 +79,20 @@ async def test_scan_finds_jobs_that_a_rule_holds_behind_its_back(world, runner, 
     monkeypatch.setattr(Scan, "_walk", with_a_claim)
     await batch.operate(world.conn, runner, "cancel", {}, {"kind": "k"})
     assert await world.states(jobs) == ["cancelled"] * 3
+
+
+@pytest.mark.parametrize("claimed", [False, True])
+@pytest.mark.parametrize("wanted", [{"state": "scheduled"}, {"states": ["scheduled", "retryable"]}])
+async def test_operation_reaches_scheduled_jobs_that_become_due_before_its_scan(
+    world, runner, claimed, wanted
+):
+    available = await world.enqueue()
+    scheduled = await world.enqueue(3, run_at=await world.now(later_s=60))
+    await submit(world.conn, "cancel", wanted, {}, hold_jobs=True)
+    await world.promote(await world.now(later_s=600))
+    if claimed:
+        assert await take_ids(world) == available
+    later = await world.enqueue()
+    await batch.run_to_end(runner)
+    assert await world.states(scheduled) == ["cancelled"] * 3
+    assert await take_ids(world) == (later if claimed else available + later)

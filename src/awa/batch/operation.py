@@ -257,6 +257,7 @@ class BatchOperation:
     paused_from: OperationState | None
     started_at: datetime | None
     undo_of: UUID | None = None
+    hold_jobs: bool = False
 
     @property
     def pending(self) -> int:
@@ -285,6 +286,7 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
         paused_from=None if row["paused_from"] is None else OperationState(row["paused_from"]),
         started_at=row["started_at"],
         undo_of=row["undo_of"],
+        hold_jobs=bool(row["hold_jobs"]),
     )
 
 

@@ -18,7 +18,7 @@ changed.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from psycopg import sql
@@ -52,6 +52,25 @@ class Walked:
     cursor: Cursor | None
 
 
+def _search(
+    operation: BatchOperation, parsed: ParsedOperation
+) -> tuple[tuple[str, ...], Predicate]:
+    """Return the phases and the condition of a scan.
+
+    With `hold_jobs`, a job that was scheduled or retryable at the submission is found although it
+    has become available.
+    """
+    given, phases = parsed.filter, parsed.spec.jobs.phases
+    states = {given.state} if given.state else set(given.states or ())
+    follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
+    if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
+        return phases(given), compile_filter(given, ids=False)
+    wide = compile_filter(given, recheck=True, ids=False)
+    narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("runner/was_deferred")])
+    predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
+    return phases(given.model_copy(update={"state": None})), predicate
+
+
 class Scan:
     """One transaction of a scan. The caller has locked the operation, and stores the cursor."""
 
@@ -62,9 +81,8 @@ class Scan:
         self._operation = operation
         self._given = parsed.filter
         self._spec = parsed.spec
-        self._phases = parsed.spec.jobs.phases(parsed.filter)
         self._listed = 0
-        self._predicate: Predicate = compile_filter(parsed.filter, ids=False)
+        self._phases, self._predicate = _search(operation, parsed)
 
     @property
     def left(self) -> int | None:
