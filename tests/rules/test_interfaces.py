@@ -8,7 +8,7 @@ import pytest
 import awa as package
 from awa.monitoring import diagnosis
 from tests.fixtures.api import TOKENS, error_of, fields_of
-from tests.rules.kit import serve
+from tests.rules.kit import serve, take_ids
 
 HOLD = {"action": "hold", "filter": {"kind": "k"}}
 
@@ -49,6 +49,7 @@ async def test_rule_has_an_author_a_reason_and_an_expiry(client):
             "expires_at",
         ),
         (("hold", {}, {"kind": "k"}), {"expires_at": "soon"}, "expires_at"),
+        (("hold", {}, {"kind": "k"}), {"expires_at": timedelta.max}, "expires_at"),
     ],
 )
 async def test_invalid_rule_is_refused_with_its_field(client, arguments, options, field):
@@ -146,6 +147,10 @@ def test_command_line_holds_lists_and_releases(awa, rows):
     rows("SELECT awa.sweep_rules(100)")
     for command in (("rule", "list"), ("rule", "show", rule), ("status",), ("doctor",)):
         assert "Hold jobs of the kind invoice" in awa(*command).out, command
+    (job, *_) = awa("--json", "rule", "jobs", rule).document["items"]
+    for command in (("queue", "list"), ("job", "show", str(job["job_id"]))):
+        printed = awa(*command)
+        assert f"The rule {rule}" in printed.out + printed.err, command
     assert len(awa("--json", "rule", "jobs", rule).document["items"]) == 3
     assert awa("--json", "rule", "end", rule, "--spread", "10m").document["held"] == 2
     assert awa("rule", "end", str(uuid4())).code == 3
@@ -162,6 +167,27 @@ def test_command_line_holds_lists_and_releases(awa, rows):
 )
 def test_command_line_creates_each_action(awa, words, spec):
     assert awa("--json", "rule", *words, "tag:acme", "--yes").document["spec"] == spec
+
+
+def test_command_line_changes_one_number_of_a_limit(awa):
+    words = ("limit", "tag:acme", "--max-running", "2", "--rate", "100/min", "--yes")
+    rule = awa("--json", "rule", *words).document
+    changed = awa("--json", "rule", "change", rule["id"], "--max-running", "5").document
+    assert changed["spec"] == rule["spec"] | {"max_running": 5}
+
+
+async def test_ending_a_change_before_its_sweep_warns(client):
+    rule = await client.create_rule("cancel", {}, {"tag": "spam"})
+    assert "whole backlog" in (await client.end_rule(rule["id"]))["warnings"][0]
+
+
+async def test_operation_that_holds_jobs_shows_in_the_diagnosis(client, world):
+    await world.enqueue(3)
+    operation = await client.submit_batch_operation("cancel", {}, {"kind": "k"}, hold_jobs=True)
+    assert await take_ids(world) == []
+    (finding,) = [one for one in await diagnosis.examine(world.conn) if one.code == "rule_active"]
+    assert finding.title == "A batch operation holds 3 jobs"
+    assert str(operation["id"]) in finding.command
 
 
 async def test_rule_spans_a_fleet_and_is_completed_when_a_database_returns(two):

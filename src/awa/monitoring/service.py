@@ -127,7 +127,10 @@ def _backlog(
             "oldest_age_s": one.age_s(found["now"]),
             "paused": name in found["paused"],
             **queues.flow(
-                one.total.jobs, found["rates"].get(name), found["statistics"], limits.get(name)
+                one.total.jobs - one.held.jobs,
+                found["rates"].get(name),
+                found["statistics"],
+                limits.get(name),
             ),
         }
         for name, one in fullest

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from awa import rules
 from awa.core.checks import check_actor, check_queue
 from awa.core.errors import NotFound
 from awa.core.formatting import format_span, limit_words, quantity, rate_words
@@ -72,6 +73,14 @@ async def _list(session: Session[QueueMethods]) -> None:
     rows = await session.client.queue_stats()
     shown = rows if session.out.as_json else [_line(row) for row in rows]
     session.out.listing(shown, _COLUMNS, empty="There are no queues yet.")
+    if not session.out.as_json:
+        async with session.client.connection() as conn:
+            holding = [rule for rule in await rules.in_force(conn) if rule["held"]]
+        session.out.warn(
+            f"{rules.in_words(rule)} holds {'' if rule['held_is_exact'] else 'at least '}"
+            f"{rule['held']:,} of the available jobs."
+            for rule in holding
+        )
 
 
 @app.command("pause")

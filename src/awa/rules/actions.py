@@ -20,6 +20,7 @@ Expiry: TypeAlias = datetime | timedelta | Literal["never"] | str | None
 
 NEVER: Final = "never"
 DEFAULT_LIFETIME: Final = timedelta(hours=24)
+LIFETIME_MAX: Final = timedelta(days=365_250)
 LIMIT_MAX_JOBS: Final = 1_000_000
 
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
@@ -167,6 +168,8 @@ def read_expiry(given: Expiry) -> dict[str, Any]:
         if given.strip().lower() == NEVER:
             return {"expires_at": None, "lifetime": None}
         given = duration(given) or given
+    if isinstance(given, timedelta) and abs(given) > LIFETIME_MAX:
+        raise invalid_field("expires_at", "is more than 1,000 years away", hint=f"use {NEVER}")
     if given is None or isinstance(given, timedelta):
         return {"expires_at": None, "lifetime": DEFAULT_LIFETIME if given is None else given}
     try:

@@ -217,11 +217,14 @@ def change(
     rate: Rate = None,
     reason: Reason = None,
 ) -> None:
-    """Change when a rule expires, or replace the numbers of a limit."""
-    changes: dict[str, Any] = {"spec": _limits(max_running, rate) or None, "expires_at": lifetime}
+    """Change when a rule expires, or the numbers of a limit. What you leave out stays."""
+    numbers = _limits(max_running, rate)
 
     async def work(session: Session[ClientBase]) -> None:
-        row = await service.change(_of(session), rule_id, reason=reason, **changes)
+        spec = (await service.get(_of(session), rule_id))["spec"] | numbers if numbers else None
+        row = await service.change(
+            _of(session), rule_id, spec=spec, expires_at=lifetime, reason=reason
+        )
         _report(session, row, f"In force: {row['description']}, {_expiry(row)}.")
 
     run(context, work, ClientBase, Scope.TOGETHER)

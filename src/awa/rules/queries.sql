@@ -95,11 +95,12 @@ SELECT ARRAY(SELECT r.action FROM awa.active_rules r WHERE r.guards_up_to IS NUL
 
 -- name: in_force
 -- Returns the active rules that may apply to a queue or a kind, and the jobs that each holds there.
+-- The hold of an operation is included while it holds jobs.
 -- index: the partial index of rules, deferred_jobs_held
 -- bound: the active rules, and counted_max jobs of each
 -- params: queue and kind (null: any), counted_max
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
-       h.held, h.held < %(counted_max)s AS held_is_exact
+       h.held, h.held < %(counted_max)s AS held_is_exact, r.guards_up_to IS NOT NULL AS is_operation
   FROM awa.active_rules r
  CROSS JOIN LATERAL awa.rule_filter(r.filter) f
  CROSS JOIN LATERAL (
@@ -107,7 +108,7 @@ SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r
          FROM (SELECT FROM awa.deferred_jobs d
                 WHERE d.held_by = r.id AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
                 ORDER BY d.queue LIMIT %(counted_max)s) k) h
- WHERE r.guards_up_to IS NULL
+ WHERE (r.guards_up_to IS NULL OR h.held > 0)
    AND (%(queue)s::text = ANY (r.queues) OR r.spec ->> 'queue' = %(queue)s
         OR %(queue)s::text IS NULL OR r.queues IS NULL)
    AND (%(kind)s::text <> f.kind OR %(kind)s::text <> ALL (f.kinds)

@@ -65,6 +65,13 @@ async def holding(conn: Connection, job_id: int) -> Row | None:
     return found[0] if found else None
 
 
+def in_words(rule: Row) -> str:
+    """Return a result of `in_force` or `holding` as a line for the terminal."""
+    if rule["is_operation"]:
+        return f"The batch operation {rule['id']}"
+    return f"The rule {rule['id']} ({rule['description']})"
+
+
 async def update_gauges(conn: Connection) -> None:
     """Set the metrics of rules."""
     (found,) = await run.rows(conn, "rules/gauges", {"counted_max": COUNTED_MAX_JOBS})

@@ -242,6 +242,10 @@ async def end(
     await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
     row = await get(reached, rule_id) | _gaps(ended)
     gaps = [f"The rule is still in force in {name}: {why}." for name, why in _failures(ended)]
+    if row["action"] not in ("hold", "limit") and row["swept_at"] is None:
+        gaps.append(
+            "The rule hadn't gone through the whole backlog. Use a batch operation for the rest."
+        )
     return remarks.added(row, gaps)
 
 

@@ -12,13 +12,14 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
+from awa import rules
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
 from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
-from awa.core.states import JobState
+from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
@@ -174,11 +175,15 @@ def show(
         ):
             job = await engine.get_job(conn, job_id)
             key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
+            rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
         where = {"database": session.out.database} if session.out.database else {}
         if session.out.as_json:
             session.out.json({**where, **job_document(job), "unique": key, "result": job.result})
         else:
             session.out.show(job_page(job, key, **where))
+        if rule is not None and not session.out.as_json:
+            does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
+            session.out.warn([f"{rules.in_words(rule)} {does} this job."])
 
     run(context, work, JobMethods)
 
