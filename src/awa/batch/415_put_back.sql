@@ -69,19 +69,23 @@ LANGUAGE sql VOLATILE AS $$
                         WHEN f.state = 'cancelled' THEN 'cancelled'
                         WHEN f.job_id IS NOT NULL THEN 'finished'
                         ELSE w.why END AS why
-              FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.batch_operation_items x
-                                  WHERE x.operation_id = p_operation AND x.job_id = u.id
-                                    AND x.state = 'processed' OFFSET 0) i ON true
+              FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
+                   u(id, lane_id, lane_seq, slot)
+              -- Full joins are never nested loops. Each of these rows has its job.
+              FULL JOIN (SELECT x.* FROM awa.batch_operation_items x
+                          WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids)
+                            AND x.state = 'processed' ORDER BY x.job_id) i ON i.job_id = u.id
+              FULL JOIN (SELECT x.* FROM awa.deferred_jobs x
+                          WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+                          ORDER BY x.job_id) d ON d.job_id = u.id
+              FULL JOIN (SELECT x.* FROM awa.finished_jobs x
+                          WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))) f
+                ON f.job_id = u.id
               -- A job with the same position is in the same lane.
               LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = i.lane_id
                                     AND (i.lane_seq = u.lane_seq) IS NOT TRUE OFFSET 0) l ON true
               LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = u.lane_id
                                     AND l.lane_id IS NOT NULL OFFSET 0) n ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id
-                                    AND u.lane_id IS NULL OFFSET 0) d ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id
-                                    AND u.lane_id IS NULL OFFSET 0) f ON true
               LEFT JOIN LATERAL (SELECT x.attempt FROM awa.ready_entries x
                                   WHERE i.lane_seq IS DISTINCT FROM u.lane_seq AND x.slot = u.slot
                                     AND x.lane_id = u.lane_id

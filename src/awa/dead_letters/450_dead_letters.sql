@@ -46,10 +46,18 @@ RETURNS jsonb LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.add_letters(p_ids bigint[], p_letters jsonb[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
+    WITH causes AS MATERIALIZED (  -- a fingerprint takes longer than all the rest
+        SELECT f.queue, f.kind, u.letter ->> 'reason' AS reason,
+               left(f.errors -> -1 ->> 'error', 300) AS error,
+               awa.error_fingerprint((array_agg(f.errors -> -1))[1]) AS fingerprint,
+               array_agg(f.job_id) AS ids, array_agg((u.letter ->> 'at')::timestamptz) AS times
+          FROM unnest(p_ids, p_letters) u(id, letter)
+         CROSS JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id OFFSET 0) f
+         GROUP BY 1, 2, 3, 4, f.errors -> -1 ->> 'kind'
+    )
     INSERT INTO awa.dlq_entries (job_id, dlq_at, reason, queue, kind, fingerprint, error)
-    SELECT f.job_id, coalesce((u.letter ->> 'at')::timestamptz, clock_timestamp()),
-           u.letter ->> 'reason', f.queue, f.kind, awa.error_fingerprint(f.errors -> -1),
-           left(f.errors -> -1 ->> 'error', 300)
-      FROM unnest(p_ids, p_letters) u(id, letter)
-     CROSS JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id OFFSET 0) f;
+    SELECT u.id, coalesce(u.at, clock_timestamp()), c.reason, c.queue, c.kind, c.fingerprint,
+           c.error
+      FROM causes c, unnest(c.ids, c.times) u(id, at)
+     ORDER BY u.id;
 END $$;

@@ -54,7 +54,7 @@ SELECT g.kind, g.fingerprint, g.depth, g.oldest_at, g.newest_at, g.error, g.queu
 
 -- name: list
 -- Returns a page of dead letters with their jobs, newest first.
--- index: dlq_entries (dlq_at, job_id); with a queue (queue, dlq_at); with a fingerprint (kind,
+-- index: dlq_entries (dlq_at); with a queue (queue, dlq_at); with a fingerprint (kind,
 --         fingerprint)
 -- bound: max_rows
 -- params: queue, kind, fingerprint, reason (null: any), before (dlq_at before this; null: any),
@@ -79,7 +79,7 @@ SELECT d.job_id AS id, d.dlq_at, d.reason, d.fingerprint, d.error, f.kind, f.que
 -- name: retain
 -- Deletes dead letters after their retention.
 -- moves: failed -> gone
--- index: dlq_entries (dlq_at, job_id)
+-- index: dlq_entries (dlq_at)
 -- bound: max_rows, the oldest first
 -- params: keep_s, max_rows, now (null: the clock)
 WITH old AS (

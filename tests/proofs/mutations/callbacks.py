@@ -129,7 +129,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a move skips jobs that wait for a callback",
-        (Rewrite("410_relocate", "AND NOT o.waits ", ""),),
+        (Rewrite("410_relocate", "d.state = 'waiting_external' AS waits", "false AS waits"),),
         test_callback_races.test_only_a_response_or_a_cancel_ends_the_wait_for_a_callback,
     ),
 )

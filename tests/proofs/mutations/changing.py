@@ -16,10 +16,10 @@ STILL_WAITING = """ FROM awa.still_waiting(a.ids, a.lanes, a.seqs, a.slots, a.tx
 NOT_ASKED_AGAIN = """ FROM unnest(a.ids, a.lanes, a.seqs, a.slots) u;
 """
 
-LOCK_NEWEST = "r.lane_seq = n.newest\n"
+LOCK_NEWEST = "r.lane_seq + 0 = n.newest\n"
 
 LOCK_NEWEST_WAITING = (
-    "r.lane_seq = n.newest AND r.lane_seq IN (SELECT j.lane_seq FROM awa.waiting_jobs j)\n"
+    "r.lane_seq + 0 = n.newest AND r.lane_seq IN (SELECT j.lane_seq FROM awa.waiting_jobs j)\n"
 )
 
 MUTATIONS = (

@@ -154,7 +154,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a dead letter isn't retried if another job has its key",
-        (Rewrite("412_change_jobs", "kept.ids IS NULL OR u.id", "true OR u.id"),),
+        (Rewrite("412_change_jobs", "skipped.ids || kept.ids", "skipped.ids"),),
         partial(
             test_unique_changes.test_retry_of_a_dead_letter_does_not_wait_for_an_insert_of_its_unique_key,
             commit=True,

@@ -17,7 +17,16 @@ SELECT r.*
 UNION ALL
 SELECT r.job_id, 'moved', NULL, jsonb_build_object('state', 'running'), NULL, NULL, NULL, NULL, NULL
   FROM (SELECT array_agg(j.id) AS ids
-          FROM unnest((SELECT rest FROM picked)) u(id)
-         CROSS JOIN LATERAL awa.find_job(u.id) j
-         WHERE j.state = 'running' AND {filter}) k
+          FROM (SELECT a.job_id AS id, e.kind, l.queue, 'running'::text AS state, l.priority,
+                       (e.attempt + 1)::smallint AS attempt, e.created_at,
+                       coalesce(e.run_at, e.created_at) AS run_at, e.args,
+                       coalesce(e.tags, ARRAY[]::text[]) AS tags,
+                       coalesce(e.errors, jsonb_build_array()) AS errors,
+                       NULL::timestamptz AS finalized_at
+                  FROM awa.running_attempts((SELECT rest FROM picked)) a
+                  JOIN awa.lanes l USING (lane_id)
+                 CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
+                                      WHERE x.job_id = a.job_id AND x.lane_seq + 0 = a.lane_seq
+                                     OFFSET 0) e) j
+         WHERE {filter}) k
  CROSS JOIN LATERAL awa.cancel_running(k.ids, %(cancel_reason)s) r

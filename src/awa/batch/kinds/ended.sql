@@ -47,7 +47,11 @@ SELECT r.*
 -- index: finished_jobs and dlq_entries primary keys
 -- params: eligible (states), letters (true: only dead letters; false: only other jobs)
 SELECT u.id, row_number() OVER (ORDER BY u.id) AS nth,
-       (SELECT f.state = ANY (%(eligible)s::text[]) AND (q.job_id IS NOT NULL) = %(letters)s
-          FROM awa.finished_jobs f LEFT JOIN awa.dlq_entries q USING (job_id)
-         WHERE f.job_id = u.id) IS TRUE AS eligible
+       u.id IN (SELECT f.job_id FROM (SELECT k.job_id, k.state FROM awa.finished_jobs k
+                                       WHERE k.job_id = ANY ((SELECT ids FROM chosen)::bigint[])
+                                      OFFSET 0) f
+                 WHERE f.state = ANY (%(eligible)s::text[]))
+       AND %(letters)s = (u.id IN (SELECT q.job_id FROM awa.dlq_entries q
+                                    WHERE q.job_id = ANY ((SELECT ids FROM chosen)::bigint[])))
+           AS eligible
   FROM chosen s CROSS JOIN unnest(s.ids) u(id)

@@ -44,8 +44,14 @@ SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 -- repeated. Items store the old values and the new position, which an undo needs.
 WITH picked AS MATERIALIZED (
     SELECT * FROM awa.picked_chunk()
-), given AS NOT MATERIALIZED (  -- the jobs outside the lanes
-    SELECT unnest(awa.outside_lanes(ids, lanes)) AS job_id FROM picked
+), outside AS MATERIALIZED (
+    SELECT awa.outside_lanes(ids, lanes) AS ids FROM picked
+), deferred AS NOT MATERIALIZED (  -- as they were before the change
+    SELECT k.* FROM awa.deferred_jobs k WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[])
+     ORDER BY k.job_id OFFSET 0
+), stays AS MATERIALIZED (
+    SELECT array_agg(d.job_id) AS ids,
+           array_agg(coalesce(d.first_deferred_at, d.deferred_at)) AS since FROM deferred d
 ), drifted AS MATERIALIZED (
     SELECT j.id FROM ({rows}) j WHERE ({filter}) IS NOT TRUE
 ), whole AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and still match
@@ -80,12 +86,11 @@ WITH picked AS MATERIALIZED (
            lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt,
            found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM picked)
                               [width_bucket(o.job_id, (SELECT items FROM picked))], 0),
-           -- This statement's snapshot still shows the rows that the change has replaced.
            found_deferred_at = CASE
-               WHEN EXISTS (SELECT FROM given)
-                    AND o.before ->> 'state' NOT IN ('failed', 'cancelled')
-               THEN (SELECT coalesce(d.first_deferred_at, d.deferred_at) FROM awa.deferred_jobs d
-                      WHERE d.job_id = o.job_id) END
+               WHEN o.before ->> 'state' NOT IN ('failed', 'cancelled')
+                    AND o.job_id = (SELECT ids FROM stays)
+                                   [width_bucket(o.job_id, (SELECT ids FROM stays))]
+               THEN (SELECT since FROM stays)[width_bucket(o.job_id, (SELECT ids FROM stays))] END
       FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
             UNION ALL
             SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted

@@ -1,10 +1,9 @@
 -- name: recheck_ended_places
 -- As recheck_places, for the ended jobs of a chunk.
 -- index: finished_jobs primary key
-SELECT g.job_id AS id, f.queue, f.state, f.priority
-  FROM given g
- CROSS JOIN LATERAL (SELECT k.queue, k.state, k.priority FROM awa.finished_jobs k
-                      WHERE k.job_id = g.job_id OFFSET 0) f
+SELECT f.job_id AS id, f.queue, f.state, f.priority
+  FROM (SELECT k.* FROM awa.finished_jobs k
+         WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[]) OFFSET 0) f
 
 
 -- name: recheck_ended_rows
@@ -13,8 +12,8 @@ SELECT g.job_id AS id, f.queue, f.state, f.priority
 SELECT f.job_id, f.kind, f.queue, f.state, f.priority, f.attempt, f.created_at,
        coalesce(f.run_at, f.created_at), f.args, coalesce(f.tags, ARRAY[]::text[]),
        coalesce(f.errors, jsonb_build_array()), f.finalized_at
-  FROM given g
- CROSS JOIN LATERAL (SELECT k.* FROM awa.finished_jobs k WHERE k.job_id = g.job_id OFFSET 0) f
+  FROM (SELECT k.* FROM awa.finished_jobs k
+         WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[]) OFFSET 0) f
 
 
 -- name: recheck_places
@@ -26,10 +25,7 @@ SELECT g.job_id AS id, l.queue, 'available'::text AS state, l.priority
  CROSS JOIN LATERAL (SELECT k.* FROM awa.lanes k WHERE k.lane_id = u.id OFFSET 0) l
  CROSS JOIN LATERAL (SELECT p.ids[n] FROM unnest(array_positions(p.lanes, l.lane_id)) n) g(job_id)
 UNION ALL
-SELECT g.job_id, d.queue, d.state, d.priority
-  FROM given g
- CROSS JOIN LATERAL (SELECT k.queue, k.state, k.priority FROM awa.deferred_jobs k
-                      WHERE k.job_id = g.job_id OFFSET 0) d
+SELECT d.job_id, d.queue, d.state, d.priority FROM deferred d
 
 
 -- name: recheck_rows
@@ -51,5 +47,4 @@ UNION ALL
 SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at, d.run_at, d.args,
        coalesce(d.tags, ARRAY[]::text[]), coalesce(d.errors, jsonb_build_array()),
        NULL::timestamptz
-  FROM given g
- CROSS JOIN LATERAL (SELECT k.* FROM awa.deferred_jobs k WHERE k.job_id = g.job_id OFFSET 0) d
+  FROM deferred d

@@ -21,7 +21,7 @@ BEGIN
     IF last IS NOT NULL AND p_lanes[1] = ALL (p_lanes) AND p_slots[1] = ALL (p_slots)
        AND p_seqs = ARRAY(SELECT generate_series(p_seqs[1], last)) THEN
         RETURN QUERY SELECT p_slots[1], p_lanes[1], p_seqs[1], last;
-    ELSE
+    ELSIF cardinality(array_remove(p_lanes, NULL)) > 0 THEN
         RETURN QUERY
         SELECT k.slot, k.lane_id, lower(k.run), upper(k.run) - 1
           FROM (SELECT u.slot, u.lane_id, unnest(range_agg(int8range(u.seq, u.seq + 1))) AS run
@@ -32,10 +32,13 @@ BEGIN
 END $$;
 
 -- Returns the jobs whose lane is null.
+-- Read their deferred rows with `job_id = ANY (...) ORDER BY job_id`. That is much faster than a
+-- look-up for each, and the order makes the planner choose the primary key with any statistics.
 CREATE OR REPLACE FUNCTION awa.outside_lanes(p_ids bigint[], p_lanes int[]) RETURNS bigint[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
     IF p_lanes IS NOT NULL AND array_position(p_lanes, NULL) IS NULL THEN RETURN '{}'; END IF;
+    IF cardinality(array_remove(p_lanes, NULL)) = 0 THEN RETURN p_ids; END IF;
     RETURN ARRAY(SELECT u.id FROM unnest(p_ids, p_lanes) u(id, lane_id) WHERE u.lane_id IS NULL);
 END $$;
 
@@ -45,7 +48,9 @@ CREATE OR REPLACE FUNCTION awa.without_jobs(
     p_omit bigint[])
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-    IF cardinality(p_omit) > 0 THEN
+    IF p_omit = ids THEN
+        ids := '{}'; lanes := '{}'; seqs := '{}'; slots := '{}';
+    ELSIF cardinality(p_omit) > 0 THEN
         SELECT coalesce(array_agg(u.id), '{}'), coalesce(array_agg(u.lane), '{}'),
                coalesce(array_agg(u.seq), '{}'), coalesce(array_agg(u.slot), '{}')
           INTO ids, lanes, seqs, slots

@@ -46,7 +46,7 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     ids := '{}'; lanes := '{}'; seqs := '{}'; slots := '{}'; rest := p_ids;
-    IF p_lanes IS NOT NULL THEN
+    IF cardinality(array_remove(p_lanes, NULL)) > 0 THEN
         SELECT array_agg(k.job_id), array_agg(k.lane_id), array_agg(k.lane_seq), array_agg(k.slot),
                array_agg(k.txid)
           INTO ids, lanes, seqs, slots, txids
@@ -73,7 +73,8 @@ BEGIN
           INTO found FROM awa.lock_waiting_by_id(rest) k;
         ids := ids || found.ids; lanes := lanes || found.lanes; seqs := seqs || found.seqs;
             slots := slots || found.slots;
-        rest := ARRAY(SELECT unnest(rest) EXCEPT SELECT unnest(found.ids) ORDER BY 1);
+        rest := CASE WHEN found.ids = rest THEN '{}'
+                     ELSE ARRAY(SELECT unnest(rest) EXCEPT SELECT unnest(found.ids) ORDER BY 1) END;
     END IF;
 END $$;
 
@@ -94,15 +95,19 @@ BEGIN
              ORDER BY d.job_id FOR UPDATE SKIP LOCKED) k;
     RETURN QUERY SELECT d, NULL::int, NULL::bigint, NULL::smallint FROM unnest(deferred) d;
     PERFORM awa.pause_point('change.after_deferred');
-    -- Only the newest ready row of a job can be live.
+    IF cardinality(deferred) = cardinality(p_ids) THEN RETURN; END IF;
+    -- Only the newest ready row of a job can be live. It is read by id alone: with outdated
+    -- statistics, a join or a search by position would read all waiting jobs.
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.lane_seq) AS seqs,
            array_agg(k.slot) AS slots, array_agg(k.txid) AS txids INTO a
       FROM (SELECT r.job_id, r.lane_id, r.lane_seq, r.slot, r.txid
               FROM (SELECT unnest(p_ids) AS id EXCEPT SELECT unnest(deferred)) u
               CROSS JOIN LATERAL (SELECT max(e.lane_seq) AS newest FROM awa.ready_entries e
                                    WHERE e.job_id = u.id) n
-              JOIN awa.lane_candidates r ON r.job_id = u.id AND r.lane_seq = n.newest
-             ORDER BY r.lane_id, r.lane_seq FOR UPDATE OF r SKIP LOCKED) k;
+              CROSS JOIN LATERAL (SELECT r.* FROM awa.lane_candidates r
+                                   WHERE r.job_id = u.id AND r.lane_seq + 0 = n.newest
+                                     FOR UPDATE SKIP LOCKED OFFSET 0) r
+             ORDER BY r.lane_id, r.lane_seq) k;
     PERFORM awa.pause_point('change.after_locks');
     RETURN QUERY SELECT u.* FROM awa.still_waiting(a.ids, a.lanes, a.seqs, a.slots, a.txids) w,
                                  unnest(w.ids, w.lanes, w.seqs, w.slots) u;

@@ -26,9 +26,11 @@ BEGIN
                                   ORDER BY e.lane_seq OFFSET 0) r
              WHERE r.unique_key IS NOT NULL
             UNION ALL
-            SELECT d.job_id, d.unique_key, d.queue, d.state FROM awa.deferred_jobs d
-             WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
-               AND d.queue <> p_queue AND d.unique_key IS NOT NULL
+            SELECT d.job_id, d.unique_key, d.queue, d.state
+              FROM (SELECT x.* FROM awa.deferred_jobs x
+                     WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+                     ORDER BY x.job_id OFFSET 0) d
+             WHERE d.queue <> p_queue AND d.unique_key IS NOT NULL
                AND d.state <> 'waiting_external') k
      WHERE awa.held_key(k.recipe, k.queue) <> awa.held_key(k.recipe, p_queue);
     IF a.ids IS NULL THEN RETURN; END IF;

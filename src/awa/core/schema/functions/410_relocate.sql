@@ -173,43 +173,41 @@ $$;
 CREATE OR REPLACE FUNCTION awa.relocate_deferred(p_ids bigint[], p_queue text, p_priority int,
                                                  p_before jsonb)
 RETURNS TABLE (job_id bigint, outcome text, before jsonb, lane_id int, attempt smallint)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH old AS MATERIALIZED (
-        SELECT d.job_id, d.queue, d.priority, d.attempt, d.state = 'waiting_external' AS waits,
-               d.route_shard,
+        SELECT d.ctid AS address, d.job_id, d.queue, d.priority, d.attempt,
+               d.state = 'waiting_external' AS waits, d.route_shard,
                awa.only_stamps(d.metadata) AS stamps, coalesce(p_queue, d.queue) AS new_queue,
                coalesce(p_priority, d.priority)::smallint AS new_priority,
-               (coalesce((p_before ->> 'shard')::int, d.route_shard)
-                % coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m
-                             WHERE m.queue = coalesce(p_queue, d.queue)), 1))::smallint AS new_shard
-          FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids)
+               CASE WHEN d.route_shard IS NOT NULL THEN
+                   coalesce((p_before ->> 'shard')::int, d.route_shard)
+                   % coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m
+                                WHERE m.queue = coalesce(p_queue, d.queue)), 1)
+               END::smallint AS new_shard
+          FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids) ORDER BY d.job_id
+    ), ways AS MATERIALIZED (
+        SELECT k.queue, k.priority, awa.lane_for(k.new_queue, k.new_priority) AS lane_id,
+               awa.what_changes(k.queue, k.priority, k.new_queue, k.new_priority) AS before,
+               awa.with_origin(NULL, k.queue, k.priority, k.new_queue, k.new_priority) AS stamp
+          FROM (SELECT DISTINCT o.queue, o.priority, o.new_queue, o.new_priority FROM old o
+                 WHERE (o.new_queue, o.new_priority) <> (o.queue, o.priority) AND NOT o.waits) k
+    ), routed AS MATERIALIZED (
+        SELECT o.*, w.lane_id, w.before, w.stamp
+          FROM old o
+          LEFT JOIN ways w ON w.queue = o.queue AND w.priority = o.priority AND NOT o.waits
     ), changed AS (
         UPDATE awa.deferred_jobs d
-           SET queue = o.new_queue, priority = o.new_priority,
-               route_shard = CASE WHEN o.route_shard IS NOT NULL THEN o.new_shard END,
+           SET queue = o.new_queue, priority = o.new_priority, route_shard = o.new_shard,
                metadata = CASE WHEN p_before IS NOT NULL THEN awa.as_before(d.metadata, p_before)
-                               ELSE awa.with_origin(d.metadata, o.queue, o.priority, o.new_queue,
-                                                    o.new_priority) END
-          FROM old o
-         WHERE d.job_id = o.job_id AND NOT o.waits
-           AND (o.new_queue, o.new_priority) IS DISTINCT FROM (o.queue, o.priority)
-        RETURNING d.job_id
-    ), places AS MATERIALIZED (
-        SELECT k.*, awa.lane_for(k.new_queue, k.new_priority) AS lane_id
-          FROM (SELECT DISTINCT o.new_queue, o.new_priority FROM old o
-                  JOIN changed c ON c.job_id = o.job_id) k
+                               ELSE coalesce(o.stamp || d.metadata, o.stamp) END
+          FROM routed o WHERE d.ctid = o.address AND o.lane_id IS NOT NULL
     )
-    SELECT o.job_id, CASE WHEN o.waits THEN 'waiting_external' WHEN c.job_id IS NULL THEN 'noop'
+    SELECT o.job_id, CASE WHEN o.waits THEN 'waiting_external' WHEN o.lane_id IS NULL THEN 'noop'
            ELSE 'moved' END,
-           CASE WHEN c.job_id IS NOT NULL
-                THEN awa.with_more(awa.what_changes(o.queue, o.priority, o.new_queue,
-                                                    o.new_priority), o.stamps,
-                                   nullif(o.route_shard, o.new_shard)) END,
-           p.lane_id, CASE WHEN c.job_id IS NOT NULL THEN o.attempt END
-      FROM old o
-      LEFT JOIN changed c ON c.job_id = o.job_id
-      LEFT JOIN places p ON c.job_id IS NOT NULL AND p.new_queue = o.new_queue
-       AND p.new_priority = o.new_priority;
+           CASE WHEN o.stamps IS NULL AND o.route_shard IS NULL THEN o.before
+                ELSE awa.with_more(o.before, o.stamps, nullif(o.route_shard, o.new_shard)) END,
+           o.lane_id, CASE WHEN o.lane_id IS NOT NULL THEN o.attempt END
+      FROM routed o;
 $$;
 
 -- Adds the origin stamps to a job's metadata: each once, and only for what changes.

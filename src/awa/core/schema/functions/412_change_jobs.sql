@@ -27,21 +27,27 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     now_ constant timestamptz := clock_timestamp();
     keep_errors constant int := 26;  -- one more than an attempt keeps, so that none is lost
+    outside bigint[] := awa.outside_lanes(p_ids, p_lanes);
+    keyed constant bigint[] := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                                      WHERE f.job_id = ANY (outside) AND f.unique_key IS NOT NULL);
+    skipped record;
+    taken record;
     kept record;
     done record;
 BEGIN
     PERFORM awa.require_read_committed();
+    SELECT array_agg(u.id) AS ids, array_agg(u.changes ->> 'skip') AS reasons INTO skipped
+      FROM (SELECT unnest(p_ids), unnest(p_changes)) u(id, changes) WHERE u.changes ? 'skip';
     RETURN QUERY
-    SELECT u.id, u.changes ->> 'skip', NULL::text, NULL::jsonb, NULL::bigint, NULL::int,
-           NULL::bigint, NULL::smallint, NULL::smallint
-      FROM unnest(p_ids, p_changes) u(id, changes) WHERE u.changes ? 'skip';
+    SELECT unnest(skipped.ids), unnest(skipped.reasons), NULL::text, NULL::jsonb, NULL::bigint,
+           NULL::int, NULL::bigint, NULL::smallint, NULL::smallint;
     SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO kept
       FROM (SELECT array_agg(f.job_id) AS ids, array_agg(f.unique_key) AS recipes,
                    array_agg(coalesce(u.changes ->> 'queue', f.queue)) AS queues,
                    array_agg(u.changes ->> 'state') AS states
               FROM (SELECT u.id, coalesce(u.changes, p_changes[1]) AS changes
                       FROM unnest(p_ids, p_lanes, p_changes) u(id, lane_id, changes)
-                     WHERE u.lane_id IS NULL) u
+                     WHERE u.lane_id IS NULL AND keyed <> '{}') u
              CROSS JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = u.id
                                 OFFSET 0) f
              WHERE f.unique_key IS NOT NULL
@@ -53,34 +59,33 @@ BEGIN
            format('job %s holds its unique key', k.holder), NULL::jsonb, k.holder, NULL::int,
            NULL::bigint, NULL::smallint, NULL::smallint
       FROM unnest(kept.ids, kept.holders) k(id, holder);
-    WITH given AS MATERIALIZED (
-        SELECT u.id, u.lane_id, u.lane_seq, u.slot, coalesce(u.changes, p_changes[1]) AS changes
-          FROM unnest(p_ids, p_lanes, p_seqs, p_slots, p_changes)
-               u(id, lane_id, lane_seq, slot, changes)
-         WHERE NOT coalesce(u.changes, p_changes[1]) ? 'skip'
-           AND (kept.ids IS NULL OR u.id NOT IN (SELECT unnest(kept.ids)))
-    ), ready AS MATERIALIZED (
-        SELECT r.*, l.queue, l.priority, g.changes
-          FROM given g
+    taken := awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, skipped.ids || kept.ids);
+    outside := awa.outside_lanes(taken.ids, taken.lanes);
+    WITH ready AS NOT MATERIALIZED (
+        SELECT r.*, g.queue, g.priority
+          FROM (SELECT k.*, l.queue, l.priority
+                  FROM awa.ranges_of(taken.lanes, taken.seqs, taken.slots) k
+                  JOIN awa.lanes l USING (lane_id) OFFSET 0) g
          CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                               WHERE e.slot = g.slot AND e.lane_id = g.lane_id
-                                AND e.lane_seq = g.lane_seq OFFSET 0) r
-          JOIN awa.lanes l ON l.lane_id = r.lane_id
+                                AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
+                              ORDER BY e.lane_seq OFFSET 0) r
     ), deferred AS MATERIALIZED (
-        DELETE FROM awa.deferred_jobs d USING given g WHERE g.lane_id IS NULL AND d.job_id = g.id
-        RETURNING d.*, g.changes
+        DELETE FROM awa.deferred_jobs d
+         WHERE d.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.deferred_jobs x
+                                    WHERE x.job_id = ANY (outside) ORDER BY x.job_id))
+        RETURNING d.*
     ), ended AS MATERIALIZED (
-        DELETE FROM awa.finished_jobs f USING given g WHERE g.lane_id IS NULL AND f.job_id = g.id
-        RETURNING f.*, g.changes
-    ), old AS (
+        DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside) RETURNING f.*
+    ), found AS (
         SELECT r.job_id, r.created_at, r.run_at, r.priority, r.attempt, r.max_attempts,
                r.route_shard, 'available' AS state, r.queue, r.kind, r.args, r.tags, r.metadata,
-               r.errors, r.kept_columns, r.changes, NULL::jsonb AS more
+               r.errors, r.kept_columns, true AS in_lane, NULL::jsonb AS more
           FROM ready r
         UNION ALL
         SELECT d.job_id, d.created_at, d.run_at, d.priority, d.attempt, d.max_attempts,
                d.route_shard, d.state, d.queue, d.kind, d.args, d.tags, d.metadata,
-               d.errors, d.kept_columns, d.changes,
+               d.errors, d.kept_columns, false,
                CASE WHEN d.callback_id IS NOT NULL OR d.unknown_until IS NOT NULL
                     THEN jsonb_strip_nulls(jsonb_build_object(
                         'callback_id', d.callback_id, 'unknown_until', d.unknown_until)) END
@@ -88,12 +93,22 @@ BEGIN
         UNION ALL
         SELECT f.job_id, f.created_at, f.run_at, f.priority, f.attempt, f.max_attempts,
                f.route_shard, f.state, f.queue, f.kind, f.args, f.tags, f.metadata,
-               f.errors, f.kept_columns, f.changes,
-               jsonb_strip_nulls(jsonb_build_object(
-                   'attempted_at', f.attempted_at, 'finalized_at', f.finalized_at,
-                   'dlq', (SELECT jsonb_build_object('reason', q.reason, 'at', q.dlq_at)
-                             FROM awa.dlq_entries q WHERE q.job_id = f.job_id)))
+               f.errors, f.kept_columns, false,
+               CASE WHEN f.attempted_at IS NULL
+                    THEN jsonb_build_object('finalized_at', f.finalized_at)
+                    ELSE jsonb_build_object('attempted_at', f.attempted_at,
+                                            'finalized_at', f.finalized_at) END
+               || coalesce((SELECT jsonb_build_object('dlq', jsonb_build_object(
+                                       'reason', q.reason, 'at', q.dlq_at))
+                              FROM awa.dlq_entries q
+                             WHERE q.job_id = f.job_id AND f.state = 'failed'), '{}')
           FROM ended f
+    ), old AS (  -- a full join is never a nested loop, however few rows the planner expects
+        SELECT f.*, coalesce(u.changes, p_changes[1]) AS changes
+          FROM found f
+          FULL JOIN (SELECT unnest(p_ids), unnest(p_changes) WHERE cardinality(p_changes) > 1)
+                    u(id, changes) ON u.id = f.job_id
+        OFFSET 0
     ), shards AS MATERIALIZED (
         SELECT o.*, coalesce(o.changes ->> 'state', o.state) AS new_state,
                coalesce(o.changes ->> 'queue', o.queue) AS new_queue,
@@ -107,6 +122,7 @@ BEGIN
                            ELSE coalesce((o.changes ->> 'shard')::int,
                                          o.route_shard % coalesce(m.enqueue_shards, 1))
                       END::smallint AS new_route) r
+         WHERE o.job_id IS NOT NULL
     ), lanes AS MATERIALIZED (
         SELECT k.queue, k.priority, k.shard, awa.lane_for(k.queue, k.priority, k.shard) AS lane_id
           FROM (SELECT DISTINCT s.new_queue AS queue, s.new_priority AS priority, s.shard
@@ -177,9 +193,8 @@ BEGIN
                n.new_metadata, n.new_errors, n.kept_columns
           FROM new n WHERE n.new_state IN ('failed', 'cancelled')
     ), dead AS MATERIALIZED (
-        SELECT awa.leave_lanes(array_agg(r.lane_id), array_agg(r.lane_seq), array_agg(r.slot),
-                               min(r.changes ->> 'state'))
-          FROM ready r HAVING count(*) > 0
+        SELECT awa.leave_lanes(taken.lanes, taken.seqs, taken.slots, min(n.changes ->> 'state'))
+          FROM new n WHERE n.in_lane HAVING count(*) > 0
     ), keys AS MATERIALIZED (
         SELECT awa.follow_keys(array_agg(n.job_id), array_agg(n.unique_key), array_agg(v.queue),
                                array_agg(v.left_), array_agg(v.entered))
@@ -220,6 +235,6 @@ BEGIN
     RETURN QUERY
     SELECT u.id, 'moved', NULL::text, u.before, NULL::bigint, u.lane_id, u.lane_seq,
            CASE WHEN u.lane_seq IS NOT NULL THEN done.slot END, u.attempt
-      FROM unnest(done.ids, done.befores, done.lanes, done.seqs, done.attempts)
-           u(id, before, lane_id, lane_seq, attempt);
+      FROM (SELECT unnest(done.ids), unnest(done.befores), unnest(done.lanes), unnest(done.seqs),
+                   unnest(done.attempts)) u(id, before, lane_id, lane_seq, attempt);
 END $$;

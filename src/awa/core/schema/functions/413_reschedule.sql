@@ -35,10 +35,12 @@ LANGUAGE sql VOLATILE AS $$
                                  + awa.spread(p_spread_s,
                                               p_done + row_number() OVER (ORDER BY u.id) - 1,
                                               p_total)) AS new_run_at
-                      FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-                      LEFT JOIN LATERAL (SELECT x.state, x.run_at FROM awa.deferred_jobs x
-                                          WHERE x.job_id = u.id AND u.lane_id IS NULL
-                                         OFFSET 0) d ON true) k) a
+                      FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
+                           u(id, lane_id, lane_seq, slot)
+                      -- Full, so that it isn't a nested loop. Each of these rows has its job.
+                      FULL JOIN (SELECT x.job_id, x.state, x.run_at FROM awa.deferred_jobs x
+                                  WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+                                  ORDER BY x.job_id) d ON d.job_id = u.id) k) a
      CROSS JOIN LATERAL awa.change_jobs(a.ids, a.lanes, a.seqs, a.slots, a.changes) c;
 $$;
 

@@ -14,7 +14,8 @@ CREATE OR REPLACE FUNCTION awa.amend_jobs(
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
+SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     tags_max constant int := 100;
@@ -24,32 +25,43 @@ DECLARE
         := ARRAY(SELECT jsonb_array_elements_text(coalesce(p_changes -> 'without_tags', '[]')));
     new_max constant int := p_changes ->> 'max_attempts';
     instead_of constant int := p_changes ->> 'instead_of';
+    outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
 BEGIN
     PERFORM awa.require_read_committed();
     RETURN QUERY
-    WITH given AS MATERIALIZED (
-        SELECT * FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot)
-    ), old AS MATERIALIZED (
-        SELECT g.*, 'available' AS state, r.tags, r.max_attempts, r.attempt, NULL::text AS queue,
-               NULL::smallint AS priority
-          FROM given g
-         CROSS JOIN LATERAL (SELECT e.tags, e.max_attempts, e.attempt FROM awa.ready_entries e
+    WITH old AS MATERIALIZED (
+        SELECT r.job_id AS id, r.ctid AS address, r.lane_id, r.lane_seq, r.slot, r.attempt,
+               false AS waits, coalesce(r.tags, '{}') AS tags, r.max_attempts,
+               NULL::text AS queue, NULL::smallint AS priority
+          FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
+         CROSS JOIN LATERAL (SELECT e.ctid, e.* FROM awa.ready_entries e
                               WHERE e.slot = g.slot AND e.lane_id = g.lane_id
-                                AND e.lane_seq = g.lane_seq OFFSET 0) r
+                                AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
+                              ORDER BY e.lane_seq OFFSET 0) r
         UNION ALL
-        SELECT g.*, d.state, d.tags, d.max_attempts, d.attempt, d.queue, d.priority
-          FROM given g
-         CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = g.id OFFSET 0) d
-         WHERE g.lane_id IS NULL
-    ), new AS MATERIALIZED (
-        SELECT o.*, k.tags AS new_tags, k.max_attempts AS new_max_attempts, k.added, k.removed,
-               CASE WHEN o.state = 'waiting_external' THEN 'waiting_external'
+        (SELECT d.job_id, d.ctid, NULL::int, NULL::bigint, NULL::smallint, d.attempt,
+                d.state = 'waiting_external', coalesce(d.tags, '{}'), d.max_attempts, d.queue,
+                d.priority
+           FROM awa.deferred_jobs d WHERE d.job_id = ANY (outside) ORDER BY d.job_id)
+    ), alike AS MATERIALIZED (  -- jobs with the same values change in the same way
+        SELECT o.*, k.tags AS new_tags, k.max_attempts AS new_max_attempts,
+               CASE WHEN o.queue IS NOT NULL THEN awa.lane_for(o.queue, o.priority) END AS lane_id,
+               CASE WHEN o.waits THEN 'waiting_external'
                     WHEN o.max_attempts <> instead_of THEN 'changed_since'
                     WHEN k.added = '{}' AND k.removed = '{}' AND k.max_attempts = o.max_attempts
                          THEN 'noop'
                     WHEN k.added <> '{}' AND cardinality(k.tags) > tags_max THEN 'too_many_tags'
-                    ELSE 'moved' END AS outcome
-          FROM old o
+                    ELSE 'moved' END AS outcome,
+               jsonb_strip_nulls(jsonb_build_object(
+                   'without_tags', nullif(k.added, '{}'), 'with_tags', nullif(k.removed, '{}'),
+                   'tag_places', (SELECT array_agg(array_position(o.tags, t))
+                                    FROM unnest(k.removed) t),
+                   'max_attempts', nullif(o.max_attempts, k.max_attempts),
+                   'instead_of', nullif(k.max_attempts, o.max_attempts))) AS before
+          FROM (SELECT waits, tags, max_attempts, attempt, queue, priority, slot,
+                       array_agg(id) AS ids, array_agg(address) AS addresses,
+                       array_agg(lane_id) AS lanes, array_agg(lane_seq) AS seqs
+                  FROM old GROUP BY 1, 2, 3, 4, 5, 6, 7) o
          CROSS JOIN LATERAL (
                SELECT a.*, ARRAY(
                           SELECT v.t FROM (
@@ -62,36 +74,27 @@ BEGIN
                            ORDER BY v.n, v.nth) AS tags,
                       greatest(coalesce(new_max, o.max_attempts), o.attempt + 1)::smallint
                           AS max_attempts
-                 FROM (SELECT ARRAY(SELECT t FROM unnest(with_tags) t
-                                     WHERE t <> ALL (coalesce(o.tags, '{}'))) AS added,
+                 FROM (SELECT ARRAY(SELECT t FROM unnest(with_tags) t WHERE t <> ALL (o.tags))
+                                  AS added,
                               ARRAY(SELECT t FROM unnest(o.tags) t
-                                     WHERE t = ANY (without_tags)) AS removed) a
+                                     WHERE t = ANY (without_tags)) AS removed OFFSET 0) a
                OFFSET 0) k
+    ), new AS MATERIALIZED (
+        SELECT unnest(n.addresses) AS address, n.slot, n.queue IS NULL AS in_lane,
+               nullif(n.new_tags, '{}') AS tags, n.new_max_attempts AS max_attempts
+          FROM alike n WHERE n.outcome = 'moved'
     ), ready AS (
-        UPDATE awa.ready_entries r SET tags = nullif(n.new_tags, '{}'),
-               max_attempts = n.new_max_attempts
-          FROM new n
-         WHERE n.outcome = 'moved' AND r.slot = n.slot AND r.lane_id = n.lane_id
-           AND r.lane_seq = n.lane_seq
+        UPDATE awa.ready_entries r SET tags = n.tags, max_attempts = n.max_attempts
+          -- `+ 0`, so that no index serves the condition better than the address seems to.
+          FROM new n WHERE n.in_lane AND r.slot + 0 = n.slot AND r.ctid = n.address
     ), deferred AS (
-        UPDATE awa.deferred_jobs d SET tags = nullif(n.new_tags, '{}'),
-               max_attempts = n.new_max_attempts
-          FROM new n WHERE n.outcome = 'moved' AND n.lane_id IS NULL AND d.job_id = n.id
-    ), lanes AS MATERIALIZED (
-        SELECT k.queue, k.priority, awa.lane_for(k.queue, k.priority) AS lane_id
-          FROM (SELECT DISTINCT n.queue, n.priority FROM new n WHERE n.lane_id IS NULL) k
+        UPDATE awa.deferred_jobs d SET tags = n.tags, max_attempts = n.max_attempts
+          FROM new n WHERE NOT n.in_lane AND d.ctid = n.address
     )
-    SELECT n.id, n.outcome,
+    SELECT unnest(n.ids), n.outcome,
            CASE n.outcome WHEN 'too_many_tags'
                THEN format('the job would have more than %s tags', tags_max) END,
-           CASE n.outcome WHEN 'moved' THEN jsonb_strip_nulls(jsonb_build_object(
-               'without_tags', nullif(n.added, '{}'), 'with_tags', nullif(n.removed, '{}'),
-               'tag_places', (SELECT array_agg(array_position(n.tags, t)) FROM unnest(n.removed) t),
-               'max_attempts', CASE WHEN n.new_max_attempts <> n.max_attempts
-                                    THEN n.max_attempts END,
-               'instead_of', CASE WHEN n.new_max_attempts <> n.max_attempts
-                                  THEN n.new_max_attempts END)) END,
-           NULL::bigint, coalesce(n.lane_id, l.lane_id), n.lane_seq, n.slot, n.attempt
-      FROM new n
-      LEFT JOIN lanes l ON n.lane_id IS NULL AND l.queue = n.queue AND l.priority = n.priority;
+           CASE n.outcome WHEN 'moved' THEN n.before END, NULL::bigint,
+           unnest(array_replace(n.lanes, NULL, n.lane_id)), unnest(n.seqs), n.slot, n.attempt
+      FROM alike n;
 END $$;

@@ -47,37 +47,39 @@ CREATE OR REPLACE FUNCTION awa.retry_locked(
     p_available boolean DEFAULT false)
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
-LANGUAGE sql VOLATILE AS $$
-    SELECT c.*
-      FROM (SELECT array_agg(k.id) AS ids, array_agg(k.lane_id) AS lanes,
-                   array_agg(k.lane_seq) AS seqs, array_agg(k.slot) AS slots,
-                   array_agg(CASE
-                       WHEN NOT (k.eligible OR k.due)
-                           THEN jsonb_build_object('skip', 'filter_drift')
-                       WHEN NOT k.due AND k.run_at <= clock_timestamp()
-                            THEN jsonb_build_object('state', 'available') || more.changes
-                       ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at)
-                            || more.changes END) AS changes
-              FROM (SELECT u.*,
-                           p_start + awa.spread(p_spread_s, p_done
-                                                + row_number() OVER (ORDER BY u.id) - 1, p_total)
-                               AS run_at,
-                           EXISTS (SELECT FROM awa.finished_jobs f
-                                    WHERE f.job_id = u.id AND f.state IN ('failed', 'cancelled')
-                                      AND NOT EXISTS (SELECT FROM awa.dlq_entries q
-                                                       WHERE q.job_id = u.id) OFFSET 0)
-                           OR EXISTS (SELECT FROM awa.deferred_jobs d
-                                       WHERE d.job_id = u.id AND d.state = 'retryable' OFFSET 0)
-                               AS eligible,
-                           p_available AND (u.lane_id IS NOT NULL OR EXISTS (
-                               SELECT FROM awa.deferred_jobs d
-                                WHERE d.job_id = u.id AND d.state = 'available')) AS due
-                      FROM unnest(p_ids, p_lanes, p_seqs, p_slots) u(id, lane_id, lane_seq, slot))
-                   k
-             CROSS JOIN (SELECT jsonb_strip_nulls(jsonb_build_object(
-                                    'max_attempts', p_max_attempts)) AS changes) more) a
-     CROSS JOIN LATERAL awa.change_jobs(a.ids, a.lanes, a.seqs, a.slots, a.changes) c;
-$$;
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+DECLARE
+    outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
+    more constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts));
+    at_once constant jsonb := '{"state": "available"}' || more;
+    changes jsonb[];
+BEGIN
+    WITH deferred AS MATERIALIZED (
+        SELECT d.job_id, d.state FROM awa.deferred_jobs d
+         WHERE d.job_id = ANY (outside) ORDER BY d.job_id
+    ), jobs AS (
+        SELECT u.n,
+               p_start + awa.spread(p_spread_s, p_done + row_number() OVER (ORDER BY u.id) - 1,
+                                    p_total) AS run_at,
+               u.id IN (SELECT f.job_id FROM awa.finished_jobs f
+                         WHERE f.job_id = ANY (outside) AND f.state IN ('failed', 'cancelled')
+                        UNION ALL
+                        SELECT d.job_id FROM deferred d WHERE d.state = 'retryable')
+               AND u.id NOT IN (SELECT q.job_id FROM awa.dlq_entries q
+                                 WHERE q.job_id = ANY (outside)) AS eligible,
+               p_available AND (u.lane_id IS NOT NULL OR u.id IN (
+                   SELECT d.job_id FROM deferred d WHERE d.state = 'available')) AS due
+          FROM unnest(p_ids, p_lanes) WITH ORDINALITY u(id, lane_id, n)
+    )
+    SELECT array_agg(CASE WHEN NOT (k.eligible OR k.due) THEN '{"skip": "filter_drift"}'
+                          WHEN NOT k.due AND k.run_at <= clock_timestamp() THEN at_once
+                          ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at) || more
+                     END ORDER BY k.n)
+      INTO changes FROM jobs k;
+    RETURN QUERY SELECT * FROM awa.change_jobs(p_ids, p_lanes, p_seqs, p_slots, changes);
+END $$;
 
 DROP FUNCTION IF EXISTS awa.take_ended_keys, awa.drop_ended_keys;
 
