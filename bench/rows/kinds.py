@@ -9,14 +9,15 @@ import gzip
 import json
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from functools import cache
+from itertools import product
 from typing import Any
 from uuid import uuid4
 
 import psycopg
-from psycopg import sql
 
 from awa.batch import read
 from awa.batch.runner.runner import Runner
@@ -47,14 +48,32 @@ OUTCOMES = {
     "waiting_external": "waiting",
 }
 
+Operate = Callable[[Sequence[Cell], str, int], Awaitable[list[float]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Jobs:
+    """A number of jobs in one state, with small or real arguments."""
+
+    state: str
+    args: str
+    count: int
+
 
 def measure(arena: Arena) -> dict[str, Figure]:
     """Measure each cell with stale and with fresh statistics. The slower one counts."""
     figures = {}
     for args in ARGUMENTS:
-        jobs = arena.scaled(20_000 if args == "small" else 4_000, 20)
+        jobs = arena.scaled(15_000 if args == "small" else 3_000, 20)
         for state in dict.fromkeys(cell.state for cell in CELLS):
-            figures |= _cells(arena, state, args, jobs)
+            plain_ms = _update_ms(arena, jobs, args)
+            with arena.fresh(AWA) as url, arena.connect(url) as conn:
+                _outdate_statistics(conn)
+                seen = asyncio.run(_cells(url, conn, Jobs(state, args, jobs), arena.rounds))
+            for name, times in seen.items():
+                medians = {statistics: median(ms) for statistics, ms in times.items()}
+                note = ", ".join(f"{key} {ms / plain_ms:.1f}" for key, ms in medians.items())
+                figures[f"{name}, {args}"] = Figure(max(medians.values()), "ms", plain_ms, note)
             arena.say(f"{jobs:,} {state} jobs with {args} arguments")
     return figures
 
@@ -63,7 +82,7 @@ def measure_sequence(arena: Arena) -> dict[str, Figure]:
     """Measure the sequence at two sizes."""
     many = arena.scaled(100_000, 200)
     rounds = [
-        (_sequence(arena, many // 10), update_ms(arena, many), _sequence(arena, many))
+        (_sequence(arena, many // 10), _update_ms(arena, many, "small"), _sequence(arena, many))
         for _ in range(arena.rounds)
     ]
     plain_ms = median([ms for _, ms, _ in rounds])
@@ -75,69 +94,51 @@ def measure_sequence(arena: Arena) -> dict[str, Figure]:
     return figures | {"sequence-growth": growth}
 
 
-def _cells(arena: Arena, state: str, args: str, jobs: int) -> dict[str, Figure]:
+async def _cells(
+    url: str, conn: psycopg.Connection[Any], jobs: Jobs, rounds: int
+) -> dict[str, dict[str, list[float]]]:
+    """Return the milliseconds by operation and statistics. Each has new jobs in its own queue."""
     seen: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
-    plain_ms = update_ms(arena, jobs, args)
-    with arena.fresh(AWA, "filled") as filled:
-        prepare(arena, filled, state, args, jobs)
-        for statistics in ("stale", "fresh"):
+    cells = [cell for cell in CELLS if cell.state == jobs.state] * rounds
+    async with _leading(url) as operate:
+        for number, (statistics, cell) in enumerate(product(("stale", "fresh"), cells)):
+            queue = f"{QUEUE}{number}"
+            _add(conn, queue, jobs)
             if statistics == "fresh":
-                with arena.connect(filled) as conn:
-                    conn.execute(statement("analyze").encode())
-            for cell in [cell for cell in CELLS if cell.state == state] * arena.rounds:
-                steps = [cell, Cell(UNDO, state)][: len(cell.names)]
-                with copy_of(arena, "filled") as url:
-                    took = asyncio.run(operate(url, steps, jobs))
-                for name, ms in zip(cell.names, took, strict=True):
-                    seen[f"{name}, {args}"][statistics].append(ms)
-    return {
-        key: Figure(
-            max(median(ms) for ms in times.values()),
-            "ms",
-            plain_ms,
-            ", ".join(f"{name} {median(ms) / plain_ms:.1f}" for name, ms in times.items()),
-        )
-        for key, times in seen.items()
-    }
-
-
-@contextmanager
-def copy_of(arena: Arena, template: str) -> Iterator[str]:
-    """Yield the URL of a copy of a database, and drop it afterwards."""
-    names = {"name": sql.Identifier("copied"), "template": sql.Identifier(template)}
-    with arena.connect("postgres") as admin:
-        admin.execute(sql.SQL(statement("create_database")).format(**names))
-        try:
-            yield arena.url("copied")
-        finally:
-            admin.execute(sql.SQL(statement("drop_database")).format(**names))
+                conn.execute(statement("analyze_jobs").encode())
+            steps = [cell, Cell(UNDO, jobs.state)][: len(cell.names)]
+            for name, ms in zip(cell.names, await operate(steps, queue, jobs.count), strict=True):
+                seen[name][statistics].append(ms)
+    return seen
 
 
 def _sequence(arena: Arena, jobs: int) -> list[float]:
+    async def run(url: str) -> list[float]:
+        async with _leading(url) as operate:
+            return await operate(STEPS, QUEUE, jobs)
+
     with arena.fresh(AWA) as url, arena.connect(url) as conn:
-        _add(conn, QUEUE, "available", "small", jobs)
-        conn.execute(statement("analyze").encode())
         conn.execute(statement("keep_statistics").encode())
-        return asyncio.run(operate(url, STEPS, jobs))
-
-
-def prepare(arena: Arena, url: str, state: str, args: str, jobs: int) -> None:
-    """Add the jobs to a database whose statistics know only a few others."""
-    with arena.connect(url) as conn:
-        conn.execute(statement("keep_statistics").encode())
-        for earlier in ("scheduled", "failed", "available"):
-            _add(conn, "earlier", earlier, "small", EARLIER_JOBS)
+        _add(conn, QUEUE, Jobs("available", "small", jobs))
         conn.execute(statement("analyze").encode())
-        _add(conn, QUEUE, state, args, jobs)
+        return asyncio.run(run(url))
 
 
-def _add(conn: psycopg.Connection[Any], queue: str, state: str, args: str, jobs: int) -> None:
-    runtime_id = register(conn)
+def _outdate_statistics(conn: psycopg.Connection[Any]) -> None:
+    """Make statistics that know only a few jobs."""
+    conn.execute(statement("keep_statistics").encode())
+    for state in ("scheduled", "failed", "available"):
+        _add(conn, "earlier", Jobs(state, "small", EARLIER_JOBS))
+    conn.execute(statement("analyze").encode())
+
+
+def _add(conn: psycopg.Connection[Any], queue: str, jobs: Jobs) -> None:
+    runtime_id, state = register(conn), jobs.state
     if state == DEAD_LETTER:
         conn.execute(statement("keep_dead_letters").encode(), {"queue": queue})
-    for first in range(0, jobs, FILL_JOBS):
-        count = min(FILL_JOBS, jobs - first)
-        params = {"queue": queue, "jobs": count, "args": _arguments(args), "state": state}
+    for first in range(0, jobs.count, FILL_JOBS):
+        count = min(FILL_JOBS, jobs.count - first)
+        params = {"queue": queue, "jobs": count, "args": _arguments(jobs.args), "state": state}
         conn.execute(statement("enqueue_tagged").encode(), params)
         if state in {"available", "scheduled"}:
             continue
@@ -157,34 +158,39 @@ def _arguments(args: str) -> list[str]:
         return [json.dumps(json.loads(line)["args"], separators=(",", ":")) for line in lines]
 
 
-async def operate(url: str, steps: Sequence[Cell], jobs: int) -> list[float]:
-    """Run the operations with the leader's runner, and return the milliseconds of each."""
-    pool, holder, stop = make_pool(url, max_size=2), uuid4(), asyncio.Event()
-    took: list[float] = []
-    ended: dict[str, Any] = {}
-    async with pool, connection(pool) as conn:
+@asynccontextmanager
+async def _leading(url: str) -> AsyncIterator[Operate]:
+    """Yield a function that runs operations with the leader's runner, and returns their times."""
+    holder, stop = uuid4(), asyncio.Event()
+    async with make_pool(url, max_size=2) as pool, connection(pool) as conn:
         lease = await leases.take(conn, leases.LEASE_NAME, holder, ttl_s=LEASE_S)
         runner = Runner(pool, leases.LeaseGuard(holder, lease.fence), Settings())
         await runner.step()
-        for step in steps:
-            began = time.monotonic()
-            if step.kind == UNDO:
-                submitted = await undo(conn, ended["id"])
-            else:
-                submitted = await submit(conn, step.kind, {"queue": QUEUE}, step.spec)
-            while await runner.guarded_step(stop):
-                pass
-            took.append(1000 * (time.monotonic() - began))
-            ended = await read.get(conn, submitted["id"])
-            if (ended["state"], ended["processed"]) != ("completed", jobs):
-                raise BenchError(f"{step.names[0]} ended so: {ended}")
-    return took
+
+        async def operate(steps: Sequence[Cell], queue: str, jobs: int) -> list[float]:
+            took: list[float] = []
+            ended: dict[str, Any] = {}
+            for step in steps:
+                began = time.monotonic()
+                if step.kind == UNDO:
+                    submitted = await undo(conn, ended["id"])
+                else:
+                    submitted = await submit(conn, step.kind, {"queue": queue}, step.spec)
+                while await runner.guarded_step(stop):
+                    pass
+                took.append(1000 * (time.monotonic() - began))
+                ended = await read.get(conn, submitted["id"])
+                if (ended["state"], ended["processed"]) != ("completed", jobs):
+                    raise BenchError(f"{step.names[0]} ended so: {ended}")
+            return took
+
+        yield operate
 
 
-def update_ms(arena: Arena, rows: int, args: str = "small") -> float:
+def _update_ms(arena: Arena, rows: int, args: str) -> float:
     """Return the median time of a plain UPDATE of all rows of a new table."""
     took = []
-    with arena.fresh(AWA) as url, arena.connect(url) as conn:
+    with arena.connect("postgres") as conn:
         for _ in range(UPDATES):
             conn.execute(statement("plain_jobs").encode())
             conn.execute(statement("plain_fill").encode(), {"jobs": rows, "args": _arguments(args)})
