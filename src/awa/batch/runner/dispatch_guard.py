@@ -166,7 +166,8 @@ class DispatchGuard:
         """Return whether the operations take jobs from this queue or add jobs to it."""
         if queue not in self._own_queues:
             params = {"runs": SAMPLE_RUNS, "items": SAMPLE_RUN_ITEMS}
-            found = await run.rows(conn, "runner/changed_queues", params)
+            by_index, queues = map(run.statement, ("runner/by_index", "runner/changed_queues"))
+            _, found = await run.together(conn, [(by_index, None), (queues, params)])
             self._own_queues.update(row["queue"] for row in found)
         return queue in self._own_queues
 

@@ -2,7 +2,7 @@
 -- Returns the queues of a sample of the jobs of the operations in progress, before and after the
 -- change. An undo restores the queues that the items of the undone operation name.
 -- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys
--- bound: for each operation, `runs` + 2 runs of `items` items
+-- bound: for each operation, `runs` + 1 runs of `items` items
 -- params: runs, items
 -- The runs are spread over all job ids. One more begins at the next chunk.
 SELECT DISTINCT q.queue
