@@ -95,7 +95,10 @@ BEGIN
              ORDER BY d.job_id FOR UPDATE SKIP LOCKED) k;
     RETURN QUERY SELECT d, NULL::int, NULL::bigint, NULL::smallint FROM unnest(deferred) d;
     PERFORM awa.pause_point('change.after_deferred');
-    IF cardinality(deferred) = cardinality(p_ids) THEN RETURN; END IF;
+    IF cardinality(deferred) = cardinality(p_ids) THEN
+        PERFORM awa.pause_point('change.after_locks');
+        RETURN;
+    END IF;
     -- Only the newest ready row of a job can be live. It is read by id alone: with outdated
     -- statistics, a join or a search by position would read all waiting jobs.
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.lane_seq) AS seqs,
