@@ -1,6 +1,7 @@
 """Each budget of the benchmark has a measurement, and the table shows whether it is met."""
 
 import io
+import re
 
 import pytest
 from rich.console import Console
@@ -39,7 +40,7 @@ def test_table_contains_all_budgets() -> None:
     table.show(Console(file=out, width=250), results, title="Budgets")
     printed = out.getvalue()
     assert all(line.what in printed for line in LINES)
-    assert printed.count("not run") + printed.count("failed") == len(LINES)
+    assert len(re.findall(r"(?m)(not run|failed) *$", printed)) == len(LINES)
     assert "drain-pgqueuer: no peer" in printed
 
 
