@@ -6,11 +6,14 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
+from awa.batch import control
+from awa.batch.submit import submit
 from awa.core.db.convert import Converted, convert_to_lanes
 from awa.core.db.migrate import check_schema, migrate, storage_of
 from awa.core.errors import Conflict, DatabaseError
 from awa.queues import service as queues
 from tests.fixtures.engine import World
+from tests.rules import kit as rules
 
 ALL = (
     "SELECT id, state, queue, priority, kind, attempt, args::text, tags, metadata, errors FROM "
@@ -42,6 +45,27 @@ async def fill(world: World) -> None:
 
 async def rows(world: World, statement: str = ALL) -> list[Any]:
     return await (await world.conn.execute(statement)).fetchall()
+
+
+async def test_conversion_keeps_rules_and_their_jobs(canonical):
+    jobs = await canonical.enqueue(3)
+    hold = await rules.create(canonical, "hold", kind="k")
+    await rules.serve(canonical)
+    await canonical.conn.execute(
+        "SELECT awa.create_rule('hold', '{}', '{\"tag\": \"x\"}',"
+        " expires_at => clock_timestamp() + '1.5 s'), pg_sleep(1.5)"
+    )
+    operation = await submit(canonical.conn, "cancel", {"kind": "k"}, {}, hold_jobs=True)
+    await control.cancel(canonical.conn, operation["id"])
+    await canonical.conn.execute(GONE)
+    tables = [f"TABLE awa.{name} ORDER BY 1, 2" for name in ("rules", "rule_events", "rule_jobs")]
+    before = [await rows(canonical, table) for table in tables]
+    await convert_to_lanes(canonical.conn, stale_s=STALE_S)
+    assert [await rows(canonical, table) for table in tables] == before
+    lanes = await World.on(canonical.conn)
+    assert await rules.take_ids(lanes) == []
+    await rules.end(lanes, hold)
+    assert await rules.take_ids(lanes) == jobs
 
 
 async def test_conversion_keeps_every_job(canonical: World) -> None:

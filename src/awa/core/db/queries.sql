@@ -7,6 +7,9 @@ DECLARE
     t record;
 BEGIN
     DELETE FROM awa.result_slots;
+    -- These triggers would treat the copies as new rules and operations.
+    ALTER TABLE awa.rules DISABLE TRIGGER USER;
+    ALTER TABLE awa.batch_operations DISABLE TRIGGER begin_hold;
     FOR t IN
         SELECT n.relname AS name,
                string_agg(quote_ident(a.attname), ', ' ORDER BY a.attnum) AS columns,
@@ -23,7 +26,7 @@ BEGIN
           JOIN pg_type y ON y.oid = a.atttypid
          WHERE n.relnamespace = 'awa'::regnamespace AND n.relkind = 'r'
            AND n.relname NOT IN ('ring', 'schema_migrations', 'schema_objects', 'activity_state',
-                                                                       'plan_secret')
+                                 'plan_secret', 'rule_sweep')
          GROUP BY n.oid, n.relname
          -- Tables that others refer to come first, and shards are set before there are jobs.
          ORDER BY EXISTS (SELECT FROM pg_constraint c WHERE c.conrelid = n.oid AND c.contype = 'f'),
@@ -33,6 +36,8 @@ BEGIN
                        'SELECT %3$s FROM awa_canonical.%1$I',
                        t.name, t.columns, t.values);
     END LOOP;
+    ALTER TABLE awa.rules ENABLE TRIGGER USER;
+    ALTER TABLE awa.batch_operations ENABLE TRIGGER begin_hold;
     FOR t IN
         SELECT n.oid::regclass AS new, o.oid::regclass AS old
           FROM pg_class n JOIN pg_class o ON o.relname = n.relname
