@@ -294,6 +294,30 @@ LINES: tuple[Line, ...] = (
         (at_most(500, "ms"),),
     ),
     Line(
+        "lived-counts",
+        "lived",
+        "count by state in awa.jobs after 150,000 jobs with single claims",
+        (at_most(20, of="a plain table"),),
+    ),
+    Line(
+        "lived-available",
+        "lived",
+        "the same database: available jobs in awa.jobs",
+        (at_most(1.5, of="a tenth of the history"),),
+    ),
+    Line(
+        "lived-claim",
+        "lived",
+        "the same database: claim and complete a job",
+        (at_most(1.5, of="a tenth of the history"),),
+    ),
+    Line(
+        "lived-growth",
+        "lived",
+        "the same database: the query, page, preview or prune that grows most",
+        (at_most(12, of="a tenth of the history"),),
+    ),
+    Line(
         "canonical-drain-pgqueuer",
         "canonical",
         "drain on the canonical storage by one worker process",
