@@ -3,6 +3,8 @@
 from datetime import timedelta
 from uuid import uuid4
 
+import pytest
+
 import awa
 from awa.core.engine import runtimes
 from awa.cron import declarations
@@ -13,9 +15,9 @@ from awa.monitoring.diagnosis import examine
 OLD, NEW = "0 1 * * *", "0 2 * * *"
 
 
-async def start(conn, expression, app="shop", kind="clean", args=None):
+async def start(conn, expression, app="shop", kind="clean", args=None, **more):
     """Do what a worker does when it starts, and return its id."""
-    made = make_schedule("cleanup", expression, args or {}, options={"kind": kind})
+    made = make_schedule("cleanup", expression, args or {}, options={"kind": kind}, **more)
     entries = await declarations.declare(conn, app, [made])
     await runtimes.register(conn, worker := uuid4(), ["worker"], {}, app=app, schedules=entries)
     await declarations.joined(conn, entries)
@@ -105,14 +107,50 @@ async def test_two_applications_keep_their_schedules_through_restarts(conn):
     assert await in_force(conn) == {"cleanup": OLD}
 
 
+@pytest.mark.parametrize(
+    "other",
+    [
+        {"args": {"days": 3}},
+        {"expression": NEW},
+        {"timezone": "Asia/Tokyo"},
+        {"missed": "coalesce"},
+    ],
+)
+async def test_application_that_is_down_keeps_its_schedule_and_its_ticks(conn, other):
+    same = {"expression": OLD, "missed": "catch_up"}
+    await runtimes.stop(conn, await start(conn, **same))
+    due = (await cron.get(conn, "cleanup"))["next_fire_at"]
+    await start(conn, app="blog", **same | other)
+    assert list(await in_force(conn)) == ["cleanup", "cleanup@blog"]
+    await cron.fire_due(conn, due + timedelta(days=2))
+    row = await cron.get(conn, "cleanup")
+    assert (row["app"], row["fired_count"]) == ("shop", 3)
+
+
+async def test_two_applications_run_the_same_job_at_their_own_times(conn, caplog):
+    await start(conn, OLD)
+    await start(conn, NEW, "blog")
+    assert await in_force(conn) == {"cleanup": OLD, "cleanup@blog": NEW}
+    assert "listed as cleanup@blog" in caplog.text
+    assert "different ways" not in caplog.text
+
+
+@pytest.mark.parametrize("changed", ["shop", "blog"])
+async def test_shared_schedule_is_split_when_one_application_changes_it(conn, changed):
+    workers = {app: await start(conn, OLD, app) for app in ("shop", "blog")}
+    assert await in_force(conn) == {"cleanup": OLD}
+    await start(conn, NEW, changed)
+    await runtimes.stop(conn, workers[changed])
+    assert await in_force(conn) == {"cleanup": OLD, f"cleanup@{changed}": NEW}
+
+
 async def test_renamed_application_has_one_schedule(conn):
     before = await start(conn, OLD, "default")
-    after = await start(conn, NEW, "shop")
+    await start(conn, OLD, "shop")
     await runtimes.stop(conn, before)
+    assert await in_force(conn) == {"cleanup": OLD}
+    await start(conn, NEW, "shop")
     assert await in_force(conn) == {"cleanup": NEW}
-    await start(conn, NEW, "store", args={"days": 3})
-    await runtimes.stop(conn, after)
-    assert await in_force(conn) == {"cleanup@store": NEW}
 
 
 async def test_lasting_disagreement_is_logged_listed_and_diagnosed(conn, caplog):

@@ -24,8 +24,8 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- Stores a worker's declaration of a schedule, and returns the name that the schedule has in the
--- database: p_name, or p_own_name if another application has a schedule of that name with another
--- job. Null if both are taken.
+-- database: p_name, or p_own_name if another application has a different schedule of that name.
+-- Null if both are taken. Applications share a schedule only while they declare it identically.
 -- index: cron_jobs and cron_declarations primary keys
 -- params: the two names; the columns of cron_declarations; the first tick from now on
 -- The declaration is in force at once, unless a live worker declares the schedule differently.
@@ -47,9 +47,19 @@ BEGIN
                 p_options, p_next)
         ON CONFLICT (name) DO NOTHING;
         SELECT * INTO schedule FROM awa.cron_jobs c WHERE c.name = candidate FOR UPDATE;
-        CONTINUE WHEN schedule.app <> p_app
-            AND (schedule.options -> 'kind', schedule.options -> 'queue', schedule.args::text)
-                IS DISTINCT FROM (p_options -> 'kind', p_options -> 'queue', p_args::text);
+        CONTINUE WHEN EXISTS (
+            SELECT FROM (SELECT schedule.app, schedule.cron_expr, schedule.every_s,
+                                schedule.timezone, schedule.missed, schedule.args, schedule.options
+                         UNION ALL
+                         SELECT d.app, d.cron_expr, d.every_s, d.timezone, d.missed, d.args,
+                                d.options
+                           FROM awa.cron_declarations d
+                           JOIN awa.live_schedules() l USING (name, app, version)
+                          WHERE d.name = candidate) o
+             WHERE o.app <> p_app
+               AND (o.cron_expr, o.every_s, o.timezone, o.missed, o.args::text, o.options)
+                   IS DISTINCT FROM
+                   (p_cron_expr, p_every_s, p_timezone, p_missed, p_args::text, p_options));
         INSERT INTO awa.cron_declarations (name, app, version, cron_expr, every_s, timezone, missed,
                                            args, options)
         VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,

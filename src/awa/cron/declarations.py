@@ -55,7 +55,8 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
                 )
             if name != schedule.name:
                 log.warning(
-                    "another application has a schedule %s, so that of %s is listed as %s",
+                    "another application has a different schedule %s, so that of %s is listed as "
+                    "%s, and both run; if you have renamed the application, pause the old schedule",
                     schedule.name,
                     app,
                     name,

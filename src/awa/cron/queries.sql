@@ -130,20 +130,15 @@ RETURNING c.name
 -- index: seq scan of cron_jobs and runtimes, small tables
 -- params: now (null: the clock)
 -- While no program of the app runs, its schedules stay, so that outages and deployments retire
--- nothing. The exception is a renamed app: another one declares the same name, kind and queue.
+-- nothing.
 WITH live AS MATERIALIZED (
     SELECT DISTINCT l.name FROM awa.live_schedules() l
 ), changed AS (
     SELECT c.name FROM awa.cron_jobs c
      WHERE CASE WHEN c.name IN (SELECT * FROM live) THEN c.retired_at IS NOT NULL
                 WHEN c.retired_at IS NOT NULL THEN false
-                WHEN c.app IN (SELECT r.app FROM awa.runtimes r
-                                WHERE r.state = 'alive' AND r.schedules IS NOT NULL) THEN true
-                ELSE EXISTS (SELECT FROM awa.cron_jobs o JOIN live USING (name)
-                              WHERE o.name = c.name || '@' || o.app
-                                AND o.created_at > c.declared_at
-                                AND o.options -> 'kind' = c.options -> 'kind'
-                                AND o.options -> 'queue' = c.options -> 'queue') END
+                ELSE c.app IN (SELECT r.app FROM awa.runtimes r
+                                WHERE r.state = 'alive' AND r.schedules IS NOT NULL) END
        FOR UPDATE OF c SKIP LOCKED
 )
 UPDATE awa.cron_jobs c
