@@ -9,7 +9,7 @@ import pytest
 import awa
 from awa.cron import service as cron
 from awa.cron.pitfalls import pitfalls
-from awa.cron.schedule import explain, make_schedule
+from awa.cron.schedule import explain, make_schedule, next_ticks
 
 URL = "postgresql://localhost/unused"
 
@@ -32,8 +32,13 @@ def declared(expression, **more):
         ('TZ="Asia/Tokyo"\n@hourly', "0 * * * *", "Asia/Tokyo"),
         ("0 18 * * * America/New_York", "0 18 * * *", "America/New_York"),
         (timedelta(minutes=90), "@every 1h30m", "UTC"),
+        ("@every 1.5h", "@every 1h30m", "UTC"),
+        ("@Every 2 weeks", "@every 14d", "UTC"),
         ("@every 36h", "@every 1d12h", "UTC"),
-        *((same, same, "UTC") for same in ("*/60 */24 * */12 *", "*/7 */5 */2 * *")),
+        *(
+            (same, same, "UTC")
+            for same in ("*/60 */24 * */12 *", "*/12 */8 1,15 * MON", "0 9 1-31/2 * 1")
+        ),
         *((same, same, "UTC") for same in ("*/15 * * * * *", "5-59/30 9-17/4 L * 1-5/2")),
     ],
 )
@@ -56,6 +61,12 @@ def test_usual_forms_are_accepted_without_a_warning(written, stored, zone):
         ("*/120 * * * * *", "timedelta(seconds=120)"),
         ("* * * * * */15", "'*/15 * * * * *'"),
         ("* * * * * */5", "'*/5 * * * * *'"),
+        ("*/7 * * * *", "timedelta(minutes=7)"),
+        ("0 */5 * * *", "timedelta(hours=5)"),
+        ("0 0 */7 * *", "timedelta(days=7)"),
+        ("0 0 * * */2", "timedelta(days=2)"),
+        ("0 9 */2 * MON", "write 1-31/2"),
+        ("0 9 1 * */2", "write 0-6/2"),
         ("0 9 8-14 * MON", "MON#2"),
     ],
 )
@@ -71,7 +82,8 @@ def test_misleading_expression_causes_a_warning_with_the_remedy(expression, reme
     [
         ("@reboot", "when your program starts"),
         ("@dayly", "@daily"),
-        ("@every 1.5h", "1h30m"),
+        ("@every 1M", "1h30m"),
+        ("@every 500ms", "whole number"),
         (timedelta(0), "from 1 second"),
         (timedelta(seconds=1.5), "whole number"),
         (timedelta.max, "3650 days"),
@@ -90,6 +102,12 @@ def test_refused_expression_names_the_remedy(expression, remedy):
     with pytest.raises(awa.ValidationError) as refusal:
         declared(expression)
     assert remedy in str(refusal.value)
+
+
+@pytest.mark.parametrize(("day", "days"), [("*/2", [1, 15, 29]), ("1-31/2", [1, 3, 5, 7, 8])])
+def test_day_and_weekday_must_both_match_only_if_one_starts_with_a_star(day, days):
+    ticks = next_ticks(f"0 9 {day} * MON", "UTC", datetime(2026, 6, 1, tzinfo=UTC), len(days))
+    assert [tick.day for tick in ticks] == days
 
 
 def test_two_different_time_zones_are_refused():

@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from awa.core.errors import ValidationError, invalid_field
+from awa.core.times import DURATION_EXAMPLES, duration
 
 EXPRESSION_MAX_CHARS: Final = 200
 INTERVAL_MAX_DAYS: Final = 3650
@@ -27,7 +28,6 @@ SHORTHANDS: Final = {
 }
 EVERY: Final = "@every "
 _UNITS: Final = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
-_INTERVAL: Final = re.compile("".join(f"(?:([0-9]+){unit[0]})?" for unit in _UNITS))
 _ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) ?", re.I)
 _RANGE: Final = re.compile(r"(\w+)-(\w+)(?:/([0-9]+))?")
 _FIELDS_ARE: Final = "five fields (minute hour day month weekday) or six with seconds first"
@@ -92,7 +92,7 @@ def fields_of(text: str) -> list[tuple[Field, str]]:
 
 def interval_s(text: str) -> int | None:
     """Return the seconds of an interval in the standard form, or None for other expressions."""
-    return _seconds_of(text) if text.startswith(EVERY) else None
+    return int(_seconds_of(text)) if text.startswith(EVERY) else None
 
 
 def interval_text(seconds: int) -> str:
@@ -129,14 +129,14 @@ def _without_zone(text: str) -> tuple[str, str | None]:
     return text, None
 
 
-def _seconds_of(text: str) -> int:
-    found = _INTERVAL.fullmatch(text[len(EVERY) :].lower().replace(" ", ""))
-    if found is None:
+def _seconds_of(text: str) -> float:
+    length = duration(text[len(EVERY) :])
+    if length is None:
         raise _invalid(
             f"can't read the interval in {text!r}",
-            "use whole numbers with d, h, m and s, such as '@every 1h30m', or pass a timedelta",
+            f"write a duration such as {DURATION_EXAMPLES}, or '@monthly' for each month",
         )
-    return sum(int(n) * unit_s for n, unit_s in zip(found.groups(0), _UNITS.values(), strict=True))
+    return length.total_seconds()
 
 
 def _checked_seconds(seconds: float) -> int:

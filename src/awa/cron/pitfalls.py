@@ -8,9 +8,6 @@ from awa.cron.expression import Field, fields_of, interval_s
 
 _STEP: Final = re.compile(r"(\*|\w+)(?:-(\w+))?/([0-9]+)")
 _WEEKS: Final = ("1-7", "8-14", "15-21", "22-28")
-# A step that doesn't divide its field leaves one shorter gap in each round. That hardly matters if
-# it fits more often than this, as */7 does in an hour.
-UNEVEN_MAX_STEPS: Final = 4
 
 
 def pitfalls(expression: str) -> Iterator[str]:
@@ -23,11 +20,29 @@ def pitfalls(expression: str) -> Iterator[str]:
         moved = " ".join([parts[-1], *parts[:-1]])
         yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
         return
+    day, weekday = parts[-3], parts[-1]
+    if not {day, weekday} & {"*", "*/1"}:
+        yield from _about_days(day, weekday)
+        fields = [one for one in fields if one[0].unit not in ("day", "weekday")]
     for field, part in fields:
         for term in part.split(","):
             if (step := _STEP.fullmatch(term)) and (sentence := _about_step(field, step)):
                 yield sentence
-    day, weekday = parts[-3], parts[-1]
+
+
+def _about_days(day: str, weekday: str) -> Iterator[str]:
+    """Yield the pitfalls of restricting both the day and the weekday."""
+    starred = [
+        f"{part.replace('*', whole, 1)} as the {unit}"
+        for unit, part, whole in (("day", day, "1-31"), ("weekday", weekday, "0-6"))
+        if part.startswith("*")
+    ]
+    if starred:
+        yield (
+            "it runs only when both the day and the weekday match, because one starts with *; to "
+            f"run when either matches, write {' and '.join(starred)}; for even gaps, pass a "
+            "timedelta instead"
+        )
     if day in _WEEKS and weekday.isalnum() and not weekday.upper().endswith("L"):
         yield (
             f"it runs on the days {day} and also on every {weekday}; for one day of the month, "
@@ -44,11 +59,10 @@ def _about_step(field: Field, term: re.Match[str]) -> str | None:
     values = range(start, end + 1, step)
     too_large = step >= field.size or (term[2] and start < end and len(values) == 1)
     uneven = (
-        field.unit != "weekday"
+        (field.unit != "weekday" or term[1] == "*")
         and start - field.first < step
         and end == last
         and field.size % step
-        and step * UNEVEN_MAX_STEPS > field.size
     )
     if not (too_large or uneven):
         return None
