@@ -61,9 +61,6 @@ def read_time(value: object, *, dates: bool = False) -> datetime:
         moment = _moment(found)
     except ValueError as error:
         raise InvalidTime(f"{shown} is not a date and time: {error}") from None
-    if found["clock"] is None and (found["zone"] or "").startswith("-"):
-        problem = f"{shown} has no time of day, or no UTC offset"
-        raise InvalidTime(problem, moment.isoformat())
     if moment.tzinfo is not None:
         return moment
     if dates and found["clock"] is None:
