@@ -169,6 +169,12 @@ async def test_sql_functions_are_documented(conn: Any) -> None:
         "default_options",
         "unknown_kinds",
         "deadline_passed",
+        "attempts_under",
+        "match_rules",
+        "rule_filter",
+        "audit_horizon",
+        "guarded_functions",
+        "running_attempts",
     }
     assert called & functions
     assert sorted((called & functions) - documented - internal) == []

@@ -146,7 +146,7 @@ BEGIN
                                 SELECT FROM unnest(j.tags) t WHERE starts_with(t, f.tag_prefix))
                            THEN false
                            WHEN f.text IS NOT NULL AND EXISTS (
-                                SELECT FROM regexp_split_to_table(lower(f.text), '\s+') word
+                                SELECT FROM regexp_split_to_table(lower(f.text), '[[:space:]]+') word
                                  WHERE strpos(lower(array_to_string(
                                            ARRAY[j.kind, j.queue] || j.tags, ' ')), word) = 0)
                            THEN false
