@@ -241,3 +241,12 @@ async def test_api_reads_a_saved_file_without_changing_numbers(api):
         assert job["args"] == JOBS[0]["args"]
     long = await api.post("/api/jobs", json=JOBS[1])
     assert long.json()["args"] == JOBS[1]["args"]
+
+
+def test_unique_options_can_be_in_any_case(save):
+    def options(unique):
+        (job,) = job_files.jobs_of(files.File(save(f'{{"kind": "k", {unique}}}'), "file"), {})
+        return job.options
+
+    clean = options('"unique_opts": {"by_period": 60}')
+    assert options('"UniqueOpts": {"ByPeriod": 60}') == clean != options('"priority": null')

@@ -13,7 +13,7 @@ from awa.core.errors import AwaError, ValidationError
 from awa.core.files import File, with_known_names
 from awa.core.json import with_long_integers
 from awa.core.json_stream import objects_of
-from awa.core.options import JOB_OPTIONS, JobOptions, check_options
+from awa.core.options import JOB_OPTIONS, UNIQUE_OPTIONS, JobOptions, check_options
 from awa.core.prepare import NewJob, prepare
 from awa.toolkit.cli.values import kind_of, wrong
 
@@ -57,6 +57,8 @@ def one_job(document: Mapping[str, Any], defaults: JobOptions) -> NewJob:
         for name, value in document.items()
         if name != "args" and (value is not None or name not in _FIELDS)
     }
+    if isinstance(unique := given.get("unique_opts"), dict):
+        given["unique_opts"] = with_known_names(unique, UNIQUE_OPTIONS)
     options = check_options(cast("JobOptions", {**defaults, **given}))
     if "kind" not in options:
         raise wrong(
