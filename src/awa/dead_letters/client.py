@@ -51,6 +51,9 @@ class DeadLetterMethods(ClientBase):
             limit=limit,
             cursor=cursor,
         )
+        if (queue or kind) and not (rows or cursor):
+            async with self.connection() as conn:
+                await remarks.log_unknown(conn, queue, kind)
         return rows
 
     async def dlq_page(

@@ -39,9 +39,9 @@ from awa.core.task import Tasks
 
 
 async def enqueue(
-    conn: Connection, given: Sequence[Mapping[str, Any]], *, several: bool
-) -> list[Job[Any]]:
-    """Insert the jobs in the caller's transaction; return them in the order given.
+    conn: Connection, given: Sequence[Mapping[str, Any]], *, several: bool, names: remarks.NewNames
+) -> tuple[list[Job[Any]], list[str]]:
+    """Insert jobs in the caller's transaction. Returns them in order, and remarks about names.
 
     Each mapping has `args` and job options. All options are checked before anything is written.
     With `several`, the fields of a ValidationError start with the job's position in the list.
@@ -60,7 +60,8 @@ async def enqueue(
             problems += [FieldProblem(prefix + p.field, p.message) for p in problem.fields]
     if problems:
         raise invalid_fields("list of jobs" if several else "job", problems)
-    return await insert_jobs(conn, drafts, {})
+    warnings = await names.about(conn, given)
+    return await insert_jobs(conn, drafts, {}), warnings
 
 
 # How long, and how often, to retry the change of a locked job.

@@ -1,5 +1,6 @@
 """Remarks about queues, kinds and ids that don't exist, in every interface."""
 
+import json
 from contextlib import nullcontext
 
 import pytest
@@ -101,10 +102,35 @@ async def test_api_suggests_the_queue(api, job):
         assert MEANT in warning, path
 
 
+async def test_api_suggests_names_for_new_jobs(api, job):
+    right = {"kind": "send", "queue": "mail"}
+    assert "warnings" not in (await api.post("/api/jobs", json=right)).json()
+    one = await api.post("/api/jobs", json={"kind": "sned", "queue": "mial"})
+    queue, kind = one.json()["warnings"]
+    assert (one.status_code, MEANT in queue, "'send'" in kind) == (201, True, True)
+    several = await api.post("/api/jobs", json={"jobs": [right, right | {"queue": "Mail"}]})
+    assert MEANT in several.json()["warnings"][0]
+
+
+async def test_names_of_new_jobs_are_looked_up_once(conn, job):
+    names, jobs = remarks.NewNames(), [{"kind": "send", "queue": "mail"}]
+    assert await names.about(conn, jobs) == []
+    await conn.close()
+    assert await names.about(conn, jobs) == []
+
+
+async def test_counts_have_their_remarks_in_a_header(api, job):
+    assert "awa-warnings" not in (await api.get("/api/jobs/counts?queue=mail")).headers
+    found = await api.get("/api/jobs/counts?queue=mailж")
+    assert {count["jobs"] for count in found.json().values()} == {0}
+    assert MEANT in json.loads(found.headers["awa-warnings"])[0]
+
+
 async def test_client_logs_the_suggestion(database_url, job, caplog):
     async with package.AsyncClient(database_url) as client:
         for call in [
             lambda: client.move_queue("mial", filter={"kind": "send"}),
+            lambda: client.list_dlq(queue="mial"),
             lambda: client.drain_queue("mial"),
             lambda: client.purge_dlq(queue="mial"),
             lambda: client.pause_queue("Mail"),

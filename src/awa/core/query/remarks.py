@@ -21,6 +21,7 @@ KNOWN_MAX_ROWS: Final = 5_000
 NAMES_MAX_MS: Final = 2_000
 IDS_MAX_MS: Final = 10_000
 SHOWN_MAX_COUNT: Final = 10
+CHECKED_MAX_COUNT: Final = 20
 NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
 
 Noun: TypeAlias = Literal["queue", "kind"]
@@ -120,7 +121,35 @@ async def about_setting(conn: Connection, queue: str) -> list[str]:
     return [f"This queue is new: {name}.{unknown.hint(name)}" for name in unknown.values]
 
 
-async def about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:
+class NewNames:
+    """Finds misspelt queues and kinds of new jobs. It remembers up to `max_count` good names of
+    each sort, which then cost no query, and checks no others after that.
+    """
+
+    def __init__(self, max_count: int = CHECKED_MAX_COUNT) -> None:
+        self._max_count = max_count
+        self._good: dict[Noun, set[str]] = {"queue": set(), "kind": set()}
+
+    async def about(self, conn: Connection, options: Sequence[Mapping[str, Any]]) -> list[str]:
+        """Return remarks about the valid options of jobs that are about to be inserted."""
+        remarks: list[str] = []
+        for noun, good in self._good.items():
+            new = sorted({one[noun] for one in options if noun in one} - good)
+            if len(good) < self._max_count and (names := new[:CHECKED_MAX_COUNT]):
+                found = await _about_new_jobs(conn, noun, names)
+                good.update(() if found else names)
+                remarks += found
+        return remarks
+
+
+async def log_unknown(conn: Connection, queue: str | None, kind: str | None = None) -> None:
+    """Log a queue or kind that doesn't exist, for a result that has no room for remarks."""
+    if (queue or kind) and await run.value(conn, "query/may_read_names"):
+        log(_name_remarks("queue", await _unknown_names(conn, "queue", [queue] if queue else [])))
+        log(_name_remarks("kind", await _unknown_names(conn, "kind", [kind] if kind else [])))
+
+
+async def _about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:
     """Return remarks about the queues or kinds of new jobs. Each name is new once, so only those
     that resemble an existing one are mentioned.
     """

@@ -1,5 +1,6 @@
 """The HTTP API of jobs."""
 
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Annotated, Any
@@ -55,6 +56,9 @@ from awa.toolkit.http.tokens import Role
 router = APIRouter(
     prefix="/api/jobs", route_class=GuardedRoute, tags=["jobs"], responses=AUTHORIZED
 )
+
+# Proxies limit the size of headers.
+HEADER_MAX_WARNINGS = 3
 
 _NO_REASON = ReasonBody()
 _EDITABLE = ("id", "state", "queue", "priority", "run_at", "attempt", "max_attempts", "tags")
@@ -126,13 +130,25 @@ async def list_jobs(
 )
 @needs(Right.READ)
 async def count_jobs(request: Request) -> Response:
-    """Count the matching jobs by state. A `state` in the filter is ignored."""
+    """Count the matching jobs by state. A `state` in the filter is ignored.
+
+    If nothing matches, the header `Awa-Warnings` may have a JSON list of remarks about names that
+    don't exist.
+    """
     async with reading_all(request, search=True) as target:
         wanted = from_query(request, max((await each(target, clock)).values()))
         counts = await fleet.counts_by_state(target, wanted)
+        warnings = (
+            []
+            if any(one.jobs for one in counts.values())
+            else await remarks.about(target, wanted, without=unreachable(request))
+        )
     if unreachable(request):
         counts = {state: Count(one.jobs, "at_least") for state, one in counts.items()}
-    return with_etag(request, counts)
+    response = with_etag(request, counts)
+    if warnings:  # not in the body, where programs expect only states
+        response.headers["Awa-Warnings"] = json.dumps(warnings[:HEADER_MAX_WARNINGS])
+    return response
 
 
 @router.post(
@@ -155,10 +171,13 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
         for one in body.jobs or [body]
     ]
     async with changing(request) as conn:
-        inserted = await jobs_change.enqueue(conn, given, several=body.jobs is not None)
+        inserted, warnings = await jobs_change.enqueue(
+            conn, given, several=body.jobs is not None, names=served(request).new_names
+        )
     rows = await _mask(request).rows({**_row(job), "insertion": job.insertion} for job in inserted)
     status = 201 if any(job.insertion == "inserted" for job in inserted) else 200
-    return _json_response(rows[0] if body.jobs is None else {"items": rows}, status)
+    result = rows[0] if body.jobs is None else {"items": rows}
+    return _json_response(remarks.added(result, warnings), status)
 
 
 @router.get("/{id}", summary="Get", response_model=JobDetail, responses=problems(404))

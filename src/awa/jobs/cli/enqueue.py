@@ -33,8 +33,6 @@ from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import checked_object, json_object, wrong
 
-NAMES_CHECKED_MAX_COUNT: Final = 20
-
 
 def _with_job_options(command: Callable[..., None]) -> Callable[..., None]:
     """Give a command an option for each job option instead of `**options`."""
@@ -187,7 +185,7 @@ async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
     session.if_interrupted = _INTERRUPTED
     queue = job.options["queue"]
     async with session.client.connection() as conn:
-        warnings = await _Typos().of(conn, [job])
+        warnings = await remarks.NewNames().about(conn, [job.options])
         session.if_interrupted = _IN_DOUBT
         try:
             done = await enqueue_one(conn, job)
@@ -219,11 +217,11 @@ async def _enqueue_all(
     session.if_interrupted = _INTERRUPTED
     began = time.monotonic() - read_s
     states: Counter[str] = Counter()
-    typos, warnings = _Typos(), list(empty)
+    typos, warnings = remarks.NewNames(), list(empty)
     with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
         async with session.client.connection() as conn, conn.transaction():
             for chunk in chunks(chain.from_iterable(repeat(jobs, times))):
-                warnings += await typos.of(conn, chunk)
+                warnings += await typos.about(conn, [job.options for job in chunk])
                 done = await _insert(conn, chunk, states.total())
                 states.update(job.state or job.insertion for job in done)
                 bar.at(states.total())
@@ -247,19 +245,3 @@ async def _insert(conn: Connection, chunk: list[NewJob], before: int) -> list[In
         return await enqueue_many(conn, chunk)
     except UniqueConflict as conflict:
         raise of_the_input(conflict, before) from None
-
-
-class _Typos:
-    """Finds misspelt names among the first queues and kinds of the jobs."""
-
-    def __init__(self) -> None:
-        self._seen: dict[remarks.Noun, set[str]] = {"queue": set(), "kind": set()}
-
-    async def of(self, conn: Connection, jobs: list[NewJob]) -> list[str]:
-        found: list[str] = []
-        for noun, seen in self._seen.items():
-            new = sorted({job.options[noun] for job in jobs} - seen)
-            if names := new[: NAMES_CHECKED_MAX_COUNT - len(seen)]:
-                seen.update(names)
-                found += await remarks.about_new_jobs(conn, noun, names)
-        return found

@@ -22,6 +22,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.json import to_json
 from awa.core.masking import Mask, masking
+from awa.core.query.remarks import KNOWN_MAX_ROWS, NewNames
 from awa.core.settings import Settings
 from awa.core.waiting import wait
 from awa.toolkit.http.access import Access, Caller
@@ -65,6 +66,7 @@ class ServerContext:
     recent: Recent = field(default_factory=Recent)
     throttle: Throttle = field(default_factory=Throttle)
     shares: Shares = field(default_factory=Shares)
+    new_names: NewNames = field(default_factory=lambda: NewNames(KNOWN_MAX_ROWS))
     temporary_sessions: dict[bytes, Caller] = field(default_factory=dict)
     members: "dict[str, ServerContext]" = field(default_factory=dict)
     name: str | None = None
