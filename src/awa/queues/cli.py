@@ -61,7 +61,8 @@ def stats(
     check_queue(queue)
 
     async def work(session: Session[QueueMethods]) -> None:
-        found = await session.client.queue_stats(queue)
+        async with session.client.connection() as conn:
+            found = await service.stats(conn, queue)
         if not found:
             raise await _unknown(session, queue)
         session.out.record(found[0])
@@ -142,7 +143,8 @@ def limit(
 
     async def work(session: Session[QueueMethods]) -> None:
         if not changes:
-            found = await session.client.queue_stats(queue)
+            async with session.client.connection() as conn:
+                found = await service.stats(conn, queue)
             if not found:
                 raise await _unknown(session, queue)
             (row,) = found

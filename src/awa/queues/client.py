@@ -80,4 +80,7 @@ class QueueMethods(ClientBase):
         job in seconds.
         """
         async with self.connection() as conn:
-            return await service.stats(conn, queue)
+            rows = await service.stats(conn, queue)
+            if not rows:
+                await remarks.log_unknown(conn, queue)
+        return rows

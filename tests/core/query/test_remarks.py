@@ -77,11 +77,12 @@ def test_command_suggests_the_queue(awa, command):
     assert MEANT in warning
 
 
-def test_missing_queue_is_an_error_with_a_suggestion(awa):
+def test_missing_queue_is_an_error_with_a_suggestion(awa, caplog):
     awa("enqueue", "--kind", "send", "--queue", "mail")
     for command in ("stats", "resume", "drain", "limit"):
         ran = awa("queue", command, "mial")
         assert (ran.code, "did you mean 'mail'?" in ran.err) == (3, True)
+        assert MEANT not in caplog.text
 
 
 async def test_api_suggests_the_queue(api, job):
@@ -130,6 +131,7 @@ async def test_client_logs_the_suggestion(database_url, job, caplog):
     async with package.AsyncClient(database_url) as client:
         for call in [
             lambda: client.move_queue("mial", filter={"kind": "send"}),
+            lambda: client.queue_stats("mial"),
             lambda: client.list_dlq(queue="mial"),
             lambda: client.drain_queue("mial"),
             lambda: client.purge_dlq(queue="mial"),
