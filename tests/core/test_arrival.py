@@ -3,7 +3,7 @@
 import enum
 import random
 import warnings
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
@@ -160,7 +160,6 @@ def test_enqueueing_warns_exactly_if_the_value_changes(way):
         (float, 1, 1.0),
         (list[int], (1,), [1]),
         (Line, {"count": 1}, Line(1)),
-        (dict[str, int], OrderedDict(a=1), {"a": 1}),
     ],
 )
 def test_conversion_to_the_annotated_type_does_not_warn(hint, value, arrives):
@@ -221,11 +220,6 @@ def test_dict_does_not_warn_if_its_handler_restores_the_types():
     assert prepare({"since": BERLIN.astimezone(UTC)}, {"kind": "greet"}, client.tasks)
     with pytest.warns(ArgumentWarning, match="since"):
         prepare({"since": BERLIN}, {"kind": "greet"}, client.tasks)
-
-
-def test_default_that_would_change_is_left_to_the_function():
-    task = awa.AsyncClient().task(lambda sizes=(1, 2): None, kind="any")
-    assert task.draft().args == {}
 
 
 async def test_every_way_to_enqueue_warns_at_its_caller_and_stores_the_job(database_url):

@@ -7,7 +7,7 @@ what a worker will read. Warnings name types and parameters, but no values, whic
 from __future__ import annotations
 
 import dataclasses
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -164,6 +164,7 @@ def named_changes(
 def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
     if is_plain([given]) and given == read and is_plain([read]):
         return
+    yield from _lost_setting(given, read, place)
     if len(given) != len(read):
         yield Change(place, "without some of its items", _ANNOTATE)
         return
@@ -183,6 +184,12 @@ def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
             yield from changes(one, other, inside)
 
 
+def _lost_setting(given: object, read: object, place: str) -> Iterator[Change]:
+    name = "maxlen" if isinstance(given, deque) else "default_factory"
+    if isinstance(given, deque | defaultdict) and getattr(given, name) != getattr(read, name, None):
+        yield Change(place, f"without its {name}", "pass the items, and build it in the task")
+
+
 def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
     """Yield what is lost when a value is converted to its annotated type.
 
@@ -190,11 +197,14 @@ def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
     """
     if given is converted:
         return
+    yield from _lost_class(given, converted, place)
     if isinstance(converted, Iterator):
         if not isinstance(given, Iterator):
             yield Change(place, "as an iterator that can be read once", "annotate it as a list")
     elif isinstance(given, Mapping):
         yield from _losses_of_mapping(given, converted, place)
+    elif isinstance(given, set | frozenset) and isinstance(converted, set | frozenset):
+        yield from _losses_of_members(given, converted, f"{place}[…]")
     elif isinstance(given, list | tuple | deque) and hasattr(converted, "__len__"):
         if len(converted) < len(given):
             yield Change(place, "without its duplicates", "pass a set, or annotate it as a list")
@@ -205,9 +215,22 @@ def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
         yield _other_type(given, converted, place)
 
 
+def _lost_class(given: object, converted: object, place: str) -> Iterator[Change]:
+    """Such as a Counter for `dict`, or an enum for `str`. `True` for `int` is a conversion."""
+    if type(given) is type(converted):
+        yield from _lost_setting(given, converted, place)
+    elif isinstance(given, type(converted)) and not isinstance(given, bool):
+        yield _other_type(given, converted, place)
+
+
+def _losses_of_members(given: Iterable[Any], converted: Iterable[Any], at: str) -> Iterator[Change]:
+    if not PLAIN.issuperset(map(type, given)):
+        same = {item: item for item in converted}
+        for item in given:
+            yield from losses(item, same.get(item, item), at)
+
+
 def _has_lost_detail(given: object, converted: object) -> bool:
-    if isinstance(given, datetime):
-        return not isinstance(converted, datetime)
     return isinstance(given, int | Decimal) and type(converted) is float and given != converted
 
 
@@ -223,6 +246,7 @@ def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> 
         converted = {name: getattr(converted, name, None) for name in names}
     elif isinstance(converted, Mapping):
         is_complete = len(given) <= len(converted)
+        yield from _losses_of_members(given, converted, f"{place}[key]")
     else:
         return
     if not is_complete:

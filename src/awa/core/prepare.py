@@ -45,11 +45,12 @@ class Draft(Generic[A]):
 class Call(Draft[dict[str, Any]]):
     """A checked call of a function task. Its task's defaults apply wherever it is inserted."""
 
-    __slots__ = ("json", "shape", "task")
+    __slots__ = ("json", "keyed", "shape", "task")
 
     task: Task[Any]
     json: bytes
     shape: Shape | None
+    keyed: tuple[bytes, Shape] | None  # see `Signature.keyed_form`
 
     def __init__(
         self,
@@ -57,7 +58,9 @@ class Call(Draft[dict[str, Any]]):
         args: dict[str, Any],
         text: bytes,
         options: JobOptions,
+        *,
         shape: Shape | None,
+        keyed: tuple[bytes, Shape] | None,
     ) -> None:
         assign = object.__setattr__
         assign(self, "task", task)
@@ -65,6 +68,7 @@ class Call(Draft[dict[str, Any]]):
         assign(self, "json", text)
         assign(self, "options", options)
         assign(self, "shape", shape)
+        assign(self, "keyed", keyed)
 
 
 class Draftable:
@@ -99,12 +103,16 @@ def prepare(args: object, options: Options, tasks: Tasks | None = None) -> NewJo
             return prepare(args.args, options, tasks)
     task: Task[Any] | None
     if isinstance(args, Call):
-        options = _with_shape(options, args)
-        kind, task, text, args = args.task.kind, args.task, args.json, args.args
+        text, shape = args.json, args.shape
+        if args.keyed is not None and _compares_args(args.task.defaults | options):
+            text, shape = args.keyed[0], (shape or {}) | args.keyed[1]
+        options = _with_shape(options, shape)
+        kind, task, args = args.task.kind, args.task, args.args
     else:
         kind = options.get("kind") or _kind_for(type(args), tasks)
         task = task_of(kind, tasks)
         if task is not None and task.signature is not None and isinstance(args, Mapping):
+            options = _with_shape(options, task.signature.shape(args))
             args, text = task.signature.encode(args)
         else:
             text = encode(args)
@@ -160,7 +168,7 @@ def prepare_alike(
             ):
                 return None
             kind, task = first.task.kind, first.task
-            options = _with_shape(options | check_options(first.options), first)
+            options = _with_shape(options | check_options(first.options), first.shape)
         else:
             kind = options.get("kind") or _kind_for(args_type, tasks)
             task = task_of(kind, tasks)
@@ -179,10 +187,15 @@ def prepare_alike(
     return complete, texts
 
 
-def _with_shape(options: Options, call: Call) -> Options:
-    if call.shape is None:
+def _compares_args(options: Options) -> bool:
+    unique = options.get("unique_opts")
+    return unique is not None and bool(unique.get("by_args", "key" not in unique))
+
+
+def _with_shape(options: Options, shape: Shape | None) -> Options:
+    if shape is None:
         return options
-    return options | {"metadata": options.get("metadata", {}) | {SHAPE_KEY: call.shape}}
+    return options | {"metadata": options.get("metadata", {}) | {SHAPE_KEY: shape}}
 
 
 def _handler_type(task: Task[Any] | None) -> type[Any] | None:

@@ -1,24 +1,23 @@
 """Convert the calls of a function to the arguments of jobs, and back.
 
-Arguments are stored by name, including defaults, so equal calls have equal unique keys. If a
-wrapper of the function can tell such calls apart, the job's metadata holds the shape of the call.
+Arguments are stored by name, including defaults, so equal calls have equal unique keys. The stored
+form of a call must be the same in all releases, or duplicates would get in during an upgrade. What
+else a worker needs to repeat the call, its shape, is in the job's metadata.
 """
 
 from __future__ import annotations
 
 import inspect
-import json
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sized
 from contextlib import suppress
 from functools import cached_property
 from inspect import Parameter
+from itertools import takewhile
 from types import FrameType, SimpleNamespace, UnionType
 from typing import (
-    Annotated,
     Any,
     Final,
-    NewType,
     NotRequired,
     TypeAlias,
     Union,
@@ -30,29 +29,27 @@ from typing import (
 import pydantic
 from pydantic.fields import FieldInfo
 from pydantic_core import from_json, to_json
-from typing_extensions import TypedDict
 
 from awa.core import arrival
-from awa.core.arrival import are_equal, is_plain
+from awa.core.arrival import are_equal
+from awa.core.call_json import Codec, Unannotated, field_type
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job
-from awa.core.json import refuse_not_finite
-from awa.core.pydantic_errors import field_problems, unknown_field
+from awa.core.pydantic_errors import unknown_field
 from awa.core.stable_types import Check, check_of
-from awa.core.wrappers import POSITIONAL, VARIADIC, layers, wrapping
+from awa.core.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 
 SHAPE_KEY: Final = "_awa_call"
 # How many arguments were `positional`, and which `keywords` were passed although they are optional.
+# Which `defaults` were left out and are stored in another form. The `exact` arguments, as JSON.
 Shape: TypeAlias = dict[str, Any]
 
 _METHOD_HINT: Final = (
     "make it a function without `self`, or register the method of an object: "
     "client.task(mailer.send)"
 )
-_CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
-_SETS: Final = frozenset({set, frozenset})
-_HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
+_EXACT_MAX_BYTES: Final = 8192  # leaves room for the application's metadata
 
 
 class Signature:
@@ -66,6 +63,7 @@ class Signature:
         self._by_name = all(one.kind in _NAMED for one in self._all.parameters.values())
         self._globals = getattr(layers(function)[-1], "__globals__", {})
         self._locals = _locals_of_caller(self._globals)
+        self._codec = Codec(self.name, self._locals)
         first = next(iter(self._all.parameters.values()), None)
         self._has_self = first is not None and first.name == "self" and _is_untyped(first)
 
@@ -117,13 +115,43 @@ class Signature:
         except TypeError as problem:
             raise invalid_field("args", f"invalid call of {self.name}: {problem}") from None
 
-    def shape(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Shape | None:
+    def shape(
+        self, given: Mapping[str, Any], call: tuple[Sized, Mapping[str, Any]] | None = None
+    ) -> Shape | None:
         """Return what a worker needs besides the arguments to repeat a call, or None."""
-        if not self._wrapping.sees_shape:
+        shape = None
+        if call is not None and self._wrapping.sees_shape:
+            args, kwargs = call
+            keywords = sorted(kwargs.keys() & self._defaults.keys())
+            shape = {"positional": min(len(args), len(self._positional)), "keywords": keywords}
+            shape = None if shape == self._usual_shape else shape
+        if self._altered and (left_out := sorted(self._altered.keys() - given.keys())):
+            return {**(shape or {}), "defaults": left_out}
+        return shape
+
+    def keyed_form(self, given: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
+        """Return how a unique call is stored, and an addition to its shape. None if as `text`.
+
+        In unique keys, text for `bytes` inside a collection counts as Base64 if it is valid.
+        """
+        if not self._with_bytes:
             return None
-        keywords = sorted(kwargs.keys() & self._defaults.keys())
-        shape = {"positional": min(len(args), len(self._positional)), "keywords": keywords}
-        return None if shape == self._usual_shape else shape
+        named = {**self._defaults, **given}
+        for name in self._with_bytes & given.keys():
+            if isinstance(given[name], str) and self._hints[name] in (bytes, bytes | None):
+                named[name] = given[name].encode()
+        try:
+            keyed = self._codec.round_trip(self._adapter, self._adapter, self._checks, named)[1]
+        except ValidationError:  # it isn't Base64
+            return None
+        if keyed == text:
+            return None
+        stored, other = from_json(text), from_json(keyed)
+        exact = {name: stored[name] for name in self._with_bytes & stored.keys()}
+        exact = {name: value for name, value in exact.items() if value != other.get(name)}
+        if not exact or len(addition := to_json(exact)) > _EXACT_MAX_BYTES:
+            return None
+        return keyed, {"exact": addition.decode()}
 
     def encode(
         self, given: Mapping[str, Any], *, is_call: bool = False
@@ -138,7 +166,9 @@ class Signature:
             unknown = [unknown_field(name, known) for name in given if name not in known]
             raise invalid_fields(f"arguments of {self.name}", unknown)
         reader = self._call_adapter if is_call else self._adapter
-        read, text, changes = self._round_trip(reader, self._adapter, {**self._defaults, **given})
+        read, text, changes = self._codec.round_trip(
+            reader, self._adapter, self._checks, given, self._defaults
+        )
         if changes:
             arrival.report(self.name, changes)
         return read, text
@@ -150,8 +180,12 @@ class Signature:
     def call(self, job: Job[Any]) -> Any:
         """Call the function with the arguments of a job."""
         named = job.args | dict.fromkeys(self._jobs, job) if self._jobs else job.args
+        shape = None
+        if self._wrapping.sees_shape or self._altered or self._with_bytes:
+            shape = job.metadata.get(SHAPE_KEY)
+            named = named | self._originals(named, shape) if isinstance(shape, dict) else named
         if self._wrapping.sees_shape:
-            return self._call_as_enqueued(named, job.metadata.get(SHAPE_KEY))
+            return self._call_as_enqueued(named, shape)
         if self._by_name:
             return self.function(**named)
         bound = self._all.bind_partial()
@@ -159,8 +193,19 @@ class Signature:
         bound.apply_defaults()
         return self.function(*bound.args, **bound.kwargs)
 
+    def _originals(self, named: Mapping[str, Any], shape: Shape) -> dict[str, Any]:
+        """Return the arguments that are stored in another form for the sake of unique keys."""
+        found = {}
+        if isinstance(exact := shape.get("exact"), str):
+            found = self._exact_adapter.validator.validate_json(exact)
+        if isinstance(left_out := shape.get("defaults"), list):
+            for name, read in self._altered.items():
+                if name in left_out and are_equal(named[name], read):  # else the default is new
+                    found[name] = self._stored.parameters[name].default
+        return found
+
     def _call_as_enqueued(self, named: Mapping[str, Any], shape: object) -> Any:
-        """Pass by position and by keyword what the caller has, and leave out the defaults."""
+        """Pass arguments as the caller has, except those that a wrapper looks for elsewhere."""
         match shape:  # any program can write metadata
             case {"positional": int(count), "keywords": list(keywords)}:
                 pass
@@ -170,6 +215,7 @@ class Signature:
             name: value
             for name, value in named.items()
             if name in keywords
+            or name in self._expected
             or name in self._positional[:count]
             or not (name in self._defaults and are_equal(value, self._defaults[name]))
         }
@@ -177,7 +223,7 @@ class Signature:
         rest = {one.kind: passed.pop(one.name, ()) for one in parameters if one.kind in VARIADIC}
         surplus = rest.get(Parameter.VAR_POSITIONAL, ())
         leading = [one for one in parameters if one.kind in POSITIONAL]
-        by_position = {*self._positional[:count], *self._wrapping.positional}
+        by_position = {*self._may_be_positional[:count], *self._wrapping.positional}
         while leading and not surplus:
             last = leading[-1]
             if last.name in passed and (last.name in by_position or last.kind not in _NAMED):
@@ -190,47 +236,6 @@ class Signature:
         ]
         return self.function(*args, *surplus, **passed, **dict(rest.get(Parameter.VAR_KEYWORD, ())))
 
-    def _round_trip(
-        self,
-        reader: pydantic.TypeAdapter[Any],
-        adapter: pydantic.TypeAdapter[Any],
-        given: dict[str, Any],
-    ) -> tuple[dict[str, Any], bytes, list[arrival.Change]]:
-        """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
-        try:
-            values = reader.validator.validate_python(given)
-            text = adapter.serializer.to_json(
-                values, by_alias=True, round_trip=True, warnings=False
-            )
-            if b"null" in text:
-                refuse_not_finite(values)
-            read = adapter.validator.validate_json(text)
-        except pydantic.ValidationError as problem:
-            problems = field_problems(problem.errors(include_url=False), show_values=False)
-            raise invalid_fields(f"arguments of {self.name}", problems) from None
-        except (TypeError, ValueError) as problem:
-            raise invalid_field("args", f"can't be stored for {self.name}: {problem}") from problem
-        if _HIDDEN_SECRET in text and read != values and "Secret" in repr(values):
-            raise invalid_field(
-                "args",
-                f"{self.name} would receive asterisks instead of a pydantic secret",
-                hint="pass the name of the secret, and look it up in the task",
-            )
-        if are_equal(given, read) and (
-            is_plain(given.values()) or all(self._checks[k]([v]) for k, v in given.items())
-        ):
-            return read, text, []
-        if not are_equal(values, read):
-            for loss, hint in arrival.confusions(values, read):
-                raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
-        if not _SETS.isdisjoint(map(type, values.values())):
-            text = _with_sorted_sets(values, text)
-        changes = list(arrival.named_changes(values, read))
-        for name, value in given.items():
-            if value is not values[name]:
-                changes += arrival.losses(value, values[name], name)
-        return read, text, changes
-
     @cached_property
     def _hints(self) -> dict[str, Any]:
         """The types of the parameters, without those that only a wrapper can fill in."""
@@ -241,12 +246,12 @@ class Signature:
                 continue
             with suppress(ValidationError):
                 if not _is_job(hint := self._hint_of(one)):
-                    self._adapter_for({name: hint})
+                    self._codec.adapter({name: hint})
                 hints[name] = hint
         return hints
 
     def _hint_of(self, parameter: Parameter) -> Any:
-        written = _Unannotated if parameter.annotation is parameter.empty else parameter.annotation
+        written = Unannotated if parameter.annotation is parameter.empty else parameter.annotation
         try:
             holder = SimpleNamespace(__annotations__={"it": written})
             return get_type_hints(holder, self._globals, self._locals, include_extras=True)["it"]
@@ -277,6 +282,18 @@ class Signature:
         return [name for name, one in self._stored.parameters.items() if one.kind in POSITIONAL]
 
     @cached_property
+    def _may_be_positional(self) -> list[str]:
+        """The parameters before the first one that a wrapper looks for among the keywords."""
+        wanted = self._wrapping.by_keyword - self._wrapping.positional if self._by_name else ()
+        return list(takewhile(lambda name: name not in wanted, self._positional))
+
+    @cached_property
+    def _expected(self) -> set[str]:
+        """The parameters whose defaults are passed, because a wrapper reads them."""
+        indexed = () if self._by_name else self._wrapping.positional
+        return self._wrapping.by_keyword.union(indexed) - self._wrapping.withheld
+
+    @cached_property
     def _usual_shape(self) -> Shape:
         """The shape of a job without one: keywords, unless a wrapper expects a position."""
         expected = self._wrapping.positional
@@ -286,46 +303,57 @@ class Signature:
     @cached_property
     def _fields(self) -> dict[str, Any]:
         return {
-            name: _field(one, self._hints[name], name in self._wrapping.supplied)
+            name: field_type(one, self._hints[name], name in self._wrapping.supplied)
             for name, one in self._stored.parameters.items()
         }
 
     @cached_property
     def _adapter(self) -> pydantic.TypeAdapter[Any]:
-        return self._adapter_for(self._fields)
+        return self._codec.adapter(self._fields)
 
     @cached_property
     def _call_adapter(self) -> pydantic.TypeAdapter[Any]:
-        return self._adapter_for(self._fields, pydantic.ConfigDict())
+        return self._codec.adapter(self._fields, pydantic.ConfigDict())
+
+    @cached_property
+    def _exact_adapter(self) -> pydantic.TypeAdapter[Any]:
+        return self._codec.adapter(
+            {name: NotRequired[self._fields[name]] for name in self._with_bytes}
+        )
+
+    @cached_property
+    def _with_bytes(self) -> set[str]:
+        """The parameters that have `bytes` anywhere in their type."""
+        if "'bytes'" not in repr(self._adapter.core_schema):
+            return set()
+        adapters = {name: self._codec.adapter({name: hint}) for name, hint in self._fields.items()}
+        return {name for name, one in adapters.items() if "'bytes'" in repr(one.core_schema)}
 
     @cached_property
     def _defaults(self) -> dict[str, Any]:
-        """The defaults that arrive unchanged. Python fills in the others, such as sentinels."""
+        """The defaults that can be stored. Python fills in the others, such as sentinels."""
         defaults = {}
-        for name, one in self._stored.parameters.items():
-            if one.default is not one.empty:
+        for name, one in signature_of(self.function).parameters.items():  # not a wrapper's own
+            if one.default is not one.empty and name in self._fields:
                 with suppress(ValidationError):
-                    adapter = self._adapter_for({name: self._fields[name]})
-                    if not self._round_trip(adapter, adapter, {name: one.default})[2]:
-                        defaults[name] = one.default
+                    self._read_back(name, one.default)
+                    defaults[name] = one.default
         return defaults
 
-    def _adapter_for(
-        self, types: dict[str, Any], config: pydantic.ConfigDict = _CONFIG
-    ) -> pydantic.TypeAdapter[Any]:
-        # Without NewType, pydantic accepts no configuration for writing a TypedDict.
-        arguments = NewType("arguments", TypedDict("fields", types))  # type: ignore[misc]
-        try:
-            adapter = pydantic.TypeAdapter(arguments, config=config)
-            adapter.rebuild(_types_namespace=self._locals)
-        except (pydantic.PydanticUserError, NameError) as problem:
-            reason = str(problem).partition(". ")[0].partition("\n")[0]
-            raise invalid_field(
-                "args",
-                f"a parameter of {self.name} can't be stored as JSON: {reason}",
-                hint="pass an id instead of an object, or use a dataclass or a pydantic model",
-            ) from problem
-        return adapter
+    @cached_property
+    def _altered(self) -> dict[str, Any]:
+        """What a worker reads for the stored defaults that aren't those of a direct call."""
+        altered = {}
+        for name, default in self._defaults.items():
+            read, _, changes = self._read_back(name, default)
+            direct = self._stored.parameters[name].default
+            if changes or (direct is not default and direct is not Parameter.empty):
+                altered[name] = read[name]
+        return altered
+
+    def _read_back(self, name: str, value: Any) -> tuple[dict[str, Any], bytes, list[Any]]:
+        adapter = self._codec.adapter({name: self._fields[name]})
+        return self._codec.round_trip(adapter, adapter, self._checks, {name: value})
 
 
 def refuse_method(function: Any) -> None:
@@ -349,26 +377,6 @@ def _is_untyped(parameter: Parameter) -> bool:
     return parameter.annotation in (parameter.empty, Any, "Any", object, "object")
 
 
-def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
-    """Sort arguments that are sets. Their order differs between processes, unique keys must not."""
-    stored = from_json(text)
-    for name, items in stored.items():
-        if type(values.get(name)) in _SETS and isinstance(items, list):
-            items.sort(key=to_json)
-    return to_json(stored)
-
-
-def _field(parameter: Parameter, hint: Any, is_supplied: bool) -> Any:
-    if get_origin(hint) in (Union, UnionType):
-        # The cache of `typing` takes `A | B` for `B | A`, but pydantic reads them differently.
-        hint = Annotated[hint, repr(hint)]
-    if parameter.kind is Parameter.VAR_POSITIONAL:
-        return NotRequired[tuple[hint, ...]]
-    if parameter.kind is Parameter.VAR_KEYWORD:
-        return NotRequired[dict[str, hint]]
-    return hint if parameter.default is parameter.empty and not is_supplied else NotRequired[hint]
-
-
 def _is_job(hint: Any) -> bool:
     origin = get_origin(hint) or hint
     return any(map(_is_job, get_args(hint))) if origin in (Union, UnionType) else origin is Job
@@ -380,15 +388,3 @@ def _locals_of_caller(module: dict[str, Any]) -> dict[str, Any]:
     while frame is not None and frame.f_globals is not module:
         frame = frame.f_back
     return {} if frame is None or frame.f_locals is module else dict(frame.f_locals)
-
-
-def _plain_json(value: object) -> object:
-    """Reject values such as dates, which the function would receive as strings."""
-    try:
-        json.dumps(value)
-    except TypeError as problem:
-        raise ValueError(f"{problem}; annotate the parameter with its type") from None
-    return value
-
-
-_Unannotated = Annotated[Any, pydantic.AfterValidator(_plain_json)]

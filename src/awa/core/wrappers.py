@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 import inspect
 import sys
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -65,6 +66,10 @@ class Wrapping:
     """The parameters that a wrapper expects by position."""
     supplied: set[str] = field(default_factory=set)
     """The parameters that a wrapper may fill in."""
+    by_keyword: set[str] = field(default_factory=set)
+    """The parameters that a wrapper looks for among the keywords."""
+    withheld: set[str] = field(default_factory=set)
+    """The parameters whose default would get in the way of the value that a wrapper fills in."""
 
 
 def wrapping(function: Callable[..., Any]) -> Wrapping:
@@ -107,6 +112,7 @@ def _add_wrapper(found: Wrapping, layer: Any) -> None:
     use = _use_of_arguments(wrapper.__code__)
     found.sees_shape |= tuple(kinds) != VARIADIC or not use.only_passes_on
     found.supplied |= inner.parameters.keys() if use.adds_unnamed else use.keywords
+    _add_keywords(found, own, use)
     named = _positional(own)
     leading = [count for callee, count in use.leading if _is_wrapped(layer, callee)]
     with suppress(ValueError):  # a default would precede a required parameter
@@ -116,6 +122,15 @@ def _add_wrapper(found: Wrapping, layer: Any) -> None:
         found.positional.update(outside)
     elif use.indexed or named != outside[: len(named)]:
         found.positional.update(outside[: len(named) + use.indexed])
+
+
+def _add_keywords(found: Wrapping, own: Signature, use: _Use) -> None:
+    names = found.signature.parameters.keys()
+    read = use.read | {name for name, one in own.parameters.items() if one.kind is one.KEYWORD_ONLY}
+    found.by_keyword |= names if use.reads_unnamed else names & (read | use.keywords)
+    found.withheld |= use.keywords - (use.required - use.tested)
+    if use.adds_unnamed:
+        found.withheld |= names - (read - use.tested)
 
 
 def _positional(signature: Signature) -> list[str]:
@@ -172,6 +187,11 @@ class _Use:
     indexed: int = 0  # how many of `args` it reads by position
     keywords: set[str] = field(default_factory=set)  # those that it adds
     adds_unnamed: bool = False
+    appends: bool = False  # as in `callee(*args, session)`
+    read: set[str] = field(default_factory=set)  # the keywords that it looks up
+    required: set[str] = field(default_factory=set)  # of these, with `kwargs[…]`
+    tested: set[str] = field(default_factory=set)  # with `in` or `setdefault`
+    reads_unnamed: bool = False
     # For each `callee(a, b, *args)`, the callee and the number of arguments before `*args`.
     leading: list[tuple[str, int]] = field(default_factory=list)
 
@@ -190,7 +210,29 @@ class _Use:
         if f"*{args}" in written:
             count = written.index(f"*{args}")
             self.leading.append((ast.unparse(call.func), count))
-            self.adds_unnamed |= count + 1 < len(call.args)
+            self.appends |= count + 1 < len(call.args)
+
+    def add_lookup(self, node: ast.AST, kwargs: str | None) -> bool:
+        """Note the keyword that a node reads or writes, and return whether there is one."""
+        match node:
+            case ast.Subscript(ast.Name(name), key, context) if name == kwargs:
+                groups = [] if isinstance(context, ast.Store) else [self.read, self.required]
+            case ast.Compare(key, [ast.In() | ast.NotIn()], [ast.Name(name)]) if name == kwargs:
+                groups = [self.read, self.tested]
+            case ast.Call(
+                ast.Attribute(ast.Name(name), "get" | "pop" | "setdefault" as method), [key, *_]
+            ) if name == kwargs:
+                groups = [self.tested if method == "setdefault" else self.read]
+            case ast.Call(ast.Attribute(ast.Name(name), "update")) if name == kwargs:
+                return True
+            case _:
+                return False
+        if isinstance(key, ast.Constant):
+            for group in groups:
+                group.add(str(key.value))
+        else:
+            self.reads_unnamed |= any(group is self.read for group in groups)
+        return True
 
 
 @cache
@@ -199,15 +241,19 @@ def _use_of_arguments(code: CodeType) -> _Use:
     try:
         tree = ast.parse(dedent(inspect.getsource(code))).body[0]
     except (OSError, SyntaxError):
-        return _Use(adds_unnamed=True)
+        tree = None
     if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef):
-        return _Use(adds_unnamed=True)
+        return _Use(adds_unnamed=True, keywords={c for c in code.co_consts if isinstance(c, str)})
     args, kwargs = (one.arg if one else None for one in (tree.args.vararg, tree.args.kwarg))
     use, mentions, callees = _Use(), 0, []
+    unexplained: Counter[str | None] = Counter()  # mentions that neither pass on nor look up
+    spreads = False
     for node in ast.walk(tree):
+        unexplained[kwargs] -= use.add_lookup(node, kwargs)
         match node:
             case ast.Name(name, context) if name in (args, kwargs):
                 mentions += 1
+                unexplained[name] += 1
                 use.adds_unnamed |= isinstance(context, ast.Store)
             case ast.Subscript(ast.Name(name), ast.Constant(int(index))) if name == args:
                 use.indexed = max(use.indexed, index + 1)
@@ -220,7 +266,15 @@ def _use_of_arguments(code: CodeType) -> _Use:
                 use.add_keyword(node.args[0] if node.args else ast.Constant(None))
             case ast.Call(callee):
                 use.add_call(node, args, kwargs)
+                written = [ast.unparse(one) for one in (*node.args, *node.keywords)]
+                spreads |= any(one.startswith("*") for one in written)
+                if f"*{args}" in written or args is None:
+                    unexplained.subtract(one.lstrip("*") for one in written if one[0] == "*")
                 if ast.unparse(node) == f"{ast.unparse(callee)}(*{args}, **{kwargs})":
                     callees.append(ast.unparse(callee))
+    # It hands `kwargs` as a whole to other code, which has no `args` to look at instead.
+    use.reads_unnamed |= unexplained[kwargs] > 0 and not (unexplained[args] > 0 or use.appends)
+    rebuilds_call = spreads and args is not None and not use.leading  # as `mock.patch` does
+    use.adds_unnamed |= use.appends or rebuilds_call
     use.only_passes_on = len(set(callees)) == 1 and mentions == 2 * len(callees)
     return use

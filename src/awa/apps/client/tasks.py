@@ -184,8 +184,10 @@ class FunctionTask(Draftable, Generic[P, R]):
 
     def _call(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: JobOptions) -> Call:
         signature = self._signature
-        values, text = signature.encode(signature.bind(args, kwargs), is_call=True)
-        return Call(self._task, values, text, options, signature.shape(args, kwargs))
+        given = signature.bind(args, kwargs)
+        values, text = signature.encode(given, is_call=True)
+        shape, keyed = signature.shape(given, (args, kwargs)), signature.keyed_form(given, text)
+        return Call(self._task, values, text, options, shape=shape, keyed=keyed)
 
     def _calls(self, calls: Iterable[object]) -> list[Call]:
         options = self._options_now()
@@ -195,7 +197,9 @@ class FunctionTask(Draftable, Generic[P, R]):
                 match call:
                     case Call():
                         own = options | call.options
-                        draft = Call(call.task, call.args, call.json, own, call.shape)
+                        draft = Call(
+                            call.task, call.args, call.json, own, shape=call.shape, keyed=call.keyed
+                        )
                     case tuple():
                         draft = self._call(call, {}, options)
                     case Mapping():

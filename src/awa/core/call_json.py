@@ -1,0 +1,135 @@
+"""Write the arguments of a call as JSON, and find out what a worker will read."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from inspect import Parameter
+from types import UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    NewType,
+    NotRequired,
+    Union,
+    get_origin,
+)
+
+import pydantic
+from pydantic_core import from_json, to_json
+from typing_extensions import TypedDict
+
+from awa.core import arrival
+from awa.core.arrival import are_equal, is_plain
+from awa.core.errors import invalid_field, invalid_fields
+from awa.core.json import refuse_not_finite
+from awa.core.pydantic_errors import field_problems
+from awa.core.stable_types import Check
+
+_CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+_SETS: Final = frozenset({set, frozenset})
+_HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
+
+
+class Codec:
+    """Converts the arguments of one function. `names` are the local names around it."""
+
+    def __init__(self, name: str, names: dict[str, Any]) -> None:
+        self.name = name
+        self._locals = names
+
+    def round_trip(
+        self,
+        reader: pydantic.TypeAdapter[Any],
+        adapter: pydantic.TypeAdapter[Any],
+        checks: Mapping[str, Check],
+        passed: Mapping[str, Any],
+        defaults: Mapping[str, Any] | None = None,
+    ) -> tuple[dict[str, Any], bytes, list[arrival.Change]]:
+        """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
+        given = {**defaults, **passed} if defaults else {**passed}
+        try:
+            values = reader.validator.validate_python(given)
+            text = adapter.serializer.to_json(
+                values, by_alias=True, round_trip=True, warnings=False
+            )
+            if b"null" in text:
+                refuse_not_finite(values)
+            read = adapter.validator.validate_json(text)
+        except pydantic.ValidationError as problem:
+            problems = field_problems(problem.errors(include_url=False), show_values=False)
+            raise invalid_fields(f"arguments of {self.name}", problems) from None
+        except (TypeError, ValueError) as problem:
+            raise invalid_field("args", f"can't be stored for {self.name}: {problem}") from problem
+        if _HIDDEN_SECRET in text and read != values and "Secret" in repr(values):
+            raise invalid_field(
+                "args",
+                f"{self.name} would receive asterisks instead of a pydantic secret",
+                hint="pass the name of the secret, and look it up in the task",
+            )
+        if are_equal(given, read) and (
+            is_plain(given.values()) or all(checks[k]([v]) for k, v in given.items())
+        ):
+            return read, text, []
+        if not are_equal(values, read):
+            for loss, hint in arrival.confusions(values, read):
+                raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
+        if not _SETS.isdisjoint(map(type, values.values())):
+            text = _with_sorted_sets(values, text)
+        changes = list(arrival.named_changes({name: values[name] for name in passed}, read))
+        for name, value in passed.items():
+            if value is not values[name]:
+                changes += arrival.losses(value, values[name], name)
+        return read, text, changes
+
+    def adapter(
+        self, types: dict[str, Any], config: pydantic.ConfigDict = _CONFIG
+    ) -> pydantic.TypeAdapter[Any]:
+        """Return the adapter for parameters with these types. Raises ValidationError."""
+        # Without NewType, pydantic accepts no configuration for writing a TypedDict.
+        arguments = NewType("arguments", TypedDict("fields", types))  # type: ignore[misc]
+        try:
+            adapter = pydantic.TypeAdapter(arguments, config=config)
+            adapter.rebuild(_types_namespace=self._locals)
+        except (pydantic.PydanticUserError, NameError) as problem:
+            reason = str(problem).partition(". ")[0].partition("\n")[0]
+            raise invalid_field(
+                "args",
+                f"a parameter of {self.name} can't be stored as JSON: {reason}",
+                hint="pass an id instead of an object, or use a dataclass or a pydantic model",
+            ) from problem
+        return adapter
+
+
+def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
+    """Sort arguments that are sets. Their order differs between processes, unique keys must not."""
+    stored = from_json(text)
+    for name, items in stored.items():
+        if type(values.get(name)) in _SETS and isinstance(items, list):
+            items.sort(key=to_json)
+    return to_json(stored)
+
+
+def field_type(parameter: Parameter, hint: Any, is_supplied: bool) -> Any:
+    """Return the type under which a parameter is stored."""
+    if get_origin(hint) in (Union, UnionType):
+        # The cache of `typing` takes `A | B` for `B | A`, but pydantic reads them differently.
+        hint = Annotated[hint, repr(hint)]
+    if parameter.kind is Parameter.VAR_POSITIONAL:
+        return NotRequired[tuple[hint, ...]]
+    if parameter.kind is Parameter.VAR_KEYWORD:
+        return NotRequired[dict[str, hint]]
+    return hint if parameter.default is parameter.empty and not is_supplied else NotRequired[hint]
+
+
+def _plain_json(value: object) -> object:
+    """Reject values such as dates, which the function would receive as strings."""
+    try:
+        json.dumps(value)
+    except TypeError as problem:
+        raise ValueError(f"{problem}; annotate the parameter with its type") from None
+    return value
+
+
+Unannotated = Annotated[Any, pydantic.AfterValidator(_plain_json)]
