@@ -53,8 +53,8 @@ def much() -> str:
 
 
 @task
-def odd() -> object:
-    return object()
+def odd(number: str | None = None) -> object:
+    return object() if number is None else float(number)
 
 
 @task

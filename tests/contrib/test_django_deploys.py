@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 import awa
 from awa.contrib.django.library import signals
 from awa.contrib.django.tasks import DjangoTasks
@@ -48,8 +50,9 @@ def test_failing_receiver_of_task_finished_does_not_repeat_the_task(jobs: Any, w
     assert ran.job.state == "completed"
 
 
-def test_task_whose_result_is_not_json_fails_without_a_retry(jobs: Any, work: Work) -> None:
-    result = jobs.odd.enqueue()
+@pytest.mark.parametrize("number", [None, "nan", "-inf"])
+def test_task_whose_result_is_not_json_fails_without_a_retry(jobs, work, number):
+    result = jobs.odd.enqueue(number)
     (ran,) = work()
     assert (ran.job.state, ran.job.attempt) == ("failed", 1)
     result.refresh()

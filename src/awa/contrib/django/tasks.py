@@ -24,6 +24,7 @@ from awa.contrib.django.results import error_of, find_task, result_of, task_as_e
 from awa.core.engine.results import encode_result
 from awa.core.errors import text_of
 from awa.core.job import Job
+from awa.core.json import refuse_not_finite
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, decision_in
 from awa.core.payload import decoder
 from awa.core.task import Handler, Task, Tasks
@@ -149,6 +150,7 @@ class _Call:
             return value
         try:
             kept = normalize_json(value)
+            refuse_not_finite({"result": kept})
         except (TypeError, ValueError, RecursionError) as problem:
             # A retry would repeat the finished work.
             raise _final(type(problem), f"the task's result isn't JSON: {problem}") from problem
