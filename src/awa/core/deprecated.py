@@ -1,4 +1,4 @@
-"""What earlier releases offered under other names. See docs/guide/upgrade.md.
+"""The deprecated names of earlier releases. See docs/guide/upgrade.md.
 
 The SQL functions are in `schema/functions/990_deprecated.sql`.
 """

@@ -104,7 +104,7 @@ def parse_spec(action: object, spec: object) -> Kind:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What a rule does, and to which jobs."""
+    """The action and the filter of a rule."""
 
     spec: Kind
     filter: JobFilter

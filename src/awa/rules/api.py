@@ -47,7 +47,7 @@ _EXPIRY = 'a time with a UTC offset, a duration such as "2h", or "never"'
 
 
 class RulePreviewRequest(BaseModel):
-    """What a rule does, and to which jobs."""
+    """The action and the filter of a rule."""
 
     model_config = shown(_REQUEST) | ConfigDict(extra="forbid")
 

@@ -1,4 +1,4 @@
-"""What a handler or a hook leaves behind in its asyncio task harms no other job."""
+"""A cancellation that a handler or a hook leaves behind harms no other job."""
 
 import asyncio
 import weakref

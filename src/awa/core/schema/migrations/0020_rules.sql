@@ -40,7 +40,7 @@ CREATE TABLE awa.rule_events (
 CREATE INDEX ON awa.rule_events (rule_id, id);
 
 -- The jobs that a rule has affected or couldn't evaluate. No foreign key, because it would make
--- claims wait for whoever changes the rule.
+-- claims wait for a session that changes the rule.
 CREATE TABLE awa.rule_jobs (
     rule_id    uuid NOT NULL,
     job_id     bigint NOT NULL,
