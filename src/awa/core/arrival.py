@@ -39,7 +39,7 @@ class ArgumentWarning(UserWarning):
 
 
 class Change(NamedTuple):
-    """What arrives at a place such as `order.lines[…]`, and how to avoid it."""
+    """The change of a value at a place such as `order.lines[…]`, and how to avoid it."""
 
     place: str
     what: str

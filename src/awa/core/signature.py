@@ -342,7 +342,7 @@ class Signature:
 
     @cached_property
     def _altered(self) -> dict[str, Any]:
-        """What a worker reads for the stored defaults that aren't those of a direct call."""
+        """The values that a worker reads for stored defaults that aren't those of a direct call."""
         altered = {}
         for name, default in self._defaults.items():
             read, _, changes = self._read_back(name, default)

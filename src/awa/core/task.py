@@ -216,7 +216,7 @@ class Task(Generic[A]):
 
     @property
     def in_process(self) -> bool:
-        """Whether the handler runs in the process pool."""
+        """True if the handler runs in the process pool."""
         return self.origin is not None
 
     @property

@@ -56,12 +56,12 @@ def _call_method(layer: object) -> MethodType | None:
 
 @dataclass(slots=True)
 class Wrapping:
-    """What the wrappers of a function do with the arguments of a call."""
+    """The use that the wrappers of a function make of its arguments."""
 
     signature: Signature
     """The parameters that a caller of the outermost wrapper can pass."""
     sees_shape: bool = False
-    """Whether it can matter which arguments are positional, and which are left out."""
+    """True if it can matter which arguments are positional, and which are left out."""
     positional: set[str] = field(default_factory=set)
     """The parameters that a wrapper expects by position."""
     supplied: set[str] = field(default_factory=set)
@@ -181,7 +181,7 @@ def _is_wrapped(layer: Any, callee: str) -> bool:
 
 @dataclass(slots=True)
 class _Use:
-    """What the code of a wrapper does with its `*args` and `**kwargs`."""
+    """The use that the code of a wrapper makes of its `*args` and `**kwargs`."""
 
     only_passes_on: bool = False
     indexed: int = 0  # how many of `args` it reads by position
