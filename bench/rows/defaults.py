@@ -55,7 +55,7 @@ def _drain(arena: Arena, system: System, *, plain: bool, real: bool) -> float:
 
 
 def _singles(arena: Arena, system: System, driver: str | None = None) -> float:
-    count = arena.scaled(15_000, 200)
+    count = arena.scaled(10_000, 200)
     with arena.fresh(system) as url:
         fill(url, system, 1)  # the first job of a queue creates a lane
         done = run(
