@@ -64,7 +64,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
     """Measure each cell with stale and with fresh statistics. The slower one counts."""
     figures = {}
     for args in ARGUMENTS:
-        jobs = arena.scaled(15_000 if args == "small" else 3_000, 20)
+        jobs = arena.scaled(10_000 if args == "small" else 2_500, 20)
         for state in dict.fromkeys(cell.state for cell in CELLS):
             plain_ms = _update_ms(arena, jobs, args)
             with arena.fresh(AWA) as url, arena.connect(url) as conn:
