@@ -81,6 +81,14 @@ async def test_kind_is_stopped_in_four_steps_and_released_in_the_console(site, o
         await follow(page, button_to(page, "end"))
 
 
+async def test_preview_cant_be_confirmed_after_the_form_has_changed(site, open_page):
+    page = (await open_page(site)).page
+    await visit(page, "rules/new?q=kind:mail&action=limit&limit.max_running=2&check=1")
+    await expect(page.locator("#go")).to_be_visible()
+    await page.locator('#rule [name="limit.max_running"]').fill("1")
+    await expect(page.locator("#go")).to_have_count(0)
+
+
 async def test_kind_is_stopped_and_released_on_the_command_line(site):
     async def awa(*words):
         command = ("-m", "awa", "--database-url", site.database_url, "--json", "rule", *words)

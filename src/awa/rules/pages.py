@@ -202,7 +202,8 @@ def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
     def name_of(field: str) -> str:
         return "rate" if field.startswith("rate_") else field
 
-    return {prefix + name_of(one.field): one.message for one in error.fields}
+    hint = f"; {error.hint}" if error.hint and len(error.fields) == 1 else ""
+    return {prefix + name_of(one.field): one.message + hint for one in error.fields}
 
 
 async def _form_page(

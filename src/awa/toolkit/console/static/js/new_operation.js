@@ -1,6 +1,7 @@
 // Counts the jobs while you type, and removes the check when the form above it changes.
 
 import { $, on, onAny } from "./dom.js";
+import { lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
 
@@ -61,18 +62,6 @@ const count = async () => {
 const soon = () => {
   clearTimeout(timer);
   timer = setTimeout(count, PAUSE_MS);
-};
-
-// The form no longer matches its check, so remove the submit button.
-const lapse = () => {
-  if (!check || check.dataset.stale !== undefined || !$("#go", check)) return;
-  check.dataset.stale = "";
-  $("#go", check).remove();
-  const message = document.createElement("p");
-  message.className = "op-stale";
-  message.setAttribute("role", "status");
-  message.textContent = "The selection has changed. Press Preview to update the numbers.";
-  $(".card-body", check).prepend(message);
 };
 
 on(search, "input", () => {
