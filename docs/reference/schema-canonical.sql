@@ -360,28 +360,50 @@ CREATE VIEW awa.lane_places AS
         END AS progress
    FROM (awa.ready_entries r
      JOIN awa.lanes l ON ((l.lane_id = r.lane_id)));
+CREATE VIEW awa.lane_jobs AS
+ SELECT id,
+    kind,
+    queue,
+    state,
+    priority,
+    attempt,
+    max_attempts,
+    args,
+    tags,
+    metadata,
+    errors,
+    run_at,
+    created_at,
+    ready_at,
+    attempted_at,
+    finalized_at,
+    deadline_at,
+    runtime_id,
+    enqueue_shard,
+    progress
+   FROM awa.lane_places;
 CREATE VIEW awa.jobs AS
- SELECT lane_places.id,
-    lane_places.kind,
-    lane_places.queue,
-    lane_places.state,
-    lane_places.priority,
-    lane_places.attempt,
-    lane_places.max_attempts,
-    lane_places.args,
-    lane_places.tags,
-    lane_places.metadata,
-    lane_places.errors,
-    lane_places.run_at,
-    lane_places.created_at,
-    lane_places.ready_at,
-    lane_places.attempted_at,
-    lane_places.finalized_at,
-    lane_places.deadline_at,
-    lane_places.runtime_id,
-    lane_places.enqueue_shard,
-    lane_places.progress
-   FROM awa.lane_places
+ SELECT lane_jobs.id,
+    lane_jobs.kind,
+    lane_jobs.queue,
+    lane_jobs.state,
+    lane_jobs.priority,
+    lane_jobs.attempt,
+    lane_jobs.max_attempts,
+    lane_jobs.args,
+    lane_jobs.tags,
+    lane_jobs.metadata,
+    lane_jobs.errors,
+    lane_jobs.run_at,
+    lane_jobs.created_at,
+    lane_jobs.ready_at,
+    lane_jobs.attempted_at,
+    lane_jobs.finalized_at,
+    lane_jobs.deadline_at,
+    lane_jobs.runtime_id,
+    lane_jobs.enqueue_shard,
+    lane_jobs.progress
+   FROM awa.lane_jobs
 UNION ALL
  SELECT deferred_places.id,
     deferred_places.kind,
@@ -653,6 +675,72 @@ CREATE TABLE awa.job_changes (
     actor text NOT NULL,
     login text DEFAULT SESSION_USER NOT NULL
 );
+CREATE VIEW awa.job_places AS
+ SELECT lane_places.id,
+    lane_places.kind,
+    lane_places.queue,
+    lane_places.state,
+    lane_places.priority,
+    lane_places.attempt,
+    lane_places.max_attempts,
+    lane_places.args,
+    lane_places.tags,
+    lane_places.metadata,
+    lane_places.errors,
+    lane_places.run_at,
+    lane_places.created_at,
+    lane_places.ready_at,
+    lane_places.attempted_at,
+    lane_places.finalized_at,
+    lane_places.deadline_at,
+    lane_places.runtime_id,
+    lane_places.enqueue_shard,
+    lane_places.progress
+   FROM awa.lane_places
+UNION ALL
+ SELECT deferred_places.id,
+    deferred_places.kind,
+    deferred_places.queue,
+    deferred_places.state,
+    deferred_places.priority,
+    deferred_places.attempt,
+    deferred_places.max_attempts,
+    deferred_places.args,
+    deferred_places.tags,
+    deferred_places.metadata,
+    deferred_places.errors,
+    deferred_places.run_at,
+    deferred_places.created_at,
+    deferred_places.ready_at,
+    deferred_places.attempted_at,
+    deferred_places.finalized_at,
+    deferred_places.deadline_at,
+    deferred_places.runtime_id,
+    deferred_places.enqueue_shard,
+    deferred_places.progress
+   FROM awa.deferred_places
+UNION ALL
+ SELECT finished_places.id,
+    finished_places.kind,
+    finished_places.queue,
+    finished_places.state,
+    finished_places.priority,
+    finished_places.attempt,
+    finished_places.max_attempts,
+    finished_places.args,
+    finished_places.tags,
+    finished_places.metadata,
+    finished_places.errors,
+    finished_places.run_at,
+    finished_places.created_at,
+    finished_places.ready_at,
+    finished_places.attempted_at,
+    finished_places.finalized_at,
+    finished_places.deadline_at,
+    finished_places.runtime_id,
+    finished_places.enqueue_shard,
+    finished_places.progress
+   FROM awa.finished_places;
 CREATE SEQUENCE awa.job_positions
     START WITH 1
     INCREMENT BY 1
@@ -671,6 +759,58 @@ CREATE TABLE awa.kept_unique_keys (
     state text NOT NULL,
     kept_until timestamp with time zone NOT NULL
 );
+CREATE VIEW awa.lane_waiting AS
+ SELECT r.job_id AS id,
+    r.kind,
+    l.queue,
+    'available'::text AS state,
+    l.priority,
+    r.attempt,
+    r.max_attempts,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.ready_at,
+    NULL::timestamp with time zone AS attempted_at,
+    NULL::timestamp with time zone AS finalized_at,
+    NULL::timestamp with time zone AS deadline_at,
+    NULL::uuid AS runtime_id,
+    l.enqueue_shard,
+    (r.metadata -> '_awa_progress'::text) AS progress,
+    r.lane_id,
+    r.lane_seq,
+    r.slot
+   FROM (awa.ready_entries r
+     JOIN awa.lanes l ON ((l.lane_id = r.lane_id)))
+  WHERE (r.claim_id IS NULL);
+CREATE VIEW awa.lane_available AS
+ SELECT id,
+    kind,
+    queue,
+    state,
+    priority,
+    attempt,
+    max_attempts,
+    args,
+    tags,
+    metadata,
+    errors,
+    run_at,
+    created_at,
+    ready_at,
+    attempted_at,
+    finalized_at,
+    deadline_at,
+    runtime_id,
+    enqueue_shard,
+    progress,
+    lane_id,
+    lane_seq,
+    slot
+   FROM awa.lane_waiting;
 CREATE VIEW awa.lane_backlog AS
  SELECT id,
     kind,
@@ -744,33 +884,6 @@ CREATE VIEW awa.lane_rows AS
     errors,
     (claim_id IS NULL) AS unclaimed
    FROM awa.ready_entries r;
-CREATE VIEW awa.lane_waiting AS
- SELECT r.job_id AS id,
-    r.kind,
-    l.queue,
-    'available'::text AS state,
-    l.priority,
-    r.attempt,
-    r.max_attempts,
-    r.args,
-    COALESCE(r.tags, '{}'::text[]) AS tags,
-    COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
-    COALESCE(r.errors, '[]'::jsonb) AS errors,
-    COALESCE(r.run_at, r.created_at) AS run_at,
-    r.created_at,
-    r.ready_at,
-    NULL::timestamp with time zone AS attempted_at,
-    NULL::timestamp with time zone AS finalized_at,
-    NULL::timestamp with time zone AS deadline_at,
-    NULL::uuid AS runtime_id,
-    l.enqueue_shard,
-    (r.metadata -> '_awa_progress'::text) AS progress,
-    r.lane_id,
-    r.lane_seq,
-    r.slot
-   FROM (awa.ready_entries r
-     JOIN awa.lanes l ON ((l.lane_id = r.lane_id)))
-  WHERE (r.claim_id IS NULL);
 ALTER TABLE awa.lanes ALTER COLUMN lane_id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME awa.lanes_lane_id_seq
     START WITH 1
@@ -1119,6 +1232,57 @@ UNION ALL
    FROM awa.deferred_jobs d
   WHERE (d.state <> 'waiting_external'::text);
 CREATE VIEW awa.waiting_jobs AS
+ SELECT lane_available.id,
+    lane_available.kind,
+    lane_available.queue,
+    lane_available.state,
+    lane_available.priority,
+    lane_available.attempt,
+    lane_available.max_attempts,
+    lane_available.args,
+    lane_available.tags,
+    lane_available.metadata,
+    lane_available.errors,
+    lane_available.run_at,
+    lane_available.created_at,
+    lane_available.ready_at,
+    lane_available.attempted_at,
+    lane_available.finalized_at,
+    lane_available.deadline_at,
+    lane_available.runtime_id,
+    lane_available.enqueue_shard,
+    lane_available.progress,
+    lane_available.lane_id,
+    lane_available.lane_seq,
+    lane_available.slot
+   FROM awa.lane_available
+UNION ALL
+ SELECT d.id,
+    d.kind,
+    d.queue,
+    d.state,
+    d.priority,
+    d.attempt,
+    d.max_attempts,
+    d.args,
+    d.tags,
+    d.metadata,
+    d.errors,
+    d.run_at,
+    d.created_at,
+    d.ready_at,
+    d.attempted_at,
+    d.finalized_at,
+    d.deadline_at,
+    d.runtime_id,
+    d.enqueue_shard,
+    d.progress,
+    NULL::integer AS lane_id,
+    NULL::bigint AS lane_seq,
+    NULL::smallint AS slot
+   FROM awa.deferred_places d
+  WHERE (d.state <> 'waiting_external'::text);
+CREATE VIEW awa.waiting_places AS
  SELECT lane_waiting.id,
     lane_waiting.kind,
     lane_waiting.queue,
@@ -1144,7 +1308,7 @@ CREATE VIEW awa.waiting_jobs AS
     lane_waiting.slot
    FROM awa.lane_waiting
 UNION ALL
- SELECT d.job_id AS id,
+ SELECT d.id,
     d.kind,
     d.queue,
     d.state,
@@ -1152,22 +1316,22 @@ UNION ALL
     d.attempt,
     d.max_attempts,
     d.args,
-    COALESCE(d.tags, '{}'::text[]) AS tags,
-    COALESCE((d.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
-    COALESCE(d.errors, '[]'::jsonb) AS errors,
+    d.tags,
+    d.metadata,
+    d.errors,
     d.run_at,
     d.created_at,
-    d.deferred_at AS ready_at,
-    NULL::timestamp with time zone AS attempted_at,
-    NULL::timestamp with time zone AS finalized_at,
-    NULL::timestamp with time zone AS deadline_at,
-    NULL::uuid AS runtime_id,
-    (COALESCE((d.route_shard)::integer, 0))::smallint AS enqueue_shard,
-    (d.metadata -> '_awa_progress'::text) AS progress,
+    d.ready_at,
+    d.attempted_at,
+    d.finalized_at,
+    d.deadline_at,
+    d.runtime_id,
+    d.enqueue_shard,
+    d.progress,
     NULL::integer AS lane_id,
     NULL::bigint AS lane_seq,
     NULL::smallint AS slot
-   FROM awa.deferred_jobs d
+   FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
@@ -1292,13 +1456,13 @@ CREATE INDEX deferred_jobs_queue_job_id_idx1 ON awa.deferred_jobs USING btree (q
 CREATE INDEX deferred_jobs_queue_kind_job_id_idx ON awa.deferred_jobs USING btree (queue, kind, job_id) WHERE (unknown_until = run_at);
 CREATE INDEX deferred_jobs_run_at_job_id_idx ON awa.deferred_jobs USING btree (run_at, job_id) WHERE (state = ANY (ARRAY['scheduled'::text, 'retryable'::text]));
 CREATE INDEX deferred_jobs_state_queue_idx ON awa.deferred_jobs USING btree (state, queue) WHERE (NULLIF(state, 'scheduled'::text) IS NOT NULL);
-CREATE INDEX dlq_entries_dlq_at_job_id_idx ON awa.dlq_entries USING btree (dlq_at, job_id);
+CREATE INDEX dlq_entries_by_time ON awa.dlq_entries USING btree (dlq_at);
 CREATE INDEX dlq_entries_kind_fingerprint_idx ON awa.dlq_entries USING btree (kind, fingerprint);
 CREATE INDEX dlq_entries_queue_dlq_at_idx ON awa.dlq_entries USING btree (queue, dlq_at);
+CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
 CREATE INDEX finished_jobs_finalized_at_idx ON awa.finished_jobs USING btree (finalized_at);
 CREATE INDEX finished_jobs_finalized_at_idx1 ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'completed'::text);
 CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WHERE (state = 'failed'::text);
-CREATE INDEX finished_jobs_queue_job_id_idx ON awa.finished_jobs USING btree (queue, job_id);
 CREATE INDEX http_sessions_expires_at_idx ON awa.http_sessions USING btree (expires_at);
 CREATE INDEX job_changes_at_idx ON awa.job_changes USING btree (at);
 CREATE INDEX kept_unique_keys_kept_until_idx ON awa.kept_unique_keys USING btree (kept_until);

@@ -90,6 +90,13 @@ CREATE TABLE awa.batch_operations (
     CONSTRAINT batch_operations_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))
 )
 WITH (fillfactor='50');
+CREATE VIEW awa.attempt_facts AS
+ SELECT NULL::text AS state,
+    NULL::timestamp with time zone AS claimed_at,
+    NULL::timestamp with time zone AS closed_at,
+    NULL::timestamp with time zone AS deadline_at,
+    NULL::uuid AS runtime_id
+  WHERE false;
 CREATE TABLE awa.callbacks (
     callback_id uuid DEFAULT gen_random_uuid() NOT NULL,
     job_id bigint NOT NULL,
@@ -240,17 +247,6 @@ CREATE TABLE awa.cron_jobs (
     CONSTRAINT cron_jobs_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text]))),
     CONSTRAINT cron_jobs_name_check CHECK (((length(name) >= 1) AND (length(name) <= 200)))
 );
-CREATE TABLE awa.attempt_closures (
-    claim_no bigint NOT NULL,
-    closed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    lane_id integer NOT NULL,
-    jobs integer NOT NULL,
-    slot smallint NOT NULL,
-    outcome awa.attempt_outcome NOT NULL,
-    seqs int8multirange NOT NULL
-)
-PARTITION BY LIST (slot);
-ALTER TABLE ONLY awa.attempt_closures REPLICA IDENTITY FULL;
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
     claim_no bigint NOT NULL,
@@ -329,75 +325,48 @@ CREATE VIEW awa.finished_places AS
     (COALESCE((route_shard)::integer, 0))::smallint AS enqueue_shard,
     (metadata -> '_awa_progress'::text) AS progress
    FROM awa.finished_jobs f;
-CREATE TABLE awa.lane_claims (
-    claim_no bigint NOT NULL,
-    cursor bigint NOT NULL,
-    claimed_at timestamp with time zone NOT NULL,
-    deadline_at timestamp with time zone,
-    runtime_id uuid,
-    lane_id integer NOT NULL,
-    jobs integer NOT NULL,
-    slot smallint NOT NULL,
-    seqs int8multirange NOT NULL,
-    seen pg_snapshot NOT NULL,
-    owed int8multirange NOT NULL,
-    keyed int8multirange,
-    total bigint DEFAULT 0 NOT NULL,
-    tiebreaker double precision DEFAULT random() NOT NULL,
-    alone boolean
-)
-PARTITION BY LIST (slot);
-ALTER TABLE ONLY awa.lane_claims REPLICA IDENTITY FULL;
-CREATE TABLE awa.ready_tombstones (
-    first_seq bigint NOT NULL,
-    last_seq bigint NOT NULL,
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    lane_id integer NOT NULL,
-    slot smallint NOT NULL,
-    reason text NOT NULL,
-    CONSTRAINT ready_tombstones_check CHECK ((last_seq >= first_seq))
-)
-PARTITION BY LIST (slot);
-ALTER TABLE ONLY awa.ready_tombstones REPLICA IDENTITY FULL;
-CREATE VIEW awa.lane_heads AS
- SELECT l.lane_id,
+CREATE VIEW awa.lane_available AS
+ SELECT r.job_id AS id,
+    r.kind,
     l.queue,
+    'available'::text AS state,
     l.priority,
+    r.attempt,
+    r.max_attempts,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.ready_at,
+    NULL::timestamp with time zone AS attempted_at,
+    NULL::timestamp with time zone AS finalized_at,
+    NULL::timestamp with time zone AS deadline_at,
+    NULL::uuid AS runtime_id,
     l.enqueue_shard,
-    l.effective_priority,
-    COALESCE(h.claim_no, (0)::bigint) AS claim_no,
-    COALESCE(h.cursor, (0)::bigint) AS cursor,
-    h.seen,
-    COALESCE(h.owed, '{}'::int8multirange) AS owed,
-    h.claimed_at,
-    h.slot,
-    COALESCE(( SELECT t.last_seq
-           FROM awa.ready_tombstones t
-          WHERE (t.lane_id = l.lane_id)
-          ORDER BY t.first_seq DESC
-         LIMIT 1), ('-1'::integer)::bigint) AS last_dead,
-    COALESCE(h.total, (0)::bigint) AS total,
-    COALESCE(h.cursor, (0)::bigint) AS first_waiting
-   FROM (awa.lanes l
-     LEFT JOIN LATERAL ( SELECT c.claim_no,
-            c.cursor,
-            c.claimed_at,
-            c.deadline_at,
-            c.runtime_id,
-            c.lane_id,
-            c.jobs,
-            c.slot,
-            c.seqs,
-            c.seen,
-            c.owed,
-            c.keyed,
-            c.total,
-            c.tiebreaker,
-            c.alone
-           FROM awa.lane_claims c
-          WHERE (c.lane_id = l.lane_id)
-          ORDER BY c.claim_no DESC
-         LIMIT 1) h ON (true));
+    (r.metadata -> '_awa_progress'::text) AS progress,
+    l.lane_id,
+    r.lane_seq,
+    r.slot
+   FROM ((awa.lane_spans(NULL::integer[]) s(lane_id, first_seq, past_seq, last_dead)
+     JOIN awa.lanes l ON ((l.lane_id = s.lane_id)))
+     CROSS JOIN LATERAL ( SELECT e.job_id,
+            e.kind,
+            e.attempt,
+            e.max_attempts,
+            e.args,
+            e.tags,
+            e.metadata,
+            e.errors,
+            e.run_at,
+            e.created_at,
+            e.ready_at,
+            e.lane_seq,
+            e.slot
+           FROM awa.ready_entries e
+          WHERE ((e.lane_id = l.lane_id) AND (e.lane_seq >= s.first_seq) AND (e.lane_seq < s.past_seq) AND ((e.lane_seq > s.last_dead) OR (NOT (e.lane_seq <@ ( SELECT awa.dead_in_span(s.lane_id, s.first_seq, s.past_seq) AS dead_in_span)))))
+          ORDER BY l.lane_id) r);
 CREATE TABLE awa.ring (
     one boolean DEFAULT true NOT NULL,
     current_slot smallint DEFAULT 0 NOT NULL,
@@ -408,84 +377,164 @@ CREATE TABLE awa.ring (
     last_txid xid8 NOT NULL,
     CONSTRAINT ring_one_check CHECK (one)
 );
-CREATE VIEW awa.lane_places AS
- SELECT r.job_id AS id,
-    r.kind,
-    h.queue,
+CREATE VIEW awa.lane_states AS
+ WITH map AS MATERIALIZED (
+         SELECT state_map.skipped,
+            state_map.words
+           FROM awa.state_map() state_map(skipped, words)
+        )
+ SELECT e.job_id,
+    e.kind,
+    l.queue,
+    l.priority,
+    e.attempt,
+    e.max_attempts,
+    e.args,
+    e.tags,
+    e.metadata,
+    e.errors,
+    e.run_at,
+    e.created_at,
+    e.ready_at,
+    l.enqueue_shard,
+    e.slot,
+    e.lane_seq,
+    COALESCE(
         CASE
-            WHEN (c.claim_no IS NULL) THEN 'available'::text
-            WHEN (x.outcome IS NULL) THEN 'running'::text
-            ELSE 'completed'::text
-        END AS state,
-    h.priority,
-    ((r.attempt + ((c.claim_no IS NOT NULL))::integer))::smallint AS attempt,
-    r.max_attempts,
-    r.args,
-    COALESCE(r.tags, '{}'::text[]) AS tags,
-    (COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) ||
+            WHEN (pg_stat_get_xact_blocks_fetched(('awa.ring'::regclass)::oid) > ( SELECT awa.last_single_lookup() AS last_single_lookup)) THEN (((( SELECT m.words
+               FROM map m))[GREATEST(((e.lane_seq / 32) - ( SELECT m.skipped
+               FROM map m)), (0)::bigint)] >> (((e.lane_seq % (32)::bigint))::integer * 2)) & (3)::bigint)
+            ELSE NULL::bigint
+        END, awa.state_at(e.slot, e.lane_seq)) AS code
+   FROM (awa.ready_entries e
+     JOIN awa.lanes l ON ((l.lane_id = e.lane_id)));
+CREATE VIEW awa.lane_claimed AS
+ SELECT job_id AS id,
+    kind,
+    queue,
+    state,
+    priority,
+    ((attempt + 1))::smallint AS attempt,
+    max_attempts,
+    args,
+    COALESCE(tags, '{}'::text[]) AS tags,
+    (COALESCE((metadata - '_awa_progress'::text), '{}'::jsonb) ||
         CASE
-            WHEN ((c.claim_no IS NOT NULL) AND (x.outcome IS NULL)) THEN COALESCE(( SELECT a.metadata
+            WHEN (state = 'running'::text) THEN COALESCE(( SELECT a.metadata
                FROM awa.attempts a
               WHERE (a.lane_seq = r.lane_seq)), '{}'::jsonb)
             ELSE '{}'::jsonb
         END) AS metadata,
-    COALESCE(r.errors, '[]'::jsonb) AS errors,
-    COALESCE(r.run_at, r.created_at) AS run_at,
-    r.created_at,
-    r.ready_at,
-    c.claimed_at AS attempted_at,
-    x.closed_at AS finalized_at,
-    c.deadline_at,
-    c.runtime_id,
-    h.enqueue_shard,
+    COALESCE(errors, '[]'::jsonb) AS errors,
+    COALESCE(run_at, created_at) AS run_at,
+    created_at,
+    ready_at,
+    (claim).claimed_at AS attempted_at,
+    (claim).closed_at AS finalized_at,
+    (claim).deadline_at AS deadline_at,
+    (claim).runtime_id AS runtime_id,
+    enqueue_shard,
         CASE
-            WHEN (x.outcome IS NULL) THEN COALESCE(( SELECT a.progress
+            WHEN (state = 'running'::text) THEN COALESCE(( SELECT a.progress
                FROM awa.attempts a
-              WHERE (a.lane_seq = r.lane_seq)), (r.metadata -> '_awa_progress'::text))
+              WHERE (a.lane_seq = r.lane_seq)), (metadata -> '_awa_progress'::text))
             ELSE NULL::jsonb
         END AS progress
-   FROM ((((awa.ready_entries r
-     JOIN awa.lane_heads h ON ((h.lane_id = r.lane_id)))
-     CROSS JOIN awa.ring g)
-     LEFT JOIN LATERAL ( SELECT k.claim_no,
-            k.claimed_at,
-            k.deadline_at,
-            k.runtime_id
-           FROM awa.lane_claims k
-          WHERE ((k.slot = r.slot) AND (k.lane_id = r.lane_id) AND (k.jobs > 0) AND (k.seqs @> r.lane_seq) AND (NOT ((r.lane_seq >= h.cursor) OR (r.lane_seq <@ h.owed) OR ((r.lane_seq >= g.trusted_from) AND (NOT pg_visible_in_snapshot(r.txid, h.seen))))))
-         LIMIT 1) c ON (true))
-     LEFT JOIN LATERAL ( SELECT k.outcome,
-            k.closed_at
-           FROM awa.attempt_closures k
-          WHERE ((k.slot = r.slot) AND (k.lane_id = r.lane_id) AND (k.claim_no = c.claim_no) AND (k.seqs @> r.lane_seq))
-         LIMIT 1) x ON (true))
-  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (r.lane_seq > h.last_dead) OR (COALESCE(( SELECT t.last_seq
-           FROM awa.ready_tombstones t
-          WHERE ((t.slot = r.slot) AND (t.lane_id = r.lane_id) AND (t.first_seq <= r.lane_seq))
-          ORDER BY t.first_seq DESC
-         LIMIT 1), ('-1'::integer)::bigint) < r.lane_seq)));
+   FROM ( SELECT e.job_id,
+            e.kind,
+            e.queue,
+            s.state,
+            e.priority,
+            e.attempt,
+            e.max_attempts,
+            e.args,
+            e.tags,
+            e.metadata,
+            e.errors,
+            e.run_at,
+            e.created_at,
+            e.ready_at,
+            e.enqueue_shard,
+            e.lane_seq,
+                CASE
+                    WHEN (s.code > 0) THEN awa.attempt_at(e.slot, e.lane_seq)
+                    ELSE NULL::awa.attempt_facts
+                END AS claim
+           FROM (( SELECT 'running'::text AS "?column?",
+                    c.c
+                   FROM unnest(( SELECT '{1}'::bigint[] AS int8)) c(c)
+                UNION ALL
+                 SELECT 'completed'::text,
+                    c.c
+                   FROM unnest(( SELECT '{2}'::bigint[] AS int8)) c(c)) s(state, code)
+             JOIN awa.lane_states e ON ((e.code = s.code)))
+          ORDER BY 0::integer) r;
+CREATE VIEW awa.lane_jobs AS
+ SELECT lane_available.id,
+    lane_available.kind,
+    lane_available.queue,
+    lane_available.state,
+    lane_available.priority,
+    lane_available.attempt,
+    lane_available.max_attempts,
+    lane_available.args,
+    lane_available.tags,
+    lane_available.metadata,
+    lane_available.errors,
+    lane_available.run_at,
+    lane_available.created_at,
+    lane_available.ready_at,
+    lane_available.attempted_at,
+    lane_available.finalized_at,
+    lane_available.deadline_at,
+    lane_available.runtime_id,
+    lane_available.enqueue_shard,
+    lane_available.progress
+   FROM awa.lane_available
+UNION ALL
+ SELECT lane_claimed.id,
+    lane_claimed.kind,
+    lane_claimed.queue,
+    lane_claimed.state,
+    lane_claimed.priority,
+    lane_claimed.attempt,
+    lane_claimed.max_attempts,
+    lane_claimed.args,
+    lane_claimed.tags,
+    lane_claimed.metadata,
+    lane_claimed.errors,
+    lane_claimed.run_at,
+    lane_claimed.created_at,
+    lane_claimed.ready_at,
+    lane_claimed.attempted_at,
+    lane_claimed.finalized_at,
+    lane_claimed.deadline_at,
+    lane_claimed.runtime_id,
+    lane_claimed.enqueue_shard,
+    lane_claimed.progress
+   FROM awa.lane_claimed;
 CREATE VIEW awa.jobs AS
- SELECT lane_places.id,
-    lane_places.kind,
-    lane_places.queue,
-    lane_places.state,
-    lane_places.priority,
-    lane_places.attempt,
-    lane_places.max_attempts,
-    lane_places.args,
-    lane_places.tags,
-    lane_places.metadata,
-    lane_places.errors,
-    lane_places.run_at,
-    lane_places.created_at,
-    lane_places.ready_at,
-    lane_places.attempted_at,
-    lane_places.finalized_at,
-    lane_places.deadline_at,
-    lane_places.runtime_id,
-    lane_places.enqueue_shard,
-    lane_places.progress
-   FROM awa.lane_places
+ SELECT lane_jobs.id,
+    lane_jobs.kind,
+    lane_jobs.queue,
+    lane_jobs.state,
+    lane_jobs.priority,
+    lane_jobs.attempt,
+    lane_jobs.max_attempts,
+    lane_jobs.args,
+    lane_jobs.tags,
+    lane_jobs.metadata,
+    lane_jobs.errors,
+    lane_jobs.run_at,
+    lane_jobs.created_at,
+    lane_jobs.ready_at,
+    lane_jobs.attempted_at,
+    lane_jobs.finalized_at,
+    lane_jobs.deadline_at,
+    lane_jobs.runtime_id,
+    lane_jobs.enqueue_shard,
+    lane_jobs.progress
+   FROM awa.lane_jobs
 UNION ALL
  SELECT deferred_places.id,
     deferred_places.kind,
@@ -621,6 +670,17 @@ CREATE TABLE awa.activity_totals (
     CONSTRAINT activity_totals_scope_check CHECK ((scope = ANY (ARRAY['queue'::text, 'kind'::text])))
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.attempt_closures (
+    claim_no bigint NOT NULL,
+    closed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    lane_id integer NOT NULL,
+    jobs integer NOT NULL,
+    slot smallint NOT NULL,
+    outcome awa.attempt_outcome NOT NULL,
+    seqs int8multirange NOT NULL
+)
+PARTITION BY LIST (slot);
+ALTER TABLE ONLY awa.attempt_closures REPLICA IDENTITY FULL;
 CREATE TABLE awa.batch_operation_events (
     id bigint NOT NULL,
     operation_id uuid NOT NULL,
@@ -750,6 +810,197 @@ CREATE TABLE awa.job_changes (
     actor text NOT NULL,
     login text DEFAULT SESSION_USER NOT NULL
 );
+CREATE TABLE awa.lane_claims (
+    claim_no bigint NOT NULL,
+    cursor bigint NOT NULL,
+    claimed_at timestamp with time zone NOT NULL,
+    deadline_at timestamp with time zone,
+    runtime_id uuid,
+    lane_id integer NOT NULL,
+    jobs integer NOT NULL,
+    slot smallint NOT NULL,
+    seqs int8multirange NOT NULL,
+    seen pg_snapshot NOT NULL,
+    owed int8multirange NOT NULL,
+    keyed int8multirange,
+    total bigint DEFAULT 0 NOT NULL,
+    tiebreaker double precision DEFAULT random() NOT NULL,
+    alone boolean
+)
+PARTITION BY LIST (slot);
+ALTER TABLE ONLY awa.lane_claims REPLICA IDENTITY FULL;
+CREATE TABLE awa.ready_tombstones (
+    first_seq bigint NOT NULL,
+    last_seq bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    lane_id integer NOT NULL,
+    slot smallint NOT NULL,
+    reason text NOT NULL,
+    CONSTRAINT ready_tombstones_check CHECK ((last_seq >= first_seq))
+)
+PARTITION BY LIST (slot);
+ALTER TABLE ONLY awa.ready_tombstones REPLICA IDENTITY FULL;
+CREATE VIEW awa.lane_heads AS
+ SELECT l.lane_id,
+    l.queue,
+    l.priority,
+    l.enqueue_shard,
+    l.effective_priority,
+    COALESCE(h.claim_no, (0)::bigint) AS claim_no,
+    COALESCE(h.cursor, (0)::bigint) AS cursor,
+    h.seen,
+    COALESCE(h.owed, '{}'::int8multirange) AS owed,
+    h.claimed_at,
+    h.slot,
+    COALESCE(( SELECT t.last_seq
+           FROM awa.ready_tombstones t
+          WHERE (t.lane_id = l.lane_id)
+          ORDER BY t.first_seq DESC
+         LIMIT 1), ('-1'::integer)::bigint) AS last_dead,
+    COALESCE(h.total, (0)::bigint) AS total,
+    COALESCE(h.cursor, (0)::bigint) AS first_waiting
+   FROM (awa.lanes l
+     LEFT JOIN LATERAL ( SELECT c.claim_no,
+            c.cursor,
+            c.claimed_at,
+            c.deadline_at,
+            c.runtime_id,
+            c.lane_id,
+            c.jobs,
+            c.slot,
+            c.seqs,
+            c.seen,
+            c.owed,
+            c.keyed,
+            c.total,
+            c.tiebreaker,
+            c.alone
+           FROM awa.lane_claims c
+          WHERE (c.lane_id = l.lane_id)
+          ORDER BY c.claim_no DESC
+         LIMIT 1) h ON (true));
+CREATE VIEW awa.lane_places AS
+ SELECT r.job_id AS id,
+    r.kind,
+    h.queue,
+        CASE
+            WHEN (c.claim_no IS NULL) THEN 'available'::text
+            WHEN (x.outcome IS NULL) THEN 'running'::text
+            ELSE 'completed'::text
+        END AS state,
+    h.priority,
+    ((r.attempt + ((c.claim_no IS NOT NULL))::integer))::smallint AS attempt,
+    r.max_attempts,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    (COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) ||
+        CASE
+            WHEN ((c.claim_no IS NOT NULL) AND (x.outcome IS NULL)) THEN COALESCE(( SELECT a.metadata
+               FROM awa.attempts a
+              WHERE (a.lane_seq = r.lane_seq)), '{}'::jsonb)
+            ELSE '{}'::jsonb
+        END) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.ready_at,
+    c.claimed_at AS attempted_at,
+    x.closed_at AS finalized_at,
+    c.deadline_at,
+    c.runtime_id,
+    h.enqueue_shard,
+        CASE
+            WHEN (x.outcome IS NULL) THEN COALESCE(( SELECT a.progress
+               FROM awa.attempts a
+              WHERE (a.lane_seq = r.lane_seq)), (r.metadata -> '_awa_progress'::text))
+            ELSE NULL::jsonb
+        END AS progress
+   FROM ((((awa.ready_entries r
+     JOIN awa.lane_heads h ON ((h.lane_id = r.lane_id)))
+     CROSS JOIN awa.ring g)
+     LEFT JOIN LATERAL ( SELECT k.claim_no,
+            k.claimed_at,
+            k.deadline_at,
+            k.runtime_id
+           FROM awa.lane_claims k
+          WHERE ((k.slot = r.slot) AND (k.jobs > 0) AND (k.seqs @> r.lane_seq) AND (NOT ((r.lane_seq >= h.cursor) OR (r.lane_seq <@ h.owed) OR ((r.lane_seq >= g.trusted_from) AND (NOT pg_visible_in_snapshot(r.txid, h.seen))))))
+         LIMIT 1) c ON (true))
+     LEFT JOIN LATERAL ( SELECT k.outcome,
+            k.closed_at
+           FROM awa.attempt_closures k
+          WHERE ((k.slot = r.slot) AND (k.lane_id = r.lane_id) AND (k.claim_no = c.claim_no) AND (k.seqs @> r.lane_seq))
+         LIMIT 1) x ON (true))
+  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (r.lane_seq > h.last_dead) OR (COALESCE(( SELECT t.last_seq
+           FROM awa.ready_tombstones t
+          WHERE ((t.slot = r.slot) AND (t.lane_id = r.lane_id) AND (t.first_seq <= r.lane_seq))
+          ORDER BY t.first_seq DESC
+         LIMIT 1), ('-1'::integer)::bigint) < r.lane_seq)));
+CREATE VIEW awa.job_places AS
+ SELECT lane_places.id,
+    lane_places.kind,
+    lane_places.queue,
+    lane_places.state,
+    lane_places.priority,
+    lane_places.attempt,
+    lane_places.max_attempts,
+    lane_places.args,
+    lane_places.tags,
+    lane_places.metadata,
+    lane_places.errors,
+    lane_places.run_at,
+    lane_places.created_at,
+    lane_places.ready_at,
+    lane_places.attempted_at,
+    lane_places.finalized_at,
+    lane_places.deadline_at,
+    lane_places.runtime_id,
+    lane_places.enqueue_shard,
+    lane_places.progress
+   FROM awa.lane_places
+UNION ALL
+ SELECT deferred_places.id,
+    deferred_places.kind,
+    deferred_places.queue,
+    deferred_places.state,
+    deferred_places.priority,
+    deferred_places.attempt,
+    deferred_places.max_attempts,
+    deferred_places.args,
+    deferred_places.tags,
+    deferred_places.metadata,
+    deferred_places.errors,
+    deferred_places.run_at,
+    deferred_places.created_at,
+    deferred_places.ready_at,
+    deferred_places.attempted_at,
+    deferred_places.finalized_at,
+    deferred_places.deadline_at,
+    deferred_places.runtime_id,
+    deferred_places.enqueue_shard,
+    deferred_places.progress
+   FROM awa.deferred_places
+UNION ALL
+ SELECT finished_places.id,
+    finished_places.kind,
+    finished_places.queue,
+    finished_places.state,
+    finished_places.priority,
+    finished_places.attempt,
+    finished_places.max_attempts,
+    finished_places.args,
+    finished_places.tags,
+    finished_places.metadata,
+    finished_places.errors,
+    finished_places.run_at,
+    finished_places.created_at,
+    finished_places.ready_at,
+    finished_places.attempted_at,
+    finished_places.finalized_at,
+    finished_places.deadline_at,
+    finished_places.runtime_id,
+    finished_places.enqueue_shard,
+    finished_places.progress
+   FROM awa.finished_places;
 CREATE SEQUENCE awa.job_positions
     START WITH 1
     INCREMENT BY 1
@@ -1320,6 +1571,57 @@ UNION ALL
    FROM awa.deferred_jobs d
   WHERE (d.state <> 'waiting_external'::text);
 CREATE VIEW awa.waiting_jobs AS
+ SELECT lane_available.id,
+    lane_available.kind,
+    lane_available.queue,
+    lane_available.state,
+    lane_available.priority,
+    lane_available.attempt,
+    lane_available.max_attempts,
+    lane_available.args,
+    lane_available.tags,
+    lane_available.metadata,
+    lane_available.errors,
+    lane_available.run_at,
+    lane_available.created_at,
+    lane_available.ready_at,
+    lane_available.attempted_at,
+    lane_available.finalized_at,
+    lane_available.deadline_at,
+    lane_available.runtime_id,
+    lane_available.enqueue_shard,
+    lane_available.progress,
+    lane_available.lane_id,
+    lane_available.lane_seq,
+    lane_available.slot
+   FROM awa.lane_available
+UNION ALL
+ SELECT d.id,
+    d.kind,
+    d.queue,
+    d.state,
+    d.priority,
+    d.attempt,
+    d.max_attempts,
+    d.args,
+    d.tags,
+    d.metadata,
+    d.errors,
+    d.run_at,
+    d.created_at,
+    d.ready_at,
+    d.attempted_at,
+    d.finalized_at,
+    d.deadline_at,
+    d.runtime_id,
+    d.enqueue_shard,
+    d.progress,
+    NULL::integer AS lane_id,
+    NULL::bigint AS lane_seq,
+    NULL::smallint AS slot
+   FROM awa.deferred_places d
+  WHERE (d.state <> 'waiting_external'::text);
+CREATE VIEW awa.waiting_places AS
  SELECT lane_waiting.id,
     lane_waiting.kind,
     lane_waiting.queue,
@@ -1345,7 +1647,7 @@ CREATE VIEW awa.waiting_jobs AS
     lane_waiting.slot
    FROM awa.lane_waiting
 UNION ALL
- SELECT d.job_id AS id,
+ SELECT d.id,
     d.kind,
     d.queue,
     d.state,
@@ -1353,22 +1655,22 @@ UNION ALL
     d.attempt,
     d.max_attempts,
     d.args,
-    COALESCE(d.tags, '{}'::text[]) AS tags,
-    COALESCE((d.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
-    COALESCE(d.errors, '[]'::jsonb) AS errors,
+    d.tags,
+    d.metadata,
+    d.errors,
     d.run_at,
     d.created_at,
-    d.deferred_at AS ready_at,
-    NULL::timestamp with time zone AS attempted_at,
-    NULL::timestamp with time zone AS finalized_at,
-    NULL::timestamp with time zone AS deadline_at,
-    NULL::uuid AS runtime_id,
-    (COALESCE((d.route_shard)::integer, 0))::smallint AS enqueue_shard,
-    (d.metadata -> '_awa_progress'::text) AS progress,
+    d.ready_at,
+    d.attempted_at,
+    d.finalized_at,
+    d.deadline_at,
+    d.runtime_id,
+    d.enqueue_shard,
+    d.progress,
     NULL::integer AS lane_id,
     NULL::bigint AS lane_seq,
     NULL::smallint AS slot
-   FROM awa.deferred_jobs d
+   FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
@@ -1494,13 +1796,13 @@ CREATE INDEX deferred_jobs_queue_job_id_idx1 ON awa.deferred_jobs USING btree (q
 CREATE INDEX deferred_jobs_queue_kind_job_id_idx ON awa.deferred_jobs USING btree (queue, kind, job_id) WHERE (unknown_until = run_at);
 CREATE INDEX deferred_jobs_run_at_job_id_idx ON awa.deferred_jobs USING btree (run_at, job_id) WHERE (state = ANY (ARRAY['scheduled'::text, 'retryable'::text]));
 CREATE INDEX deferred_jobs_state_queue_idx ON awa.deferred_jobs USING btree (state, queue) WHERE (NULLIF(state, 'scheduled'::text) IS NOT NULL);
-CREATE INDEX dlq_entries_dlq_at_job_id_idx ON awa.dlq_entries USING btree (dlq_at, job_id);
+CREATE INDEX dlq_entries_by_time ON awa.dlq_entries USING btree (dlq_at);
 CREATE INDEX dlq_entries_kind_fingerprint_idx ON awa.dlq_entries USING btree (kind, fingerprint);
 CREATE INDEX dlq_entries_queue_dlq_at_idx ON awa.dlq_entries USING btree (queue, dlq_at);
+CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
 CREATE INDEX finished_jobs_finalized_at_idx ON awa.finished_jobs USING btree (finalized_at);
 CREATE INDEX finished_jobs_finalized_at_idx1 ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'completed'::text);
 CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WHERE (state = 'failed'::text);
-CREATE INDEX finished_jobs_queue_job_id_idx ON awa.finished_jobs USING btree (queue, job_id);
 CREATE INDEX http_sessions_expires_at_idx ON awa.http_sessions USING btree (expires_at);
 CREATE INDEX job_changes_at_idx ON awa.job_changes USING btree (at);
 CREATE INDEX kept_unique_keys_kept_until_idx ON awa.kept_unique_keys USING btree (kept_until);
