@@ -57,14 +57,14 @@ async def test_progress_and_metadata_survive_a_retry(
             assert (read.progress, read.metadata) == (
                 {"percent": 40, "message": "half of it"}, {"given": 1, "step": 3},
             )  # fmt: skip
-        if isinstance(result, BaseException):
+        if isinstance(result, RuntimeError):
             raise result
         return result
 
     job = await client.insert(Walk(), metadata={"given": 1})
     await client.start([("default", 5)])
     assert await seen.next() == (1, {"given": 1}, None)
-    if isinstance(result, BaseException):
+    if isinstance(result, RuntimeError):
         await eventually(lambda: _errors(client, job.id))
         await client.retry(job.id)
     attempt = 1 if isinstance(result, awa.Snooze) else 2
