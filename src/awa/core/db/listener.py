@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 import psycopg
 
 from awa.core.db import run
-from awa.core.db.silence import response_limit
+from awa.core.db.silence import disconnect, response_limit
 from awa.core.errors import AwaError
 from awa.core.waiting import wait
 
@@ -32,6 +32,7 @@ class Listener:
         self._connect = connect
         self._on_notify = on_notify
         self._connection: psycopg.AsyncConnection[Any] | None = None
+        self._in_call: psycopg.AsyncConnection[Any] | None = None
         self._watched: int | None = None
         self._one_call = asyncio.Lock()
         self.lost = asyncio.Event()
@@ -73,13 +74,18 @@ class Listener:
             if connection is None:
                 raise psycopg.OperationalError("the LISTEN connection is closed")
             self._unwatch()
+            self._in_call = connection
             try:
                 rows = await run.rows(connection, statement, params)
-            except BaseException:
-                self._check(connection)
-                raise
-            self._deliver(connection)
-            self._watch(connection)
+            finally:
+                self._in_call = None
+                if connection is self._connection:
+                    self._check(connection)
+                else:
+                    await connection.close()
+            if connection is self._connection:
+                self._deliver(connection)
+                self._watch(connection)
             return rows
 
     async def close(self) -> None:
@@ -87,7 +93,9 @@ class Listener:
         self._unwatch()
         connection, self._connection = self._connection, None
         self.lost.set()
-        if connection is not None:
+        if connection is not None and connection is self._in_call:
+            disconnect(connection)  # the call closes it; libpq would free memory that it still uses
+        elif connection is not None:
             with contextlib.suppress(psycopg.Error):
                 await connection.close()
 

@@ -66,7 +66,7 @@ class SilenceCheck:
                     if conn in before and await _is_lost(conn, probe, monotonic() - since_s):
                         _give_up(conn, _silent_s(conn))
                         for other in idle:
-                            _disconnect(other)
+                            disconnect(other)
                         await run.rows(probe, "db/end_session", _session(conn))
         finally:
             await probe.close()
@@ -101,7 +101,7 @@ class ServerWatch:
         while True:
             if _is_waiting(self._conn) and await self._times_out() and _is_waiting(self._conn):
                 self.has_given_up = True
-                _disconnect(self._conn)
+                disconnect(self._conn)
                 return
             await asyncio.sleep(self._interval_s)
 
@@ -143,10 +143,10 @@ def _give_up(conn: Connection, silent_s: float) -> None:
         "check the proxies and firewalls in front of the database",
         silent_s,
     )
-    _disconnect(conn)
+    disconnect(conn)
 
 
-def _disconnect(conn: Connection) -> None:
+def disconnect(conn: Connection) -> None:
     """Break a connection. Unlike `close`, this wakes the task that waits for it."""
     with suppress(OSError, psycopg.OperationalError), _socket_of(conn) as sock:  # already broken
         sock.shutdown(socket.SHUT_RDWR)
