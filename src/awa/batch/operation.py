@@ -286,7 +286,7 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
         paused_from=None if row["paused_from"] is None else OperationState(row["paused_from"]),
         started_at=row["started_at"],
         undo_of=row["undo_of"],
-        hold_jobs=bool(row["hold_jobs"]),
+        hold_jobs=bool(row.get("hold_jobs")),
     )
 
 
