@@ -1,11 +1,12 @@
 """Read rates as people type them, and measure the rate of growing totals."""
 
 import re
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from awa.core.errors import invalid_field
 from awa.core.times import duration
 
+PERIOD_MAX_S: Final = 86_400.0
 _RATE = re.compile(r"\s*(\d{1,18})\s*/\s*(\d|(?=[A-Za-z]))(.*)")
 
 Sample: TypeAlias = tuple[float, int]
@@ -35,4 +36,6 @@ def read_rate(text: str, *, field: str = "rate") -> tuple[int, float]:
         raise invalid_field(
             field, f"expected jobs per time, such as 100/s, 20/min or 5/10s, got {text!r}"
         )
+    if period.total_seconds() > PERIOD_MAX_S:
+        raise invalid_field(field, f"the period can be at most one day, got {text!r}")
     return int(found[1]), period.total_seconds()

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from awa import batch
+from awa.core import rates
 from awa.core.checks import REASON_MAX_CHARS, check_queue, check_reason, check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 MAX_RUNNING_MAX: Final = 1_000_000
 RATE_LIMIT_MAX: Final = 1_000_000
 RATE_PERIOD_MIN_S: Final = 0.1
-RATE_PERIOD_MAX_S: Final = 86_400.0
+RATE_PERIOD_MAX_S: Final = rates.PERIOD_MAX_S
 
 Limit: TypeAlias = "int | Literal[Unchanged.UNCHANGED] | None"
 
