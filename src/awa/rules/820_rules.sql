@@ -29,7 +29,7 @@ CREATE OR REPLACE FUNCTION awa.is_number(p_value jsonb, p_low numeric, p_high nu
                                          p_whole boolean) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN jsonb_typeof(p_value) = 'number'
-                THEN p_value::numeric BETWEEN p_low AND p_high
+                THEN p_value::numeric >= p_low AND p_value::numeric <= p_high
                      AND (NOT p_whole OR scale(p_value::numeric) = 0) ELSE false END;
 
 -- Raises an error unless a claim can apply this spec.
