@@ -102,7 +102,8 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
         "state_at",
         "state_map",
     )
-    assert dict(found) == dict.fromkeys(names, False) | dict.fromkeys(public, True)
+    expected = dict.fromkeys(public if STORAGE == "lanes" else (), True)
+    assert dict(found) == dict.fromkeys(names, False) | expected
 
 
 @pytest.mark.parametrize("role", ["PUBLIC", "pg_monitor"])
