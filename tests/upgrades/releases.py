@@ -11,7 +11,11 @@ import orjson
 import pytest
 
 # Oldest first. Add each new release. Never remove or replace one to get around a failure.
-RELEASES = ("86e5bdf7201e541352b36a374a69b61b12d40f8b", "0dffc37851cdd4126d665045e3e50d21720f6edb")
+RELEASES = (
+    "86e5bdf7201e541352b36a374a69b61b12d40f8b",
+    "0dffc37851cdd4126d665045e3e50d21720f6edb",
+    "ce6fe0d797f7d2939339519472c11144671bbf8f",
+)
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
 
