@@ -9,6 +9,7 @@ from uuid import UUID
 import typer
 
 from awa.batch import service, wording
+from awa.batch.cli.flags import Reason
 from awa.batch.cli.render import held_words
 from awa.batch.client import BatchMethods
 from awa.batch.operation import Rate, operation_changes
@@ -17,7 +18,6 @@ from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import wrong
 
 OperationId = Annotated[UUID, typer.Argument(metavar="ID", help="The operation's id.")]
-Reason = Annotated[str | None, typer.Option(help="The reason, stored with the operation.")]
 
 
 def add_to(app: typer.Typer) -> None:

@@ -8,6 +8,7 @@ from awa.batch import service
 from awa.batch.cli import control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
+from awa.batch.cli.flags import Flags, Follow, Yes, with_flags
 from awa.batch.cli.render import (
     ITEM_COLUMNS,
     held_words,
@@ -16,25 +17,10 @@ from awa.batch.cli.render import (
     operation_page,
     preview_page,
 )
-from awa.batch.cli.submit import (
-    Follow,
-    MaxJobs,
-    NotBefore,
-    Plan,
-    Priority,
-    Rate,
-    Reason,
-    Yes,
-    bound,
-    confirm_and_submit,
-    refuse_unattended,
-    show_next_command,
-    submit_options,
-)
+from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_next_command
 from awa.batch.client import BatchMethods
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
-from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.formatting import quantity
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
@@ -42,32 +28,24 @@ from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import time_or_date
 
 
+@with_flags
 def undo(
     context: typer.Context,
     operation_id: OperationId,
     *,
     only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False,
-    plan: Plan = None,
-    yes: Yes = False,
-    reason: Reason = None,
-    priority: Priority = PRIORITY_DEFAULT,
-    max_rows_per_second: Rate = None,
-    not_before: NotBefore = None,
-    max_jobs: MaxJobs = None,
-    follow: Follow = False,
+    flags: Flags,
 ) -> None:
     """Undo an operation: show which jobs it would restore, ask, and submit."""
-    options = submit_options(reason, priority, max_rows_per_second, not_before, max_jobs)
-    if not yes and not only_preview:
+    options = flags.options()
+    if not flags.yes and not only_preview:
         refuse_unattended(context, f"awa batch-ops undo {operation_id} --preview")
 
     async def work(session: Session[BatchMethods]) -> None:
         preview = bound(session, service.preview_undo, operation_id)
         if not only_preview:
             submit = bound(session, service.undo, operation_id, **options)
-            await confirm_and_submit(
-                session, preview, submit, plan=plan, yes=yes, follow=follow, max_jobs=max_jobs
-            )
+            await confirm_and_submit(session, preview, submit, flags)
         elif session.out.as_json:
             session.out.json(await preview())
         else:
@@ -169,7 +147,7 @@ def submit_missing(
     async def work(session: Session[BatchMethods]) -> None:
         preview = bound(session, service.preview_missing, operation_id)
         submit = bound(session, service.submit_missing, operation_id)
-        await confirm_and_submit(session, preview, submit, plan=None, yes=yes, follow=follow)
+        await confirm_and_submit(session, preview, submit, Flags(yes=yes, follow=follow))
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 

@@ -15,21 +15,20 @@ import typer
 
 from awa.batch import kinds, service, wording
 from awa.batch import submit as batch
+from awa.batch.cli.flags import All, Flags, SubmitFlags, with_flags
 from awa.batch.cli.render import missing_lines, preview_page, watch
 from awa.batch.client import BatchMethods
 from awa.batch.drift import PlanDrifted, offer_rest
 from awa.batch.kinds.base import KINDS, number_of_jobs
-from awa.batch.operation import SubmitOptions
 from awa.batch.plan import Count
 from awa.batch.runner.chunk import ParsedOperation
-from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
-from awa.toolkit.cli.values import aware_time, checked_object
+from awa.toolkit.cli.values import checked_object
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa batch-ops list"
@@ -52,37 +51,6 @@ Spec = Annotated[
         f"{orjson.dumps(_EXAMPLE.example()).decode()}.",
     ),
 ]
-Plan = Annotated[
-    str | None,
-    typer.Option(
-        "--plan",
-        metavar="TOKEN",
-        help="The plan token of a preview. The submission is rejected if the number of jobs has "
-        "grown too much.",
-    ),
-]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
-Reason = Annotated[str | None, typer.Option(help="The reason, stored with the operation.")]
-Priority = Annotated[
-    int,
-    typer.Option(
-        min=1, max=4, metavar="N", help="The priority of the operation itself, 1 (first) to 4."
-    ),
-]
-Rate = Annotated[
-    int | None,
-    typer.Option(
-        min=1, max=ROWS_PER_SECOND_MAX, metavar="N", help="Maximum number of jobs per second."
-    ),
-]
-NotBefore = Annotated[str | None, typer.Option(metavar="TIME", help="The earliest start time.")]
-MaxJobs = Annotated[int | None, typer.Option(min=1, metavar="N", help="Maximum number of jobs.")]
-Follow = Annotated[
-    bool, typer.Option("--watch", help="Show the progress until the operation ends.")
-]
-All = Annotated[
-    bool, typer.Option("--all", help="Confirm an empty filter, which matches every job.")
-]
 
 
 def preview(
@@ -95,7 +63,11 @@ def preview(
 ) -> None:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     del all_  # accepted so that the same options work with submit
-    operation = _parse(context, op_kind, filter_, spec)
+    preview_operation(context, _parse(context, op_kind, filter_, spec))
+
+
+def preview_operation(context: typer.Context, operation: ParsedOperation) -> None:
+    """Show the preview of an operation, and the command that submits it."""
 
     async def work(session: Session[BatchMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was changed."
@@ -114,57 +86,45 @@ def preview(
     run(context, work, BatchMethods, Scope.TOGETHER)
 
 
+@with_flags
 def submit(
     context: typer.Context,
     *,
     op_kind: OpKind,
     spec: Spec = "{}",
     filter_: Filter = "{}",
-    all_: All = False,
-    plan: Plan = None,
-    yes: Yes = False,
-    reason: Reason = None,
-    priority: Priority = PRIORITY_DEFAULT,
-    max_rows_per_second: Rate = None,
-    not_before: NotBefore = None,
-    max_jobs: MaxJobs = None,
-    hold_jobs: Annotated[
-        bool,
-        typer.Option("--hold-jobs", help="Keep the jobs from starting until they are changed."),
-    ] = False,
-    follow: Follow = False,
+    flags: SubmitFlags,
 ) -> None:
     """Show the preview, ask for confirmation, and submit the operation.
 
     The maintenance leader runs it.
     """
-    operation = _parse(context, op_kind, filter_, spec)
-    if operation.filter.is_empty() and not all_:
+    submit_operation(context, _parse(context, op_kind, filter_, spec), flags)
+
+
+def submit_operation(
+    context: typer.Context,
+    operation: ParsedOperation,
+    flags: SubmitFlags,
+    preview_command: str = "awa batch-ops preview",
+) -> None:
+    """Preview, confirm, submit and watch an operation, as the flags ask."""
+    if operation.filter.is_empty() and not flags.all_:
         raise batch.empty_filter(operation.filter)
-    options = submit_options(reason, priority, max_rows_per_second, not_before, max_jobs)
-    options["hold_jobs"] = hold_jobs
-    if not yes:
-        refuse_unattended(context, "awa batch-ops preview")
+    options = flags.options()
+    if not flags.yes:
+        refuse_unattended(context, preview_command)
 
     async def work(session: Session[BatchMethods]) -> None:
         planned = None
-        if plan is not None:  # reject an invalid token before counting and asking
-            known, now = await session.call(service.unsealed, plan, operation.subject)
+        if flags.plan is not None:  # reject an invalid token before counting and asking
+            known, now = await session.call(service.unsealed, flags.plan, operation.subject)
             known.check_fresh(now)
             planned = known.count
         arguments = _arguments(operation)
         preview = bound(session, service.preview, *arguments)
-        submit = bound(session, service.submit, *arguments, allow_all=all_, **options)
-        await confirm_and_submit(
-            session,
-            preview,
-            submit,
-            plan=plan,
-            yes=yes,
-            follow=follow,
-            planned=planned,
-            max_jobs=max_jobs,
-        )
+        submit = bound(session, service.submit, *arguments, allow_all=flags.all_, **options)
+        await confirm_and_submit(session, preview, submit, flags, planned)
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 
@@ -184,24 +144,20 @@ async def confirm_and_submit(
     session: Session[BatchMethods],
     preview: Callable[[], Awaitable[dict[str, Any]]],
     submit: Callable[..., Awaitable[dict[str, Any]]],
-    *,
-    plan: str | None,
-    yes: bool,
-    follow: bool,
+    flags: Flags,
     planned: Count | None = None,
-    max_jobs: int | None = None,
 ) -> None:
-    """Show the preview, ask for confirmation, and submit with its plan token. With `follow`, show
+    """Show the preview, ask for confirmation, and submit with its plan token. With `--watch`, show
     the progress until the operation ends.
     """
-    out = session.out
+    out, plan, max_jobs = session.out, flags.plan, flags.max_jobs
     session.if_interrupted = before = "Interrupted. Nothing was submitted."
 
     async def send(token: str | None) -> dict[str, Any]:
         session.if_interrupted = _IN_DOUBT
         return await submit(plan_token=token)
 
-    if yes:
+    if flags.yes:
         if not out.as_json:
             out.show(preview_page(service.with_limit(await preview(), max_jobs)))
         row = await send(plan)
@@ -218,7 +174,7 @@ async def confirm_and_submit(
             row = await send(_confirm(out, await preview(), planned, max_jobs))
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."
-    if follow:
+    if flags.follow:
         out.say(submitted)
         if out.as_json and "warnings" in row:  # people have seen them in the preview
             out.json({"warnings": row["warnings"]})
@@ -246,23 +202,6 @@ def _confirm(
     confirm(out, f"{number_of_jobs(jobs)} will be {result}. {question}?")
     token: str | None = seen["plan_token"]
     return token
-
-
-def submit_options(
-    reason: str | None,
-    priority: int,
-    max_rows_per_second: int | None,
-    not_before: str | None,
-    max_jobs: int | None,
-) -> SubmitOptions:
-    """Return the options of the command line. Raises `ValidationError`."""
-    return {
-        "reason": check_reason(reason),
-        "priority": priority,
-        "max_rows_per_second": max_rows_per_second,
-        "not_before": aware_time(not_before, "--not-before"),
-        "max_jobs": max_jobs,
-    }
 
 
 def refuse_unattended(context: typer.Context, preview_command: str) -> None:
