@@ -1,9 +1,11 @@
-"""Wait for an event with a time limit, and poll at growing intervals."""
+"""Wait for an event with a time limit, poll at growing intervals, and end tasks."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
+
+CANCEL_AGAIN_S: Final = 0.2
 
 # Called when this process begins or ceases to wait for a job. The process pool has to know that.
 observers: Final[list[Callable[[int, bool], None]]] = []
@@ -52,3 +54,18 @@ class Backoff:
         has_grown = self.next_s != self.first_s
         self.next_s = self.first_s
         return has_grown
+
+
+async def end_tasks(tasks: Iterable[asyncio.Future[Any]], timeout_s: float) -> None:
+    """Wait for tasks to end, then cancel them.
+
+    Cancel repeatedly if necessary: the pool ignores a cancellation that arrives together with the
+    connection that it waited for.
+    """
+    late = set(tasks)
+    if late:
+        _, late = await asyncio.wait(late, timeout=max(timeout_s, 0.0))
+    while late:
+        for task in late:
+            task.cancel()
+        _, late = await asyncio.wait(late, timeout=CANCEL_AGAIN_S)

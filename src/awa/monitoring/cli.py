@@ -11,7 +11,7 @@ from rich.text import Text
 
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import Databases, gather, without_name
 from awa.core.fleet.nodes import identity
 from awa.core.settings import Settings
 from awa.monitoring import diagnosis, installation
@@ -22,7 +22,6 @@ from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import Session, connections, database, run_client
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import without_name
 
 
 class Unhealthy(AwaError):

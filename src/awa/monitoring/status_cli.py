@@ -17,7 +17,6 @@ from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.session import Session, connections, run, whole_fleet
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import without_name
 
 _COLUMNS: Final = (
     Column("health", "HEALTH"),
@@ -38,7 +37,7 @@ def status(context: typer.Context) -> None:
         run(context, _show_one, ClientBase, must_fit=False)
         return
     found = asyncio.run(gather(connections(urls), _read))
-    down = {name: without_name(error.message, name) for name, error in found.errors.items()}
+    down = found.reasons
     seen = fleet.overview(found.results, down)
     rows = [
         (_EMPTY | {"health": "unavailable"} if name in down else _line(found.results[name]))

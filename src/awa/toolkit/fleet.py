@@ -1,54 +1,120 @@
-"""Write a command, an endpoint or a page once, for one database and for a fleet."""
+"""Write a method, a command, an endpoint or a page once, for one database and for a fleet.
+
+A service takes a `Target` and uses `each`. A method of the client passes it `self._databases`, or
+is written for one database and has one of the decorators below.
+"""
 
 import re
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Concatenate, ParamSpec, TypeAlias, TypeVar
+from collections.abc import Awaitable, Callable
+from functools import wraps
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
 
 from awa.core.db.run import Connection
 from awa.core.errors import NotFound
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import SOLE, Databases, Errors, Gathered, as_databases, gather
+from awa.core.job import Job
 
 P = ParamSpec("P")
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
 
 Target: TypeAlias = Connection | Databases
-"""A connection to one database, or the databases of a fleet."""
+"""Databases by name, or a connection that the caller holds, which is a set of one."""
 Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 """Returns the name of the database that holds an object."""
+
+
+class Members(Protocol):
+    """The clients of a fleet's databases."""
+
+    async def each(self, call: Callable[[Any], Awaitable[T]]) -> Gathered[T]: ...
+
+    async def of_job(self, job: Job[Any] | int, database: str | None, *, waits: bool) -> Any: ...
+
+    async def home(self) -> Any: ...
+
+
+def in_each_database(merge: Callable[..., Any], ignore: Errors = NotFound) -> Callable[[F], F]:
+    """In a fleet, run a method in all databases, and `merge` the results (see `merge.py`).
+
+    By default, it is enough if one database has the object. `merge` also gets the call's `limit`.
+    """
+
+    async def route(members: Members, method: Any, /, *args: Any, **named: Any) -> Any:
+        found = await members.each(lambda client: method(client, *args, **named))
+        options = (method.__kwdefaults__ or {}) | named
+        limit = [options["limit"]] if "limit" in options else []
+        return merge(found.check(ignore), *limit)
+
+    return _routed(route)
+
+
+def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
+    """In a fleet, run a method in the database of its job, or in the one that `database` names.
+
+    A method that `waits` gets the job as it was given, and also begins during an outage.
+    """
+
+    async def route(
+        members: Members, method: Any, /, *args: Any, database: str | None = None, **named: Any
+    ) -> Any:
+        job, *rest = args or (named.pop("job" if waits else "job_id", None),)
+        client = await members.of_job(job, database, waits=waits)
+        given = job.id if isinstance(job, Job) and not waits else job
+        return await method(client, given, *rest, **named)
+
+    return _routed(route)
+
+
+def in_home_database() -> Callable[[F], F]:
+    """In a fleet, run a method in the database of the unique jobs that have no `key`."""
+
+    async def route(members: Members, method: Any, /, *args: Any, **named: Any) -> Any:
+        return await method(await members.home(), *args, **named)
+
+    return _routed(route)
+
+
+def _routed(route: Callable[..., Awaitable[Any]]) -> Callable[[F], F]:
+    def decorate(method: F) -> F:
+        @wraps(method)
+        async def call(client: Any, /, *args: Any, **named: Any) -> Any:
+            if client._members is None:
+                return await method(client, *args, **named)
+            return await route(client._members, method, *args, **named)
+
+        return cast("F", call)
+
+    return decorate
+
+
+async def each(
+    target: Target, work: Callable[[Connection], Awaitable[T]], ignore: Errors = ()
+) -> dict[str, T]:
+    """Return the results of the reachable databases by name, as `Gathered.check` decides."""
+    return (await gather(target, lambda _, conn: work(conn))).check(ignore).results
 
 
 def either(
     one: Callable[Concatenate[Connection, P], Awaitable[T]], many: Callable[..., Awaitable[T]]
 ) -> Callable[Concatenate[Target, P], Awaitable[T]]:
-    """Return a function that calls `one` for a connection, and `many` for a fleet."""
+    """Return a service whose result has another form in a fleet, which `many` returns."""
 
-    def call(target: Target, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[T]:
-        if isinstance(target, Mapping):
-            return many(target, *args, **kwargs)
-        return one(target, *args, **kwargs)
+    async def call(target: Target, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        databases = as_databases(target)
+        if SOLE not in databases:
+            return await many(databases, *args, **kwargs)
+        async with databases[SOLE]() as conn:
+            return await one(conn, *args, **kwargs)
 
     return call
-
-
-async def each(target: Target, work: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
-    """Return the results of the reachable databases by name. A connection has the name ""."""
-    if not isinstance(target, Mapping):
-        return {"": await work(target)}
-    return dict((await gather(target, lambda _, conn: work(conn))).check().results)
 
 
 def holder_of(read: Callable[[Connection], Awaitable[object]]) -> Locate:
     """Locate an object with a unique id. `read` raises NotFound in the other databases."""
 
     async def locate(databases: Databases) -> str:
-        found = await gather(databases, lambda _, conn: read(conn))
-        if found.results:
-            return next(iter(found.results))
-        # It may be in an unreachable database, and then the caller should try again.
-        error = min(found.errors.values(), key=lambda error: isinstance(error, NotFound))
-        if isinstance(error, NotFound):
-            raise NotFound(without_name(error.message, next(iter(found.errors))), hint=error.hint)
-        raise error
+        return next(iter(await each(databases, read, NotFound)))
 
     return locate
 
@@ -61,8 +127,3 @@ def for_database(text: str, name: str | None) -> str:
     text = text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
     command = r"\bawa (?=(batch-ops|cron|dlq|job|queue|storage) )"
     return re.sub(command, f"awa --database {name} ", text, count=1)
-
-
-def without_name(message: str, name: str) -> str:
-    """Return the message of an error without the name that `gather` has added."""
-    return message.removeprefix(f"database {name}: ")

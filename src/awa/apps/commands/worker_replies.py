@@ -19,13 +19,12 @@ from awa.apps.worker.runtime import Worker
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect_like
 from awa.core.errors import AwaError
-from awa.core.fleet.gather import TimedBorrow, for_each
+from awa.core.fleet.gather import TimedBorrow, with_name
 from awa.core.logs import Log
 from awa.core.metrics import Family, read_metrics
 from awa.monitoring import service as monitoring
 from awa.monitoring.fleet import read_gauges
 from awa.toolkit.cli.session import connections
-from awa.toolkit.fleet import without_name
 
 # Long enough to get past two hosts of the URL that don't respond.
 DATABASE_TIMEOUT_S: Final = 30.0
@@ -94,10 +93,14 @@ def _running(client: RunMethods) -> Worker | FleetNode:
 
 
 async def _hand_back_if_blocked(workers: Mapping[str, Worker]) -> int:
-    found = await for_each(workers, lambda name: workers[name].watchdog.hand_back_if_blocked())
-    for error in found.errors.values():
-        log.warning("running jobs can't be requeued: %s", without_name(error.message, ""))
-    return sum(found.results.values())
+    async def hand_back(name: str) -> int:
+        try:
+            return await workers[name].watchdog.hand_back_if_blocked()
+        except AwaError as error:
+            log.warning("running jobs can't be requeued: %s", with_name(name, error).message)
+            return 0
+
+    return sum(await asyncio.gather(*map(hand_back, workers)))
 
 
 async def _database_gauges(client: RunMethods) -> list[Family]:

@@ -1,13 +1,18 @@
-"""Do the same work in several databases at once. One that is down holds up no other."""
+"""Ask several databases at once. One that is down holds up no other.
+
+A single database is a set of one with the name `SOLE`, and its errors are raised as they are.
+`Gathered.check` is the one rule for partial results.
+"""
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
     asynccontextmanager,
     contextmanager,
+    nullcontext,
     suppress,
 )
 from dataclasses import dataclass
@@ -17,12 +22,15 @@ from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated, ValidationError
 from awa.core.settings import Settings
+from awa.core.waiting import end_tasks
 
 T = TypeVar("T")
 
 Borrow: TypeAlias = Callable[[], AbstractAsyncContextManager[Connection]]
 Databases: TypeAlias = Mapping[str, Borrow]
+Errors: TypeAlias = type[AwaError] | tuple[type[AwaError], ...]
 
+SOLE: Final = ""
 UNREACHABLE: Final = (DatabaseError, SchemaNotMigrated)
 # After a cancellation, the driver waits for the server. A second one ends that wait.
 CANCEL_AGAIN_S: Final = 0.5
@@ -44,12 +52,30 @@ class Gathered(Generic[T]):
             if isinstance(error, UNREACHABLE)
         }
 
-    def check(self) -> Self:
-        """Raise the first error of a reachable database, or any error if there is no result."""
-        for error in self.errors.values():
+    @property
+    def reasons(self) -> dict[str, str]:
+        """The messages of all errors, without the names of their databases."""
+        return {name: without_name(error.message, name) for name, error in self.errors.items()}
+
+    def check(self, ignore: Errors = (), hint: str | None = None) -> "Gathered[T]":
+        """Return the results that there are, or raise an error. The rules apply in this order:
+
+        1. Errors in `ignore`, such as NotFound, count only if no database had another outcome.
+        2. Any other error of a reachable database is raised.
+        3. Unreachable databases are left out, and the caller reports them. Without any result,
+           their errors are raised with the `hint`, because the object may be there.
+
+        A caller that can't report a missing database, as in a sum, uses `check_all` as well.
+        """
+        errors = {name: why for name, why in self.errors.items() if not isinstance(why, ignore)}
+        if self.errors and not errors and not self.results:
+            name, message = max(self.reasons.items(), key=lambda pair: len(pair[1]))
+            raise _reworded(self.errors[name], message)  # the longest may suggest a name
+        for error in errors.values():
             if not isinstance(error, UNREACHABLE):
                 raise error
-        return self if self.results else self.check_all()
+        checked = Gathered(self.results, errors)
+        return checked if self.results else checked.check_all(hint)
 
     def check_all(self, hint: str | None = None) -> Self:
         """Raise the first error, with the messages of all unreachable databases."""
@@ -61,40 +87,78 @@ class Gathered(Generic[T]):
         return self
 
 
+def as_databases(target: Connection | Databases) -> Databases:
+    """Return the databases. A connection that the caller holds is a set of one."""
+    return target if isinstance(target, Mapping) else {SOLE: lambda: nullcontext(target)}
+
+
 async def gather(
-    databases: Databases, work: Callable[[str, Connection], Awaitable[T]]
+    target: Connection | Databases,
+    work: Callable[[str, Connection], Awaitable[T]],
+    *,
+    others_wait_s: float | None = None,
 ) -> Gathered[T]:
-    """Call `work(name, connection)` for each database that responds."""
+    """Call `work(name, connection)` for each database that responds. See `for_each`."""
+    databases = as_databases(target)
 
     async def connected(name: str) -> T:
-        async with responsive(databases[name]) as conn:
+        async with databases[name]() if name == SOLE else responsive(databases[name]) as conn:
             return await work(name, conn)
 
-    return await for_each(databases, connected)
+    return await for_each(databases, connected, others_wait_s=others_wait_s)
 
 
-async def for_each(names: Iterable[str], work: Callable[[str], Awaitable[T]]) -> Gathered[T]:
-    """Call `work(name)` for all databases at once."""
-    names = list(names)
+async def for_each(
+    names: Collection[str],
+    work: Callable[[str], Awaitable[T]],
+    *,
+    others_wait_s: float | None = None,
+) -> Gathered[T]:
+    """Call `work(name)` for all databases at once.
+
+    With `others_wait_s`, calls that take that much longer than the first successful one are
+    cancelled, and have neither a result nor an error.
+    """
+    if SOLE in names:
+        return Gathered({SOLE: await work(SOLE)}, {})
+    calls = {name: asyncio.ensure_future(work(name)) for name in names}
+    running, wait_s = set(calls.values()), None
+    try:
+        while running and wait_s is None:
+            done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            if any(not call.cancelled() and call.exception() is None for call in done):
+                wait_s = others_wait_s
+        if running:
+            _, running = await asyncio.wait(running, timeout=wait_s)
+    finally:
+        await end_tasks(running, 0.0)
+        await asyncio.gather(*calls.values(), return_exceptions=True)  # marks errors as retrieved
     found: Gathered[T] = Gathered({}, {})
-    outcomes = await asyncio.gather(*map(work, names), return_exceptions=True)
-    for name, outcome in zip(names, outcomes, strict=True):
-        if isinstance(outcome, AwaError):
-            found.errors[name] = with_name(name, outcome)
-        elif isinstance(outcome, BaseException):
-            raise outcome
-        else:
-            found.results[name] = outcome
+    for name, call in calls.items():
+        try:
+            if call not in running:
+                found.results[name] = call.result()
+        except AwaError as error:
+            found.errors[name] = with_name(name, error)
     return found
 
 
 def with_name(name: str, error: AwaError) -> AwaError:
     """Add the name of the database to an error. Invalid input is invalid in all of them."""
-    if "database" not in (error.details or {}):
+    if name != SOLE and "database" not in (error.details or {}):
         error.details = {**(error.details or {}), "database": name}
         if not isinstance(error, ValidationError):
-            error.message = f"database {name}: {error.message}"
-            error.args = (error.message, *error.args[1:])
+            _reworded(error, f"database {name}: {error.message}")
+    return error
+
+
+def without_name(message: str, name: str) -> str:
+    """Return the message of an error without the name that `with_name` has added."""
+    return message.removeprefix(f"database {name}: ")
+
+
+def _reworded(error: AwaError, message: str) -> AwaError:
+    error.message, error.args = message, (message, *error.args[1:])
     return error
 
 

@@ -7,13 +7,14 @@ which may create the queue.
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Literal, TypeAlias
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import NotFound, TooSlow, nearest
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.filter import JobFilter
 
@@ -76,12 +77,10 @@ async def about(
             await about_target(conn, queue) if queue else [],
         )
 
-    if isinstance(target, Mapping):
-        asked = {name: borrow for name, borrow in target.items() if name not in without}
-        found = (await gather(asked, find)).results
-        where = f"{', '.join(found)}: " if len(found) < len(target) else ""
-    else:
-        found, where = {"": await find("", target)}, ""
+    databases = as_databases(target)
+    asked = {name: borrow for name, borrow in databases.items() if name not in without}
+    found = (await gather(asked, find)).results
+    where = f"{', '.join(found)}: " if len(found) < len(databases) else ""
     parts = found.values()
     of_filter = [
         *_name_remarks("queue", _nowhere([part.queues for part in parts])),
@@ -142,11 +141,20 @@ class NewNames:
         return remarks
 
 
-async def log_unknown(conn: Connection, queue: str | None, kind: str | None = None) -> None:
-    """Log a queue or kind that doesn't exist, for a result that has no room for remarks."""
-    if (queue or kind) and await run.value(conn, "query/may_read_names"):
-        log(_name_remarks("queue", await _unknown_names(conn, "queue", [queue] if queue else [])))
-        log(_name_remarks("kind", await _unknown_names(conn, "kind", [kind] if kind else [])))
+async def log_unknown(
+    target: Connection | Databases, queue: str | None, kind: str | None = None
+) -> None:
+    """Log a queue or kind that no database has, for a result that has no room for remarks."""
+
+    async def find(noun: Noun, name: str, _: str, conn: Connection) -> _Unknown:
+        may_read = await run.value(conn, "query/may_read_names")
+        return await _unknown_names(conn, noun, [name] if may_read else [])
+
+    given: dict[Noun, str | None] = {"queue": queue, "kind": kind}
+    for noun, name in given.items():
+        if name:
+            found = await gather(target, partial(find, noun, name))
+            log(_name_remarks(noun, _nowhere(list(found.results.values()))))
 
 
 async def _about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:

@@ -6,9 +6,10 @@ from typing import Any, Final
 from rich.console import RenderableType
 
 from awa.core.errors import AwaError, NotFound
+from awa.core.fleet.gather import without_name
 from awa.toolkit.cli.errors import ErrorReport, ReportedError, describe
 from awa.toolkit.cli.output import Column, Output
-from awa.toolkit.fleet import for_database, without_name
+from awa.toolkit.fleet import for_database
 
 DATABASE_COLUMN: Final = Column("database", "DATABASE", plain=True)
 

@@ -46,7 +46,7 @@ from awa.toolkit.cli.options import (
 )
 from awa.toolkit.cli.output import Output
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import Locate, Target, without_name
+from awa.toolkit.fleet import Locate, Target
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -156,16 +156,12 @@ async def _run_in_fleet(
                 await _check_schema(conn)
             await work(session)
             return
-        session.errors = dict((await gather(databases, lambda _, conn: _check_schema(conn))).errors)
+        checked = await gather(databases, lambda _, conn: _check_schema(conn))
+        session.errors = checked.errors
         if scope is Scope.TOGETHER:
-            session.databases = {
-                **databases,
-                **{
-                    name: retried_later(databases[name], without_name(error.message, name))
-                    for name, error in session.errors.items()
-                },
-            }
-            if len(session.errors) < len(databases):
+            down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
+            session.databases = {**databases, **down}
+            if checked.results:
                 await work(session)
             return
         session.out = FleetOutput(as_json=session.out.as_json)

@@ -1,0 +1,119 @@
+"""Combine the results of a fleet's databases into one. Pass these to `in_each_database`."""
+
+from collections.abc import Callable, Iterable, Mapping
+from operator import itemgetter
+from typing import Any, Final, TypeAlias, TypeVar
+
+from awa.core.db.run import Row
+from awa.core.fleet.gather import SOLE, Gathered
+from awa.core.job import Job
+from awa.core.paging import Cursor
+from awa.core.query import remarks
+from awa.core.states import JobState
+
+T = TypeVar("T")
+
+Lists: TypeAlias = Mapping[str, Iterable[Mapping[str, Any]]]
+"""The rows of each database."""
+
+_FLAGS: Final = ("paused", "held", "enabled", "dlq_enabled")
+# How a column is combined. Other columns have the value of the first database.
+_COMBINED: Final[Mapping[str, Callable[..., Any]]] = {
+    **dict.fromkeys([*(state.value for state in JobState), "depth"], sum),
+    **dict.fromkeys(["oldest_available_at", "oldest_at"], min),
+    **dict.fromkeys(["oldest_available_age_s", "newest_at"], max),
+    **dict.fromkeys(_FLAGS, all),
+}
+
+
+class Listed(list[T]):
+    """Rows of several databases. `unreachable` has the errors of those whose rows are missing."""
+
+    def __init__(self, rows: Iterable[T], unreachable: dict[str, str]) -> None:
+        super().__init__(rows)
+        self.unreachable = unreachable
+
+
+def first(found: Gathered[T]) -> T:
+    """Return the result of the first database."""
+    return next(iter(found.results.values()))
+
+
+def total(found: Gathered[int]) -> int:
+    """Return the sum. A number can't show that a database is missing, so that is an error."""
+    changed = sum(found.results.values())
+    found.check_all(f"changed in the other databases: {changed:,}; repeat the call later")
+    return changed
+
+
+def row(found: Gathered[Row]) -> Row:
+    """Return the totals, with the row of each of the `databases` and the `unreachable` ones."""
+    rows = list(found.results.values())
+    totals = {name: how(given) for name, how in _COMBINED.items() if (given := values(rows, name))}
+    if found.unreachable:  # the flag may be false there
+        totals |= {name: None for name in _FLAGS if totals.get(name)}
+    shared = {name: value for name, value in rows[0].items() if name != "warnings"}
+    whole = shared | totals | {"databases": found.results, "unreachable": found.unreachable}
+    return remarks.added(whole, remarks.in_all(rows))
+
+
+def rows_by(
+    column: str, combine: Callable[[Gathered[Row]], Row] = row
+) -> Callable[[Gathered[Any]], Listed[Row]]:
+    """Combine the rows that have the same value in a column, and sort them by it."""
+
+    def merge(found: Gathered[Any]) -> Listed[Row]:
+        parts = parts_by(column, found.results)
+        rows = (combine(Gathered(parts[value], found.errors)) for value in sorted(parts))
+        return Listed(rows, found.unreachable)
+
+    return merge
+
+
+def page(
+    cursor: Cursor[Any],
+    *key: str,
+    descending: bool = False,
+    rows: Callable[[Gathered[Any]], list[Row]] = lambda found: labelled(found.results),
+) -> Callable[[Gathered[Any], int], tuple[Listed[Row], str | None]]:
+    """Merge pages that are sorted by the `key` columns, and return the next cursor as well."""
+
+    def merge(found: Gathered[Any], limit: int) -> tuple[Listed[Row], str | None]:
+        lists = Gathered({name: own for name, (own, _) in found.results.items()}, found.errors)
+        merged = sorted(rows(lists), key=itemgetter(*key), reverse=descending)
+        shown = Listed(merged[:limit], found.unreachable)
+        has_more = len(merged) > limit or any(more for _, more in found.results.values())
+        return shown, cursor.encode(itemgetter(*key)(shown[-1])) if has_more else None
+
+    return merge
+
+
+def jobs(found: Gathered[list[Job[Any]]], limit: int) -> Listed[Job[Any]]:
+    """Return jobs by descending id: database by database, and newest first in each."""
+    merged = sorted((job for own in found.results.values() for job in own), key=lambda j: -j.id)
+    # Old ids can repeat, and the next page begins below the last id.
+    least = merged[:limit][-1].id if merged else 0
+    return Listed([job for job in merged if job.id >= least], found.unreachable)
+
+
+def labelled(lists: Lists) -> list[Row]:
+    """Return all rows. In a fleet, each has the name of its `database`."""
+    return [
+        dict(one) if name == SOLE else dict(one, database=name)
+        for name, rows in lists.items()
+        for one in rows
+    ]
+
+
+def parts_by(column: str, lists: Lists) -> dict[Any, dict[str, Any]]:
+    """Return the row of each database for each value of a column."""
+    parts: dict[Any, dict[str, Any]] = {}
+    for name, rows in lists.items():
+        for one in rows:
+            parts.setdefault(one[column], {})[name] = one
+    return parts
+
+
+def values(rows: Iterable[Mapping[str, Any]], column: str) -> list[Any]:
+    """Return the values of a column, without nulls."""
+    return [one[column] for one in rows if one.get(column) is not None]
