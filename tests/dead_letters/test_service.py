@@ -6,10 +6,10 @@ import pytest
 
 from awa.core.engine.duties import retain_finished
 from awa.core.errors import Conflict, NotFound, ValidationError
-from awa.core.settings import Settings
 from awa.dead_letters import service as dead_letters
 from awa.dead_letters.service import which
 from tests.batch.kit import letter_ids
+from tests.fixtures.duties import duty
 from tests.fixtures.engine import Connection, World
 from tests.fixtures.refusals import details
 
@@ -169,9 +169,9 @@ async def test_dead_letters_have_their_own_retention(world: World) -> None:
     assert await letter_ids(world.conn) == [dead]
     with pytest.raises(NotFound):
         await dead_letters.retry_one(world.conn, plain)
-    retain = dead_letters.dead_letter_retention_duty(Settings(dlq_retention_days=11))
-    assert await retain(world.conn, late) == 0
-    assert await retain(world.conn, await world.now(later_s=12 * 86_400)) == 1
+    retain = duty("dlq-retention", dlq_retention_days=11)
+    assert await retain(world.conn, now=late) == 0
+    assert await retain(world.conn, now=await world.now(later_s=12 * 86_400)) == 1
     assert await world.audit() == {}
 
 

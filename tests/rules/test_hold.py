@@ -7,6 +7,7 @@ import pytest
 from awa.core.errors import UniqueConflict
 from awa.rules import duties, service
 from tests.batch import kit as batch
+from tests.fixtures.duties import duty
 from tests.rules.kit import create, end, get, held, on, serve, sweep_again, take, take_ids
 
 
@@ -204,14 +205,13 @@ async def test_operation_can_be_undone_after_its_jobs_were_held(world, pool):
 
 
 async def test_ended_rules_are_deleted_after_the_retention_of_operations(world):
-    from awa import Settings
 
     await world.enqueue(3)
     rule = await create(world, "hold", kind="k")
     await serve(world)
     await end(world, rule)
-    retention = duties.retention_duty(Settings())
-    assert await retention(world.conn, None) == 0
-    assert await retention(world.conn, await world.now(later_s=400 * 86_400)) == 1
+    retention = duty("rule-retention")
+    assert await retention(world.conn, now=None) == 0
+    assert await retention(world.conn, now=await world.now(later_s=400 * 86_400)) == 1
     counts = "SELECT (SELECT count(*) FROM awa.rules), (SELECT count(*) FROM awa.rule_jobs)"
     assert await world.fetch(counts) == (0, 0)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
+from time import monotonic
 from typing import Literal, NamedTuple, TypeAlias
 
 import prometheus_client
@@ -24,6 +25,8 @@ _meter = otel.get_meter("awa")
 
 # In seconds. A claim takes about 1 ms, a chunk of a batch operation about 100 ms.
 DURATION_BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10)
+# OpenTelemetry no longer gets older values of a database: another process has become the leader.
+READING_MAX_AGE_S = 60.0
 
 
 Across: TypeAlias = Literal["sum", "min", "max", "database"]
@@ -102,23 +105,19 @@ MEMBER_GAUGES: ContextVar[tuple[str, dict[str, dict[str, float]]]] = ContextVar(
 class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
-    __slots__ = ("_child", "_former", "_labels", "_otel", "_prometheus", "name")
-
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
-        self.name, self._labels = name, tuple(labels)
         self._former: Counter | None = None
         if former := FORMER_METRICS.get(name):
             self._former = Counter(former[0], f"Deprecated: use {name}", former[1])
         self._prometheus = prometheus_client.Counter(name, about, labels, registry=registry)
         self._child = cache(self._prometheus.labels)
-        self._otel = _meter.create_counter(name.removesuffix("_total"), description=about)
+        _meter.create_observable_counter(name.removesuffix("_total"), [self._observe], "", about)
 
     def add(self, amount: float, *values: str) -> None:
         """Add `amount`, with a value for each label in order."""
         if amount <= 0:
             return
         (self._child(*values) if values else self._prometheus).inc(amount)
-        self._otel.add(amount, dict(zip(self._labels, values, strict=True)))
         if self._former:
             self._former.add(amount, *values)
 
@@ -128,6 +127,24 @@ class Counter:
         if self._former:
             self._former.begin(*values)
 
+    def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
+        return _observations(self._prometheus)
+
+
+def _observations(metric: Collector) -> list[otel.Observation]:
+    """Return the samples of a Prometheus metric for OpenTelemetry."""
+    return [
+        otel.Observation(sample.value, sample.labels)
+        for family in metric.collect()
+        for sample in family.samples
+        if not sample.name.endswith("_created")
+    ]
+
+
+def has_opentelemetry() -> bool:
+    """Return whether the program has set a meter provider that isn't one of the API's dummies."""
+    return not type(otel.get_meter_provider()).__module__.startswith(otel.__name__)
+
 
 class Gauge:
     """A value that can go up and down, such as the number of running jobs.
@@ -135,8 +152,6 @@ class Gauge:
     `across` tells a supervisor how to combine the values of its processes. "database" means that
     the value describes the database, so that one process is enough.
     """
-
-    __slots__ = ("_about", "_former", "_labels", "_otel", "_prometheus", "name")
 
     def __init__(
         self, name: str, about: str, labels: Sequence[str] = (), *, across: Across = "sum"
@@ -148,7 +163,9 @@ class Gauge:
             self._former = Gauge(former[0], f"Deprecated: use {name}", former[1], across=across)
         _across[name] = across
         self._prometheus = prometheus_client.Gauge(name, about, labels, registry=registry)
-        self._otel = _meter.create_gauge(name, description=about)
+        # The values that describe a database, by its name and their labels, and when each was set.
+        self._readings: dict[str, dict[tuple[str, ...], tuple[float, float]]] = {}
+        _meter.create_observable_gauge(name, [self._observe], "", about)
 
     def set(self, value: float, *values: str) -> None:
         """Set the value, with a value for each label in order."""
@@ -161,7 +178,8 @@ class Gauge:
             families.setdefault(self.name, family).samples.append((self.name, labels, value))
             return
         (self._prometheus.labels(*values) if values else self._prometheus).set(value)
-        self._otel.set(value, dict(zip(self._labels, values, strict=True)))
+        if _across[self.name] == "database":
+            self._readings.setdefault(_database(), {})[values] = value, monotonic()
 
     def set_combined(self, value: float, combine: Callable[[Iterable[float]], float]) -> None:
         """Set the value. In a fleet, combine it with those of the other databases."""
@@ -175,22 +193,44 @@ class Gauge:
     def replace(self, values: Mapping[tuple[str, ...], float]) -> None:
         """Set the values by labels, and remove all others."""
         self._prometheus.clear()
+        self._readings.pop(_database(), None)
         for labels, value in values.items():
             self.set(value, *labels)
+
+    def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
+        if _across[self.name] != "database":
+            return _observations(self._prometheus)
+        # Copies, because the exporter calls this in a thread of its own.
+        return [
+            otel.Observation(
+                value,
+                dict(zip(self._labels, values, strict=True))
+                | ({"database": database} if database else {}),
+            )
+            for database, readings in self._readings.copy().items()
+            for values, (value, at_s) in readings.copy().items()
+            if monotonic() - at_s < READING_MAX_AGE_S
+        ]
+
+
+def _database() -> str:
+    """Return the name of the fleet's database that this task serves, or an empty string."""
+    member = MEMBER_GAUGES.get(None)
+    return member[0] if member else ""
 
 
 class Duration:
     """A histogram of durations in seconds. Its name ends with `_seconds`."""
 
-    __slots__ = ("_child", "_labels", "_otel", "_prometheus", "name")
-
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
-        self.name, self._labels = name, tuple(labels)
+        self._labels = tuple(labels)
         self._prometheus = prometheus_client.Histogram(
             name, about, labels, registry=registry, buckets=DURATION_BUCKETS_S
         )
         self._child = cache(self._prometheus.labels)
-        self._otel = _meter.create_histogram(name, unit="s", description=about)
+        self._otel = _meter.create_histogram(
+            name, "s", about, explicit_bucket_boundaries_advisory=DURATION_BUCKETS_S
+        )
 
     def observe(self, seconds: float, *values: str) -> None:
         """Record a duration, with a value for each label in order."""

@@ -1,11 +1,12 @@
 """The leader's work for rules: sweep the backlog, release held jobs, and clean up."""
 
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.engine.leases import RunOnce
+from awa.core.engine.leases import Duty
 from awa.core.logs import Log
 from awa.core.settings import Settings
 
@@ -18,6 +19,15 @@ CLOSE_MAX_MS: Final = 120_000
 log = Log("awa.rules")
 
 
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of rules. Ended rules are kept as long as operations."""
+    keep_s = settings.batch_op_retention_days * 86_400
+    return [
+        Duty("rules", 0.5, STEP_MAX_JOBS, serve),
+        Duty("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
+    ]
+
+
 async def serve(conn: Connection, now: datetime | None = None) -> int:
     """Run one step of the release and of the sweep. Returns `STEP_MAX_JOBS` if there is more."""
     for rule in await run.rows(conn, "rules/expire"):
@@ -27,16 +37,10 @@ async def serve(conn: Connection, now: datetime | None = None) -> int:
     return int(max(released, swept))
 
 
-def retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that closes ended rules, and deletes them as late as operations."""
-    keep_s = settings.batch_op_retention_days * 86_400
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        """Close one rule or delete some records. Returns 1 if there may be more to do."""
-        if (ended := await run.value(conn, "rules/unclosed")) is not None:
-            await run.rows(conn, "awa.close_rule", {"id": ended, "retention_s": keep_s})
-            return 1
-        params = {"keep_s": keep_s, "limit": DELETE_MAX_ROWS, "now": now}
-        return int(await run.value(conn, "rules/delete_old", params))
-
-    return run_once
+async def retain(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:
+    """Close one ended rule or delete some old records. Returns 1 if there may be more to do."""
+    if (ended := await run.value(conn, "rules/unclosed")) is not None:
+        await run.rows(conn, "awa.close_rule", {"id": ended, "retention_s": keep_s})
+        return 1
+    params = {"keep_s": keep_s, "limit": DELETE_MAX_ROWS, "now": now}
+    return int(await run.value(conn, "rules/delete_old", params))

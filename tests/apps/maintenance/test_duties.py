@@ -10,19 +10,18 @@ from psycopg import AsyncConnection
 
 from awa.apps.maintenance.maintenance import duties
 from awa.batch import control as batch
-from awa.batch import metrics
 from awa.batch.runner import retention
 from awa.batch.submit import submit
 from awa.callbacks import service as callbacks
 from awa.core.engine import clock, runtimes
 from awa.core.engine import duties as engine
-from awa.core.engine import metrics as engine_metrics
 from awa.core.engine.claim import claim
 from awa.core.engine.duties import rescue
 from awa.core.engine.finish import Ending, finish
 from awa.core.metrics import registry
 from awa.core.settings import Settings
 from awa.monitoring import service as monitoring
+from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
 
 HOUR = timedelta(hours=1)
@@ -56,7 +55,7 @@ async def test_promotion_takes_only_due_jobs(conn: AsyncConnection[Any], now: da
 async def test_promotion_continues_in_the_next_run_after_its_limit(
     conn: AsyncConnection[Any], now: datetime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(engine, "BOUND_PROMOTED", 10)
+    monkeypatch.setattr(engine, "PROMOTE_MAX_JOBS", 10)
     await conn.execute(
         "SELECT awa.enqueue('a', run_at => %s) FROM generate_series(1, 15)", (now + HOUR,)
     )
@@ -78,7 +77,7 @@ async def test_rescue_retries_the_attempts_of_a_silent_runtime(
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a'), awa.enqueue('b')")
     await claimed_by(conn, uuid4())
-    rescue = engine.rescue_duty(Settings(), clock.DatabaseClock())
+    rescue = duty("rescue")
     assert await rescue(conn, now + timedelta(seconds=20)) == 0
     assert await rescue(conn, now + timedelta(seconds=60)) == 2
     assert await rescue(conn, now + timedelta(seconds=60)) == 0
@@ -89,16 +88,16 @@ async def test_rescue_retries_the_attempts_of_a_silent_runtime(
 async def test_forward_jump_of_the_clock_leaves_time_for_a_heartbeat(
     conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    duty = {d.name: d.run_once for d in duties(Settings(runtime_stale_s=600))}
+    runs = {d.name: d.run_once for d in duties(Settings(runtime_stale_s=600))}
     await conn.execute("SELECT awa.enqueue('a')")
     await claimed_by(conn, uuid4())
-    await duty["restore"](conn, None)
+    await runs["restore"](conn, None)
     # To the leader, this looks as if the database had skipped an hour.
     monkeypatch.setattr(clock, "monotonic", lambda: monotonic() - 3600)
     await conn.execute("UPDATE awa.runtimes SET heartbeat_at = heartbeat_at - interval '1 hour'")
-    assert [await duty["rescue"](conn, None) for _ in range(2)] == [0, 0]
+    assert [await runs["rescue"](conn, None) for _ in range(2)] == [0, 0]
     monkeypatch.setattr(clock, "monotonic", lambda: monotonic() - 3000)
-    assert await duty["rescue"](conn, None) == 1
+    assert await runs["rescue"](conn, None) == 1
 
 
 async def test_rescue_logs_the_jobs_whose_worker_died(
@@ -107,9 +106,7 @@ async def test_rescue_logs_the_jobs_whose_worker_died(
     await conn.execute("SELECT awa.enqueue('again'), awa.enqueue('once', max_attempts => 1)")
     await claimed_by(conn, uuid4())
     async with conn.transaction():
-        await engine.rescue_duty(Settings(), clock.DatabaseClock())(
-            conn, now + timedelta(seconds=60)
-        )
+        await duty("rescue")(conn, now + timedelta(seconds=60))
     lines = {
         record.kind: (record.levelname, record.getMessage())
         for record in caplog.records
@@ -134,9 +131,7 @@ async def test_rescue_counts_all_failed_jobs_and_sums_up_those_that_it_does_not_
     await claimed_by(conn, runtime_id)
     await conn.execute("SELECT awa.claim('default', 30, %s)", (runtime_id,))
     async with conn.transaction():
-        await engine.rescue_duty(Settings(), clock.DatabaseClock())(
-            conn, now + timedelta(seconds=60)
-        )
+        await duty("rescue")(conn, now + timedelta(seconds=60))
     assert counted() == before + 30
     *named, summary = [one.getMessage() for one in caplog.records if one.levelname == "ERROR"]
     assert len(named) == 20
@@ -147,11 +142,11 @@ async def test_ageing_raises_the_priority_of_a_waiting_lane_and_lowers_it_again(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a', priority => 4)")
-    age = engine.ageing_duty(Settings(ageing_step_s=60))
+    age = duty("ageing", ageing_step_s=60)
     effective = "SELECT effective_priority FROM awa.lanes"
-    assert await age(conn, now + timedelta(seconds=130)) == 1
+    assert await age(conn, now=now + timedelta(seconds=130)) == 1
     assert await one(conn, effective) == 2
-    assert await age(conn, now) == 1
+    assert await age(conn, now=now) == 1
     assert await one(conn, effective) == 4
 
 
@@ -159,15 +154,14 @@ async def test_ageing_is_disabled_with_a_step_of_zero(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a', priority => 4)")
-    assert await engine.ageing_duty(Settings(ageing_step_s=0))(conn, now + 100 * HOUR) == 0
+    assert await duty("ageing", ageing_step_s=0)(conn, now=now + 100 * HOUR) == 0
 
 
 @pytest.mark.lanes
 async def test_slot_is_rotated_by_age_and_pruned_after_the_retention_period(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
-    settings = Settings(completed_retention_hours=6)
-    rotate, prune = engine.rotation_duty(settings), engine.prune_duty(settings)
+    rotate, prune = (duty(name, completed_retention_hours=6) for name in ("rotation", "prune"))
     await conn.execute("SELECT awa.enqueue('a')")
     runtime_id = uuid4()
     await finish(conn, runtime_id, await claimed_by(conn, runtime_id))
@@ -189,11 +183,9 @@ async def test_failed_jobs_are_deleted_after_their_retention_period(
     runtime_id = uuid4()
     (ending,) = await claimed_by(conn, runtime_id)
     await finish(conn, runtime_id, [ending._replace(outcome="failed")])
-    retain = engine.job_retention_duty(
-        Settings(failed_retention_hours=10, completed_retention_hours=1)
-    )
-    assert await retain(conn, now + 9 * HOUR) == 0
-    assert await retain(conn, now + 11 * HOUR) == 1
+    retain = duty("job-retention", failed_retention_hours=10, completed_retention_hours=1)
+    assert await retain(conn, now=now + 9 * HOUR) == 0
+    assert await retain(conn, now=now + 11 * HOUR) == 1
     assert await one(conn, "SELECT count(*) FROM awa.finished_jobs") == 0
 
 
@@ -213,9 +205,9 @@ async def test_resolved_callbacks_are_deleted_after_their_retention_period(
     world = await World.on(conn)
     _, callback = await world.waiting()
     await world.respond(callback, "complete")
-    retain = callbacks.callback_retention_duty(Settings(callback_retention_hours=10))
-    assert await retain(conn, now + 9 * HOUR) == 0
-    assert await retain(conn, now + 11 * HOUR) == 1
+    retain = duty("callback-retention", callback_retention_hours=10)
+    assert await retain(conn, now=now + 9 * HOUR) == 0
+    assert await retain(conn, now=now + 11 * HOUR) == 1
     assert await one(conn, "SELECT count(*) FROM awa.callbacks") == 0
 
 
@@ -227,8 +219,8 @@ async def test_runtime_is_deleted_a_day_after_its_end(
         await runtimes.register(conn, runtime_id, ["worker"], {})
     await runtimes.stop(conn, ended)
     await rescue(conn, stale_after_s=3600.0)
-    assert await engine.delete_old_runtimes(conn, now + 23 * HOUR) == 0
-    assert await engine.delete_old_runtimes(conn, now + 25 * HOUR) == 1
+    assert await duty("runtime-retention")(conn, now + 23 * HOUR) == 0
+    assert await duty("runtime-retention")(conn, now + 25 * HOUR) == 1
     assert await one(conn, "SELECT id FROM awa.runtimes") == alive
 
 
@@ -239,7 +231,7 @@ async def test_runtime_with_an_open_attempt_is_not_deleted(
     runtime_id = uuid4()
     await claimed_by(conn, runtime_id)
     await runtimes.stop(conn, runtime_id)
-    assert await engine.delete_old_runtimes(conn, now + 25 * HOUR) == 0
+    assert await duty("runtime-retention")(conn, now + 25 * HOUR) == 0
 
 
 async def test_batch_operation_is_deleted_after_its_retention_period(
@@ -256,35 +248,23 @@ async def test_batch_operation_is_deleted_after_its_retention_period(
     assert await retention.delete_expired(conn, now + 2 * HOUR) == 1
 
 
-async def test_gauge_shows_the_number_of_active_operations_by_state(
-    conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
+async def test_gauges_show_active_operations_and_whether_they_are_held(
+    conn: AsyncConnection[Any],
 ) -> None:
-    reported: dict[str, int] = {}
-    monkeypatch.setattr(metrics, "active", reported.__setitem__)
     await submit(conn, "set_priority", {"queue": "q"}, {"priority": 1}, actor="tester")
     assert await monitoring.update_periodic_gauges(conn) == 1
-    assert reported == {"pending": 1, "scanning": 0, "running": 0, "paused": 0, "cancelling": 0}
-
-
-async def test_gauge_shows_whether_batch_operations_are_held(
-    conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    reported: list[bool] = []
-    monkeypatch.setattr(metrics, "held", reported.append)
-    await monitoring.update_periodic_gauges(conn)
+    for state, number in {"pending": 1, "running": 0, "paused": 0}.items():
+        assert registry.get_sample_value("awa_batch_operations_active", {"state": state}) == number
+    assert registry.get_sample_value("awa_batch_operations_held") == 0
     await batch.hold_all(conn, actor="tester")
     await monitoring.update_periodic_gauges(conn)
-    assert reported == [False, True]
+    assert registry.get_sample_value("awa_batch_operations_held") == 1
 
 
 async def test_pending_follow_ups_are_counted_and_deleted_after_the_retention_period(
-    conn: AsyncConnection[Any], now: datetime, monkeypatch: pytest.MonkeyPatch
+    conn: AsyncConnection[Any], now: datetime
 ) -> None:
-    reported: list[tuple[str, int]] = []
-    for event in ("set_pending_follow_ups", "count_dropped_follow_ups"):
-        monkeypatch.setattr(
-            engine_metrics, event, lambda count, event=event: reported.append((event, count))
-        )
+    dropped = registry.get_sample_value("awa_follow_ups_dropped_total")
     await conn.execute(
         """INSERT INTO awa.owed_follow_ups
                   (owed_at, job_id, kind, queue, priority, attempt, max_attempts, args, tags,
@@ -292,13 +272,14 @@ async def test_pending_follow_ups_are_counted_and_deleted_after_the_retention_pe
            VALUES (%s, 1, 'k', 'q', 2, 1, 1, '{}', '{}', '{}', '[]', now(), now())""",
         [now],
     )
-    give_up = engine.follow_up_retention_duty(Settings(failed_retention_hours=2))
+    give_up = duty("follow-up-retention", failed_retention_hours=2)
     await monitoring.update_periodic_gauges(conn)
-    assert await give_up(conn, now + HOUR) == 0
-    assert await give_up(conn, now + 3 * HOUR) == 1
+    assert registry.get_sample_value("awa_follow_ups_pending") == 1
+    assert await give_up(conn, now=now + HOUR) == 0
+    assert await give_up(conn, now=now + 3 * HOUR) == 1
     await monitoring.update_periodic_gauges(conn)
-    pending, dropped = "set_pending_follow_ups", "count_dropped_follow_ups"
-    assert reported == [(pending, 1), (dropped, 0), (dropped, 1), (pending, 0)]
+    assert registry.get_sample_value("awa_follow_ups_pending") == 0
+    assert registry.get_sample_value("awa_follow_ups_dropped_total") == dropped + 1
 
 
 async def test_database_that_was_not_restored_is_not_changed(conn: AsyncConnection[Any]) -> None:
@@ -314,8 +295,8 @@ async def test_restored_database_is_repaired_once(conn: AsyncConnection[Any]) ->
 
 async def test_every_duty_runs_on_an_empty_database(conn: AsyncConnection[Any]) -> None:
     table = duties(Settings())
-    assert len({duty.name for duty in table}) == len(table)
-    for duty in table:
-        assert duty.interval_s > 0
+    assert len({row.name for row in table}) == len(table)
+    for row in table:
+        assert row.interval_s > 0
         async with conn.transaction():
-            assert await duty.run_once(conn, None) == 0
+            assert await row.run_once(conn) == 0

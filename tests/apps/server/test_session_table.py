@@ -19,7 +19,6 @@ from awa.asgi import create_app as create_console
 from awa.batch.api import items
 from awa.core.db.migrate import migrate
 from awa.core.db.pool import Pool, connect, make_pool
-from awa.core.engine import duties
 from awa.embedded.postgres import Server
 from awa.toolkit.http import context, sse
 from awa.toolkit.http.access import Right, right_of
@@ -30,6 +29,7 @@ from awa.toolkit.http.tokens import hash_token, parse_tokens
 from tests.apps.server.test_serve import serving
 from tests.apps.server.test_sessions import OPERATOR, log_in, signed
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of
+from tests.fixtures.duties import duty
 from tests.monitoring.test_live import next_named, rest_of, watching
 
 Conn = AsyncConnection[Any]
@@ -282,7 +282,7 @@ async def test_maintenance_deletes_expired_sessions(conn: Conn) -> None:
         "hour' "
         "FROM generate_series(-2, 2) n"
     )
-    assert await duties.delete_expired_sessions(conn) == 2
-    assert await duties.delete_expired_sessions(conn) == 0
+    assert await duty("session-retention")(conn) == 2
+    assert await duty("session-retention")(conn) == 0
     found = await conn.execute("SELECT count(*), min(expires_at) > now() FROM awa.http_sessions")
     assert await found.fetchone() == (3, True)

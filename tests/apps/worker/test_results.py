@@ -12,10 +12,10 @@ import pytest
 
 import awa
 from awa import testing
-from awa.apps.maintenance.maintenance import duties
 from awa.core.db.run import Connection
 from awa.core.engine.results import RESULT_MAX_BYTES, store_results
 from tests.conftest import Connect
+from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
 
 
@@ -34,8 +34,7 @@ async def run(client: awa.AsyncClient, *values: object) -> list[awa.Job[Any]]:
 
 async def maintain(world: World, hours: float) -> None:
     """Run the retention duty this many hours from now."""
-    (duty,) = (one for one in duties(awa.Settings()) if one.name == "result-retention")
-    while await duty.run_once(world.conn, await world.now(later_s=hours * 3600)):
+    while await duty("result-retention")(world.conn, now=await world.now(later_s=hours * 3600)):
         pass
 
 

@@ -9,6 +9,7 @@ from awa.core.db.reading import run_query
 from awa.core.engine import duties, runtimes, stranded
 from awa.core.metrics import registry
 from awa.monitoring import diagnosis
+from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
 
 HOUR = timedelta(hours=1)
@@ -125,7 +126,7 @@ async def test_attempt_of_a_runtime_that_stopped_long_ago_is_rescued(world, capl
     await claim(world)
     await stop_and_settle(world)
     if deleted:
-        await duties.delete_old_runtimes(world.conn, await world.now() + 48 * HOUR)
+        await duty("runtime-retention")(world.conn, await world.now() + 48 * HOUR)
     assert await world.rescue() == (0, 0, 0)
     assert await stranded.rescue(world.conn) == 1
     assert await world.state(job) == "retryable"

@@ -5,11 +5,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.core.engine.duties import job_retention_duty
 from awa.testing import drain
+from tests.fixtures.duties import duty
 
 PERIOD = {"by_period": 365 * 86400}
-retain = job_retention_duty(awa.Settings.from_env())
+retain = duty("job-retention")
 
 
 async def test_key_outlives_the_retention_until_its_period_ends(client, conn):

@@ -5,28 +5,26 @@ worker.
 """
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from uuid import UUID
 
 from awa.apps.maintenance.leader import Leader, Term, Timing
 from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, leader_sleeper
+from awa.batch import duties as batch
 from awa.batch import webhook
-from awa.batch.runner import retention
 from awa.batch.runner.runner import Runner
-from awa.callbacks import service as callbacks
+from awa.callbacks import duties as callbacks
 from awa.core.db.pool import Pool, pool_like
 from awa.core.engine import duties as engine
-from awa.core.engine import metrics, results, statistics_duty, stranded
-from awa.core.engine.clock import DatabaseClock
+from awa.core.engine import metrics
 from awa.core.engine.idle import Sleeper
 from awa.core.engine.leases import Duty, LeaseLost
 from awa.core.settings import Settings
 from awa.core.waiting import wait
-from awa.cron import service as cron
-from awa.dead_letters import service as dead_letters
-from awa.monitoring import service as monitoring
+from awa.cron import duties as cron
+from awa.dead_letters import duties as dead_letters
+from awa.monitoring import duties as monitoring
 from awa.rules import duties as rules
 
 # For the lease, for batch operations, and a spare one.
@@ -45,70 +43,11 @@ async def own_pool(pool: Pool, duties: int) -> AsyncIterator[Pool]:
         await own.close()
 
 
-# Counting a slot with millions of rows takes longer than other duties. After the leader's death,
-# the next one waits up to this limit.
-PRUNE_STATEMENT_MAX_MS = 30_000
-
-# The duty does everything in one run, so it never has to run again at once.
-ONCE = sys.maxsize
-
-
-def duties(settings: Settings) -> tuple[Duty, ...]:
-    """Return the duties with their intervals."""
-    clock = DatabaseClock()
-    return (
-        Duty("promotion", 0.2, engine.BOUND_PROMOTED, engine.promote_due),
-        Duty("admission", 0.5, engine.BOUND_KEYS, engine.admission_duty()),
-        Duty("rules", 0.5, rules.STEP_MAX_JOBS, rules.serve),
-        Duty("rule-retention", 1.0, 1, rules.retention_duty(settings), rules.CLOSE_MAX_MS),
-        Duty("unknown-kinds", 10.0, ONCE, engine.check_unknown_kinds),
-        Duty("cron", 0.5, cron.BOUND_SCHEDULES, cron.fire),
-        Duty("cron-retirement", 10.0, ONCE, cron.retire),
-        Duty("rescue", 1.0, engine.BOUND_ATTEMPTS, engine.rescue_duty(settings, clock)),
-        stranded.duty(settings),
-        Duty("callback-time-outs", 1.0, callbacks.BOUND_TIME_OUTS, callbacks.time_out_due),
-        Duty("ageing", 5.0, ONCE, engine.ageing_duty(settings)),
-        Duty("cursors", 1.0, engine.BOUND_LANES, engine.advance_some_cursors),
-        Duty("rotation", _share(settings, 10, 30.0), ONCE, engine.rotation_duty(settings)),
-        Duty(
-            "prune",
-            _share(settings, 4, 60.0),
-            1,
-            engine.prune_duty(settings),
-            PRUNE_STATEMENT_MAX_MS,
-        ),
-        Duty("result-retention", 30.0, 1, results.retention_duty(settings)),
-        Duty("job-retention", 60.0, engine.BOUND_JOBS, engine.job_retention_duty(settings)),
-        Duty(
-            "callback-retention",
-            60.0,
-            callbacks.BOUND_CALLBACKS,
-            callbacks.callback_retention_duty(settings),
-        ),
-        Duty(
-            "dlq-retention",
-            60.0,
-            dead_letters.BOUND_LETTERS,
-            dead_letters.dead_letter_retention_duty(settings),
-        ),
-        Duty("operation-retention", 60.0, retention.CHUNK_ITEMS, retention.delete_expired),
-        Duty(
-            "follow-up-retention",
-            60.0,
-            engine.BOUND_FOLLOW_UPS,
-            engine.follow_up_retention_duty(settings),
-        ),
-        Duty("session-retention", 60.0, engine.BOUND_SESSIONS, engine.delete_expired_sessions),
-        Duty("runtime-retention", 300.0, engine.BOUND_RUNTIMES, engine.delete_old_runtimes),
-        Duty("restore", 60.0, ONCE, engine.restore_duty(clock)),
-        Duty("gauges", 5.0, ONCE, monitoring.update_periodic_gauges),
-        Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
-    )
-
-
-def _share(settings: Settings, parts: int, most_s: float) -> float:
-    """Return a fraction of the time that a ring slot stays open, at most `most_s`."""
-    return max(0.5, min(most_s, engine.slot_age_s(settings, engine.SLOTS) / parts))
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of all features. A round runs them in this order, frequent ones first."""
+    features = (engine, rules, cron, callbacks, dead_letters, batch, monitoring)
+    table = [duty for feature in features for duty in feature.duties(settings)]
+    return sorted(table, key=lambda duty: duty.interval_s)
 
 
 ERROR_WAIT_S = 1.0

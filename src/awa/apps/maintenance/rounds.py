@@ -219,9 +219,9 @@ async def _run_shared(plan: Plan, conn: Connection) -> bool:
     """Run a duty in the transaction of a round. Returns whether it found work."""
     began_s = time.monotonic()
     async with asyncio.timeout(STATEMENT_MAX_MS / 1000 + HANGING_EXTRA_S):
-        count = await plan.duty.run_once(conn, None)
+        count = await plan.duty.run_once(conn, now=None)
     plan.ended(began_s, count)
-    metrics.duty_took(plan.duty.name, time.monotonic() - began_s)
+    metrics.DUTY_S.observe(time.monotonic() - began_s, plan.duty.name)
     return count > 0
 
 
@@ -233,6 +233,6 @@ async def run_bounded(duty: Duty, term: Term, pool: Pool) -> int:
             await term.enter(conn)
             if duty.statement_max_ms != STATEMENT_MAX_MS:
                 await run.row(conn, "batch/bounds", {"statement_ms": duty.statement_max_ms})
-            count = await duty.run_once(conn, None)
-    metrics.duty_took(duty.name, time.monotonic() - began_s)
+            count = await duty.run_once(conn, now=None)
+    metrics.DUTY_S.observe(time.monotonic() - began_s, duty.name)
     return count

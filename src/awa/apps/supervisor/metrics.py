@@ -17,29 +17,19 @@ _COMBINE: Final[Mapping[Across, Callable[[float, float], float]]] = {
 }
 _CUMULATIVE: Final = ("counter", "histogram", "summary")
 
-_processes = Gauge("awa_worker_processes", "Worker processes that are running")
-_replaced = Counter(
+PROCESSES = Gauge("awa_worker_processes", "Worker processes that are running")
+REPLACED = Counter(
     "awa_worker_processes_replaced_total",
     "Worker processes that were replaced, by reason (crashed, blocked, lost_slots, stopped)",
     ["reason"],
 )
 for _reason in ("crashed", "blocked", "lost_slots", "stopped"):
-    _replaced.begin(_reason)
-recycled = Counter(
+    REPLACED.begin(_reason)
+RECYCLED = Counter(
     "awa_worker_processes_recycled_total",
     "Worker processes that were recycled, by reason (max_jobs, max_memory)",
     ["reason"],
 )
-
-
-def set_processes(running: int) -> None:
-    """Set how many worker processes run."""
-    _processes.set(running)
-
-
-def replaced(reason: str) -> None:
-    """Count a worker process that was replaced: crashed, blocked, lost_slots or stopped."""
-    _replaced.add(1, reason)
 
 
 class Totals:

@@ -114,7 +114,7 @@ class Supervisor:
 
     def metrics_text(self, *more: Sequence[Family]) -> bytes:
         """Return the latest metrics of all processes, and others, in Prometheus's text format."""
-        metrics.set_processes(sum(process.is_working for process in self.processes))
+        metrics.PROCESSES.set(sum(process.is_working for process in self.processes))
         return self._totals.text([*(process.metrics for process in self.processes), *more])
 
     async def _keep(self, process: WorkerProcess) -> None:
@@ -139,7 +139,7 @@ class Supervisor:
                     "%s has ended after a signal or a call of shutdown(). Starting another one.",
                     process,
                 )
-                metrics.replaced("stopped")
+                metrics.REPLACED.add(1, "stopped")
                 crashes = 0
                 process = await self._launch(process.number)
                 continue
@@ -147,7 +147,7 @@ class Supervisor:
             crashes = 1 if stable else crashes + 1
             wait_s = min(self._policy.backoff_s * 2 ** (crashes - 1), self._policy.backoff_max_s)
             log.error("%s %s. Restarting it in %g s.", process, _reason(process), wait_s)
-            metrics.replaced("blocked" if process.killed else "crashed")
+            metrics.REPLACED.add(1, "blocked" if process.killed else "crashed")
             if process.received.get("failed", {}).get("code") in DATABASE_ERRORS:
                 self.healthy_s = monotonic()
             await asyncio.sleep(wait_s)
@@ -255,9 +255,9 @@ class Supervisor:
 
 def _count_replacement(process: WorkerProcess) -> None:
     if "limit" in process.received:
-        metrics.recycled.add(1, process.received["limit"][0])
+        metrics.RECYCLED.add(1, process.received["limit"][0])
     else:
-        metrics.replaced("lost_slots")
+        metrics.REPLACED.add(1, "lost_slots")
 
 
 def _kill(process: WorkerProcess, why: str, running: int | None) -> None:

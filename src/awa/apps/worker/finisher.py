@@ -216,7 +216,7 @@ class Finisher:
                 await retry.after(problem)
                 continue
             retry.succeeded()
-            metrics.finish_took(monotonic() - began_s)
+            metrics.FINISH_S.observe(monotonic() - began_s)
             self._sent(ledger, endings, lost, sent_before=sent_before)
             if not is_plain(endings[0]):
                 if lost and not sent_before:

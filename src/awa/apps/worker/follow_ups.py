@@ -53,4 +53,4 @@ async def insert_follow_ups(conn: Connection, jobs: Sequence[NewJob]) -> None:
     """Insert follow-ups in the caller's transaction."""
     await enqueue_many(conn, jobs)
     for queue, count in Counter(job.options["queue"] for job in jobs).items():
-        metrics.inserted(queue, count)
+        metrics.INSERTED.add(count, queue)

@@ -77,7 +77,7 @@ class Heartbeat:
             try:
                 await self.beat()
             except AwaError as problem:
-                metrics.beat("failed")
+                metrics.HEARTBEATS.add(1, "failed")
                 await self._retry.after(problem)
                 self._soon.set()
             else:
@@ -179,10 +179,10 @@ class Heartbeat:
         response: HeartbeatResult,
     ) -> None:
         if not response.alive:
-            metrics.beat("dead")
+            metrics.HEARTBEATS.add(1, "dead")
             await self._worker.declared_dead(ledger)
             return
-        metrics.beat("ok")
+        metrics.HEARTBEATS.add(1, "ok")
         ledger.db_now = response.db_now
         ledger.confirmed_s = monotonic()
         for attempt, progress, changes in zip(

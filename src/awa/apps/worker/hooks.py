@@ -168,7 +168,7 @@ async def _call(hook: Hook, event: JobEvent) -> None:
             if inspect.isawaitable(returned):
                 await returned
     except Exception as problem:
-        metrics.failed(event.event)
+        metrics.HOOK_FAILURES.add(1, event.event)
         log.error("a hook for %s failed on job %d", event.event, event.job.id, exc_info=problem)
 
 

@@ -90,7 +90,7 @@ class PendingFollowUps:
             if kinds != ledger.kinds:
                 await duties.record_kinds(conn, ledger.runtime_id, kinds)
                 ledger.kinds = kinds
-            while await duties.promote_known(conn) == duties.BOUND_KNOWN:
+            while await duties.promote_known(conn) == duties.PROMOTE_KNOWN_MAX_JOBS:
                 pass
         self._promoted = kinds
 
@@ -115,7 +115,7 @@ class PendingFollowUps:
             rows = await duties.take_pending_hooks(conn, kinds, max_rows=TAKE_MAX)
             for row in rows:
                 await self._insert(conn, row, self._follow_ups_of(row))
-        metrics.inserted_pending_follow_ups(len(rows))
+        metrics.FOLLOW_UPS_LATE.add(len(rows))
         return len(rows)
 
     def _follow_ups_of(self, row: Row) -> list[NewJob]:

@@ -119,7 +119,7 @@ class QueueLoop:
             if claimed.held.again_s:
                 await self.wake.sleep(claimed.held.again_s)
         elif claimed.held is not None:
-            metrics.claim_limited(self.queue, claimed.held.why)
+            metrics.CLAIMS_LIMITED.add(1, self.queue, claimed.held.why)
             await self.holding.wait(claimed.held, served=bool(claimed.jobs))
         elif backlog:
             await self.wake.stay_busy()

@@ -5,41 +5,95 @@ Each duty returns how much it did. If that reaches its limit, it runs again at o
 
 from collections.abc import Sequence
 from datetime import datetime
+from functools import partial
 from typing import Final, NamedTuple
 from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.engine import metrics
+from awa.core.engine import metrics, results, statistics_duty, stranded
 from awa.core.engine.clock import DatabaseClock
-from awa.core.engine.leases import RunOnce
+from awa.core.engine.leases import ONCE, Duty
 from awa.core.engine.limited import admit_waiting
+from awa.core.logs import Log
 from awa.core.settings import Settings
 
-BOUND_KEYS: Final = 1_000
+log = Log("awa")
+
+HOUR_S: Final = 3600
+DAY_S: Final = 86_400
+PROMOTE_MAX_JOBS: Final = 2_000
+ADMIT_MAX_KEYS: Final = 1_000
+RESCUE_MAX_ATTEMPTS: Final = 1_000
+# Few lanes at a time, because claims skip them until the transaction has ended.
+ADVANCE_MAX_LANES: Final = 5
+DELETE_MAX_JOBS: Final = 5_000
+DELETE_MAX_HOOKS: Final = 1_000
+COUNT_MAX: Final = 10_000
+# Counting a slot with millions of rows takes longer than other duties. After the leader's death,
+# the next one waits up to this limit.
+PRUNE_STATEMENT_MAX_MS: Final = 30_000
 
 
-def admission_duty() -> RunOnce:
-    """Return the duty that admits parked jobs whose concurrency key has free capacity.
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of the engine."""
+    clock = DatabaseClock()
+    completed_s = settings.completed_retention_hours * HOUR_S
+    failed_s = settings.failed_retention_hours * HOUR_S
+    results_s = settings.result_retention_hours * HOUR_S
+    stale_s = settings.runtime_stale_s
+    stranded_s = min(stale_s / 2, stranded.INTERVAL_MAX_S)
+    slot_s = slot_age_s(completed_s, SLOTS)
+    return [
+        Duty("promotion", 0.2, PROMOTE_MAX_JOBS, promote_due),
+        Duty("admission", 0.5, ADMIT_MAX_KEYS, Admission()),
+        Duty("rescue", 1.0, RESCUE_MAX_ATTEMPTS, partial(rescue_and_log, clock, stale_s)),
+        Duty("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
+        Duty("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
+        Duty("ageing", 5.0, ONCE, partial(age_lanes, step_s=settings.ageing_step_s)),
+        Duty("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
+        Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
+        Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
+        Duty("rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)),
+        Duty(
+            "prune",
+            max(0.5, min(60, slot_s / 4)),
+            1,
+            partial(prune, completed_s),
+            PRUNE_STATEMENT_MAX_MS,
+        ),
+        Duty("result-retention", 30.0, 1, partial(results.expire, keep_s=results_s)),
+        Duty("job-retention", 60.0, DELETE_MAX_JOBS, partial(delete_jobs, failed_s, completed_s)),
+        Duty(
+            "follow-up-retention",
+            60.0,
+            DELETE_MAX_HOOKS,
+            partial(delete_expired_hooks, keep_s=failed_s),
+        ),
+        Duty.of_statement("session-retention", 60.0, 1_000, "engine/forget_sessions"),
+        Duty.of_statement("runtime-retention", 300.0, 500, "engine/forget_runtimes", keep_s=DAY_S),
+    ]
+
+
+class Admission:
+    """Admits parked jobs whose concurrency key has free capacity.
 
     A job that ends normally admits the next one with its key. If that one was locked at the time,
     this duty admits it later. Each run checks some of the keys, and the next run continues there.
     """
-    after: str | None = None
 
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        """Check up to `BOUND_KEYS` keys. Returns that number if there are more."""
-        nonlocal after
+    _after: str | None = None
+
+    async def __call__(self, conn: Connection, now: datetime | None = None) -> int:
+        """Check up to `ADMIT_MAX_KEYS` keys. Returns that number if there are more."""
         # Usually there is nothing to do, so this check is cheap.
         if not await run.value(conn, "engine/anything_parked"):
-            after = None
+            self._after = None
             return 0
-        found = await admit_waiting(conn, after=after, max_keys=BOUND_KEYS)
-        after = found.last_key
-        return BOUND_KEYS if found.jobs and found.more else 0
-
-    return run_once
+        found = await admit_waiting(conn, after=self._after, max_keys=ADMIT_MAX_KEYS)
+        self._after = found.last_key
+        return ADMIT_MAX_KEYS if found.jobs and found.more else 0
 
 
 async def age_lanes(conn: Connection, *, step_s: float | None, now: datetime | None = None) -> int:
@@ -49,40 +103,19 @@ async def age_lanes(conn: Connection, *, step_s: float | None, now: datetime | N
     return int(await run.value(conn, "awa.age_lanes", {"step_s": step_s, "now": now}))
 
 
-def ageing_duty(settings: Settings) -> RunOnce:
-    """Return the duty that raises lanes with long waiting times."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        return await age_lanes(conn, step_s=settings.ageing_step_s, now=now)
-
-    return run_once
-
-
-async def advance_cursors(conn: Connection, *, max_lanes: int) -> int:
-    """Move the cursors of up to `max_lanes` lanes past moved and cancelled jobs. Returns how many
-    moved.
-    """
-    return int(await run.value(conn, "awa.advance_cursors", {"lanes_max": max_lanes}))
-
-
-# Few lanes at a time, because claims skip them until the transaction has ended.
-BOUND_LANES = 5
-
-
-async def advance_some_cursors(conn: Connection, now: datetime | None = None) -> int:
-    """Move the cursors of a few lanes.
+async def advance_cursors(
+    conn: Connection, *, max_lanes: int = ADVANCE_MAX_LANES, now: datetime | None = None
+) -> int:
+    """Move the cursors of some lanes past moved and cancelled jobs. Returns how many moved.
 
     In a queue that is paused or has no workers, no claim does this, and every reader would have to
     skip the moved jobs again.
     """
-    return await advance_cursors(conn, max_lanes=BOUND_LANES)
-
-
-BOUND_PROMOTED = 2_000
+    return int(await run.value(conn, "awa.advance_cursors", {"lanes_max": max_lanes}))
 
 
 async def promote(
-    conn: Connection, *, max_jobs: int = BOUND_PROMOTED, now: datetime | None = None
+    conn: Connection, *, max_jobs: int = PROMOTE_MAX_JOBS, now: datetime | None = None
 ) -> int:
     """Put up to `max_jobs` due jobs into their lanes. Returns how many."""
     return int(await run.value(conn, "awa.promote", {"limit": max_jobs, "now": now}))
@@ -92,17 +125,17 @@ async def promote_due(conn: Connection, now: datetime | None = None) -> int:
     """Put due jobs into their lanes. Usually there are none, so the first check is cheap."""
     if not await run.value(conn, "engine/promotion_due", {"now": now}):
         return 0
-    return await promote(conn, max_jobs=BOUND_PROMOTED, now=now)
+    return await promote(conn, max_jobs=PROMOTE_MAX_JOBS, now=now)
 
 
 # A worker that doesn't know the kind of a job returns the job, which then waits longer each time.
 # If another worker knows the kind, the job is promoted earlier. This limit keeps jobs from moving
 # back and forth too often while only some workers of a queue know their kind.
-BOUND_KNOWN = 5_000
+PROMOTE_KNOWN_MAX_JOBS = 5_000
 KINDS_MAX = 100
 
 
-async def promote_known(conn: Connection, *, max_jobs: int = BOUND_KNOWN) -> int:
+async def promote_known(conn: Connection, *, max_jobs: int = PROMOTE_KNOWN_MAX_JOBS) -> int:
     """Promote up to `max_jobs` jobs that were returned because of their kind, if a worker now knows
     it. Returns how many.
     """
@@ -126,9 +159,6 @@ async def check_unknown_kinds(conn: Connection, now: datetime | None = None) -> 
     return await promote_known(conn) if any(row["knowing"] for row in found) else 0
 
 
-BOUND_ATTEMPTS = 1_000
-
-
 class Rescued(NamedTuple):
     """The counts from one rescue run."""
 
@@ -141,7 +171,7 @@ async def rescue(
     conn: Connection,
     *,
     stale_after_s: float,
-    max_attempts: int = BOUND_ATTEMPTS,
+    max_attempts: int = RESCUE_MAX_ATTEMPTS,
     now: datetime | None = None,
 ) -> Rescued:
     """End the attempts of dead runtimes and those past their deadline.
@@ -157,50 +187,41 @@ async def rescue(
     return Rescued(**found)
 
 
-def rescue_duty(settings: Settings, clock: DatabaseClock) -> RunOnce:
-    """Return the duty that rescues attempts."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        now = now or await clock.read(conn)
-        stale_s = settings.runtime_stale_s + clock.jumped_s(settings.runtime_stale_s)
-        done = await rescue(conn, stale_after_s=stale_s, max_attempts=BOUND_ATTEMPTS, now=now)
-        metrics.rescued(*done)
-        if done.attempts_rescued or done.deadlines_passed:
-            (found,) = await run.rows(conn, "engine/rescued_jobs")
-            metrics.rescued_jobs(found["named"] or (), found["counts"] or ())
-        # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
-        return max(done.attempts_rescued, done.deadlines_passed)
-
-    return run_once
+async def rescue_and_log(
+    clock: DatabaseClock, stale_s: float, conn: Connection, now: datetime | None = None
+) -> int:
+    """Rescue attempts, with extra time for heartbeats after a jump of the clock."""
+    now = now or await clock.read(conn)
+    done = await rescue(conn, stale_after_s=stale_s + clock.jumped_s(stale_s), now=now)
+    metrics.rescued(*done)
+    if done.attempts_rescued or done.deadlines_passed:
+        (found,) = await run.rows(conn, "engine/rescued_jobs")
+        metrics.rescued_jobs(found["named"] or (), found["counts"] or ())
+    # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
+    return max(done.attempts_rescued, done.deadlines_passed)
 
 
-def restore_duty(clock: DatabaseClock) -> RunOnce:
-    """Return the duty that repairs a restored database and watches its clock."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        await clock.read(conn)  # the rescue runs rarely, but needs a reading from before a jump
-        return await repair_after_restore(conn, now)
-
-    return run_once
-
-
-async def repair_after_restore(conn: Connection, now: datetime | None = None) -> int:
+async def repair_after_restore(
+    conn: Connection, now: datetime | None = None, *, clock: DatabaseClock | None = None
+) -> int:
     """Repair a database that was restored into another cluster, or whose clock was set back.
 
     `awa migrate` also repairs a restored database, but programs can be started without it. Returns
     1 if something was repaired.
     """
+    if clock:
+        await clock.read(conn)  # the rescue runs rarely, but needs a reading from before a jump
     recovered = bool(await run.value(conn, "awa.recover_after_restore"))
     if recovered:
-        metrics.restored()
+        metrics.RESTORES.add(1)
+        log.warning(
+            "the database was restored into another cluster; the pending positions of the lanes "
+            "were rebuilt"
+        )
     corrected = int(await run.value(conn, "awa.follow_clock", {"now": now}))
     if corrected:
-        metrics.clock_set_back(corrected)
+        log.warning("the clock of the database was set back; %d times were corrected", corrected)
     return int(recovered or corrected > 0)
-
-
-BOUND_FOLLOW_UPS = 1_000
-COUNT_MAX = 10_000
 
 
 async def take_pending_hooks(conn: Connection, kinds: Sequence[str], *, max_rows: int) -> list[Row]:
@@ -224,15 +245,18 @@ async def record_kinds(conn: Connection, runtime_id: UUID, kinds: Sequence[str])
 
 
 async def delete_expired_hooks(
-    conn: Connection,
-    *,
-    keep_s: float,
-    max_rows: int = BOUND_FOLLOW_UPS,
-    now: datetime | None = None,
+    conn: Connection, *, keep_s: float, now: datetime | None = None
 ) -> int:
     """Delete `on_failed` hooks that have been pending for `keep_s`. Returns how many."""
-    params = {"keep_s": keep_s, "limit": max_rows, "now": now}
-    return await run.count(conn, "engine/delete_expired_hooks", params)
+    params = {"keep_s": keep_s, "limit": DELETE_MAX_HOOKS, "now": now}
+    if dropped := await run.count(conn, "engine/delete_expired_hooks", params):
+        metrics.FOLLOW_UPS_DROPPED.add(dropped)
+        log.error(
+            "the follow-ups of %d failed jobs were dropped, because no worker with an on_failed "
+            "for their kind ran in time",
+            dropped,
+        )
+    return dropped
 
 
 async def count_pending_hooks(conn: Connection) -> int:
@@ -240,15 +264,12 @@ async def count_pending_hooks(conn: Connection) -> int:
     return int(await run.value(conn, "engine/count_pending_hooks", {"limit": COUNT_MAX}))
 
 
-BOUND_JOBS = 5_000
-
-
 async def retain_finished(
     conn: Connection,
     *,
     keep_s: float,
     completed_keep_s: float,
-    max_rows: int = BOUND_JOBS,
+    max_rows: int = DELETE_MAX_JOBS,
     now: datetime | None = None,
 ) -> int:
     """Delete up to `max_rows` ended jobs after their retention. Returns how many.
@@ -264,51 +285,13 @@ async def retain_finished(
     return int(await run.value(conn, "engine/retain_finished", params))
 
 
-BOUND_RUNTIMES = 500
-BOUND_SESSIONS = 1_000
-RUNTIME_KEEP_S = 24 * 3600.0
-HOUR_S = 3600
-DAY_S = 86_400
-
-
-def job_retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that deletes ended jobs, and the unique keys that have outlived theirs."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        deleted = await retain_finished(
-            conn,
-            keep_s=settings.failed_retention_hours * HOUR_S,
-            completed_keep_s=settings.completed_retention_hours * HOUR_S,
-            max_rows=BOUND_JOBS,
-            now=now,
-        )
-        params = {"max_rows": BOUND_JOBS, "now": now}
-        return max(deleted, await run.count(conn, "engine/release_kept_keys", params))
-
-    return run_once
-
-
-def follow_up_retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that deletes pending `on_failed` hooks after the retention of failed jobs."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        keep_s = settings.failed_retention_hours * HOUR_S
-        dropped = await delete_expired_hooks(conn, keep_s=keep_s, now=now)
-        metrics.count_dropped_follow_ups(dropped)
-        return dropped
-
-    return run_once
-
-
-async def delete_old_runtimes(conn: Connection, now: datetime | None = None) -> int:
-    """Delete runtimes that ended a day ago and own no open attempt."""
-    params = {"keep_s": RUNTIME_KEEP_S, "limit": BOUND_RUNTIMES, "now": now}
-    return await run.count(conn, "engine/forget_runtimes", params)
-
-
-async def delete_expired_sessions(conn: Connection, now: datetime | None = None) -> int:
-    """Delete expired browser sessions."""
-    return await run.count(conn, "engine/forget_sessions", {"limit": BOUND_SESSIONS, "now": now})
+async def delete_jobs(
+    keep_s: float, completed_keep_s: float, conn: Connection, now: datetime | None = None
+) -> int:
+    """Delete ended jobs, and the unique keys that have outlived theirs."""
+    jobs = await retain_finished(conn, keep_s=keep_s, completed_keep_s=completed_keep_s, now=now)
+    params = {"max_rows": DELETE_MAX_JOBS, "now": now}
+    return max(jobs, await run.count(conn, "engine/release_kept_keys", params))
 
 
 CARRY_LIMIT = 1_000
@@ -356,43 +339,35 @@ SLOTS_WITHOUT_RETENTION = 2
 SLOT_MAX_BYTES = 1024**3
 
 
-def rotation_duty(settings: Settings) -> RunOnce:
-    """Return the duty that opens the next slot."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        state = await ring_state(conn)
-        age_s = slot_age_s(settings, state["slots"])
-        result = await rotate(conn, max_age_s=age_s, max_bytes=SLOT_MAX_BYTES, now=now)
-        metrics.ring(result)
-        return int(result == "rotated")
-
-    return run_once
+async def rotate_due(keep_s: float, conn: Connection, now: datetime | None = None) -> int:
+    """Open the next slot if the current one is old or large. Returns 1 if it did."""
+    age_s = slot_age_s(keep_s, (await ring_state(conn))["slots"])
+    result = await rotate(conn, max_age_s=age_s, max_bytes=SLOT_MAX_BYTES, now=now)
+    metrics.RING_CHECKS.add(1, result)
+    metrics.RING_BLOCKED.set_combined(int(result == "blocked"), max)
+    if result == "rotated":
+        log.info("the ring rotated to its next slot")
+    return int(result == "rotated")
 
 
-def prune_duty(settings: Settings) -> RunOnce:
-    """Return the duty that truncates old slots, one step per run.
+async def prune(keep_s: float, conn: Connection, now: datetime | None = None) -> int:
+    """Do one step towards truncating old slots. Returns 1 if there may be more to do.
 
     A run also ends at a slot that is in use, because its locks last until the transaction ends.
     """
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        state = await ring_state(conn)
-        keep_s = settings.completed_retention_hours * HOUR_S
-        pinned = False
-        # Start with the slot that was closed first. The canonical storage has only one slot.
-        for step in range(1, max(state["slots"], 2)):
-            slot = (state["current_slot"] + step) % state["slots"]
-            result = await prune_slot(conn, slot, keep_s=keep_s, now=now)
-            pinned = pinned or result == "pinned"
-            if result in {"pruned", "more", "busy"}:
-                metrics.pruned(result, pinned=pinned)
-                return int(result != "busy")
-        metrics.pruned("none", pinned=pinned)
-        return 0
-
-    return run_once
+    state = await ring_state(conn)
+    steps = []
+    # Start with the slot that was closed first. The canonical storage has only one slot.
+    for step in range(1, max(state["slots"], 2)):
+        slot = (state["current_slot"] + step) % state["slots"]
+        steps.append(await prune_slot(conn, slot, keep_s=keep_s, now=now))
+        if steps[-1] in {"pruned", "more", "busy"}:
+            break
+    metrics.RING_PINNED.set_combined(int("pinned" in steps), max)
+    metrics.SLOTS_PRUNED.add(steps.count("pruned"))
+    return int(steps[-1] in {"pruned", "more"})
 
 
-def slot_age_s(settings: Settings, slots: int) -> float:
+def slot_age_s(keep_s: float, slots: int) -> float:
     """Return how long a slot stays open: its share of the retention of completed jobs."""
-    return settings.completed_retention_hours * HOUR_S / max(1, slots - SLOTS_WITHOUT_RETENTION)
+    return keep_s / max(1, slots - SLOTS_WITHOUT_RETENTION)

@@ -48,7 +48,7 @@ async def insert_job(
         if span is not None:
             span.set_attribute(tracing.MESSAGE_ID, str(inserted.job_id))
     if inserted.insertion == "inserted":
-        metrics.inserted(new.options["queue"], 1)
+        metrics.INSERTED.add(1, new.options["queue"])
         return _job(args, new.options, inserted)
     holders = await _holders(conn, {inserted.job_id})
     return _held(args, new.options, holders.get(inserted.job_id), inserted)
@@ -79,7 +79,7 @@ async def insert_jobs(
     pairs = [(job.options, one) for job, one in zip(prepared, inserted, strict=True)]
     queues = Counter(own["queue"] for own, one in pairs if one.insertion == "inserted")
     for queue, count in queues.items():
-        metrics.inserted(queue, count)
+        metrics.INSERTED.add(count, queue)
     held = {one.job_id for one in inserted if one.insertion != "inserted"}
     holders = await _holders(conn, held) if held else {}
     return [
@@ -103,7 +103,7 @@ async def _insert_alike(
     async with conn.transaction() if alone and not at_once else nullcontext():
         with tracing.producer("send", [options], len(texts)):
             inserted = await enqueue_alike(conn, options, texts, alone=alone and at_once)
-    metrics.inserted(options["queue"], len(given))
+    metrics.INSERTED.add(len(given), options["queue"])
     result: list[Job[Any]] = []
     for ids, state, created_at in inserted:
         part = given[len(result) : len(result) + len(ids)]

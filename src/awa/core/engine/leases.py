@@ -5,10 +5,11 @@ the lease. So two chunks of one operation never overlap, and a leader that lost 
 its next chunk.
 """
 
-from collections.abc import Awaitable, Callable
+import sys
+from collections.abc import Awaitable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol, Self
 from uuid import UUID
 
 from awa.core.db import run
@@ -72,10 +73,15 @@ class LeaseGuard:
         return results
 
 
-RunOnce = Callable[[Connection, datetime | None], Awaitable[int]]
-"""Runs a duty once in the caller's transaction, at `now` (None: the database's time). Returns how
-much it did.
-"""
+class RunOnce(Protocol):
+    """One run of a duty, in the caller's transaction."""
+
+    def __call__(self, conn: Connection, /, *, now: datetime | None = None) -> Awaitable[int]:
+        """Run at `now` (None: the database's time), and return how many items were processed."""
+
+
+# The bound of a duty that does everything in one run.
+ONCE: Final = sys.maxsize
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +93,17 @@ class Duty:
     bound: int
     run_once: RunOnce
     statement_max_ms: int = STATEMENT_MAX_MS
+
+    @classmethod
+    def of_statement(
+        cls, name: str, interval_s: float, bound: int, statement: str, **params: object
+    ) -> Self:
+        """Return a duty that changes rows with one statement, which also gets `limit` and `now`."""
+
+        async def run_once(conn: Connection, now: datetime | None = None) -> int:
+            return await run.count(conn, statement, {**params, "limit": bound, "now": now})
+
+        return cls(name, interval_s, bound, run_once)
 
 
 class Lease(NamedTuple):

@@ -17,109 +17,115 @@ from awa.core.formatting import quantity
 from awa.core.logs import Log
 from awa.core.metrics import Counter, Duration, Gauge
 
+log = Log("awa")
 worker_log = Log("awa.worker")
 
-_failures = Counter("awa_hook_failures_total", "Hooks that raised an error", ["event"])
-_dropped = Counter(
+# Workers record these once per claim or batch, never per job.
+HOOK_FAILURES = Counter("awa_hook_failures_total", "Hooks that raised an error", ["event"])
+EVENTS_DROPPED = Counter(
     "awa_hook_events_dropped_total", "Events dropped because hooks were too slow", ["event"]
 )
-
-
-def failed(event: str) -> None:
-    """A hook raised an error."""
-    _failures.add(1, event)
+INSERTED = Counter("awa_jobs_inserted_total", "Jobs inserted by this process", ["queue"])
+CLAIMED = Counter("awa_jobs_claimed_total", "Attempts that this process claimed", ["queue"])
+CLAIMS_LIMITED = Counter(
+    "awa_claims_limited_total", "Claims that a limit of the queue reduced", ["queue", "reason"]
+)
+ENDED = Counter("awa_jobs_ended_total", "Attempts that ended, by outcome", ["queue", "outcome"])
+ATTEMPTS_LOST = Counter(
+    "awa_attempts_lost_total", "Attempts that ended here after they had been rescued"
+)
+FOLLOW_UPS_LATE = Counter(
+    "awa_follow_ups_inserted_late_total",
+    "Failed jobs whose pending follow-ups this process inserted",
+)
+RUN_S = Counter("awa_jobs_run_seconds_total", "Run time of handlers in seconds", ["queue"])
+RUNNING = Gauge("awa_jobs_running", "Attempts that this process is running", ["queue"])
+SLOTS = Gauge("awa_slots", "Handlers that may run at once", ["queue"])
+SLOTS_BUSY = Gauge("awa_slots_busy", "Handlers that are running, including lost ones", ["queue"])
+SLOTS_LOST = Gauge(
+    "awa_slots_lost", "Handlers that are still running although their attempt has ended", ["queue"]
+)
+CLAIM_S = Duration("awa_claim_duration_seconds", "Duration of one claim call", ["queue"])
+FINISH_S = Duration("awa_finish_duration_seconds", "Duration of one call that ends attempts")
+HEARTBEATS = Counter("awa_heartbeats_total", "Heartbeats, by result", ["result"])
+DATABASE_ERRORS = Counter(
+    "awa_database_errors_total", "Calls that failed and are retried", ["call"]
+)
+LISTENING = Gauge("awa_listener_connected", "1 while the LISTEN connection is up", across="min")
+LEADING = Gauge("awa_maintenance_leader", "1 while this process leads maintenance")
+DUTY_S = Duration("awa_duty_duration_seconds", "Duration of one run of a duty", ["duty"])
+DUTY_FAILURES = Counter("awa_duty_failures_total", "Runs of a duty that failed", ["duty"])
+LOOP_BLOCKED_S = Counter(
+    "awa_event_loop_blocked_seconds_total",
+    "Time in seconds during which a handler blocked the event loop",
+    ["kind"],
+)
+DECLARED_DEAD = Counter("awa_runtimes_declared_dead_total", "Runtimes declared dead")
+RESCUED = Counter(
+    "awa_attempts_rescued_total",
+    "Rescued attempts, by cause (runtime, deadline, stranded)",
+    ["cause"],
+)
+RING_CHECKS = Counter(
+    "awa_ring_rotation_checks_total", "Checks whether the ring can rotate, by result", ["result"]
+)
+RING_BLOCKED = Gauge(
+    "awa_ring_blocked", "1 while the ring can't rotate because no slot is empty", across="max"
+)
+SLOTS_PRUNED = Counter("awa_ring_slots_pruned_total", "Slots whose space was freed")
+RING_PINNED = Gauge("awa_ring_pinned", "1 while an old transaction prevents pruning", across="max")
+FOLLOW_UPS_PENDING = Gauge(
+    "awa_follow_ups_pending",
+    "Failed jobs whose follow-ups are pending, counted up to 10,000",
+    across="database",
+)
+UNKNOWN_KINDS = Gauge(
+    "awa_jobs_unknown_kind",
+    "Jobs that wait for a worker that knows their kind, counted up to 10,000",
+    ["queue", "kind"],
+    across="database",
+)
+FOLLOW_UPS_DROPPED = Counter(
+    "awa_follow_ups_dropped_total",
+    "Failed jobs whose pending follow-ups were dropped after their retention period",
+)
+RESTORES = Counter(
+    "awa_restores_recovered_total",
+    "Times the database was found to be restored into another cluster",
+)
 
 
 def dropped(event: str) -> None:
     """An event was dropped, because hooks are too slow."""
-    _dropped.add(1, event)
+    EVENTS_DROPPED.add(1, event)
     worker_log.warning("hooks are too slow, so an event %s was dropped", event)
-
-
-# These are called once per claim or batch, never per job.
-
-_inserted = Counter("awa_jobs_inserted_total", "Jobs inserted by this process", ["queue"])
-_claimed = Counter("awa_jobs_claimed_total", "Attempts that this process claimed", ["queue"])
-_limited = Counter(
-    "awa_claims_limited_total", "Claims that a limit of the queue reduced", ["queue", "reason"]
-)
-_ended = Counter("awa_jobs_ended_total", "Attempts that ended, by outcome", ["queue", "outcome"])
-_lost = Counter("awa_attempts_lost_total", "Attempts that ended here after they had been rescued")
-_inserted_late = Counter(
-    "awa_follow_ups_inserted_late_total",
-    "Failed jobs whose pending follow-ups this process inserted",
-)
-_busy_s = Counter("awa_jobs_run_seconds_total", "Run time of handlers in seconds", ["queue"])
-_running = Gauge("awa_jobs_running", "Attempts that this process is running", ["queue"])
-_slots = Gauge("awa_slots", "Handlers that may run at once", ["queue"])
-_slots_busy = Gauge("awa_slots_busy", "Handlers that are running, including lost ones", ["queue"])
-_slots_lost = Gauge(
-    "awa_slots_lost", "Handlers that are still running although their attempt has ended", ["queue"]
-)
-_claim_s = Duration("awa_claim_duration_seconds", "Duration of one claim call", ["queue"])
-_finish_s = Duration("awa_finish_duration_seconds", "Duration of one call that ends attempts")
-
-
-def inserted(queue: str, jobs: int) -> None:
-    """Jobs were inserted."""
-    _inserted.add(jobs, queue)
 
 
 def claimed(queue: str, jobs: int, seconds: float) -> None:
     """One claim call returned `jobs` attempts after `seconds`."""
-    _claim_s.observe(seconds, queue)
-    _claimed.add(jobs, queue)
-
-
-def claim_limited(queue: str, reason: str) -> None:
-    """A limit reduced a claim: max_running, rate, or busy because another claim was counting."""
-    _limited.add(1, queue, reason)
+    CLAIM_S.observe(seconds, queue)
+    CLAIMED.add(jobs, queue)
 
 
 def holding(queue: str, attempts: int) -> None:
     """Set how many attempts of this queue are claimed and haven't ended."""
-    _running.set(attempts, queue)
+    RUNNING.set(attempts, queue)
 
 
 def set_slots(queue: str, slots: int, busy: int, lost: int) -> None:
     """Set the numbers of total, busy and lost slots of this queue."""
-    _slots.set(slots, queue)
-    _slots_busy.set(busy, queue)
-    _slots_lost.set(lost, queue)
+    SLOTS.set(slots, queue)
+    SLOTS_BUSY.set(busy, queue)
+    SLOTS_LOST.set(lost, queue)
 
 
 def ended(counts: Mapping[tuple[str, str], int], busy_s: Mapping[str, float], lost: int) -> None:
     """Attempts ended: their number by (queue, outcome), and the time in handlers by queue."""
     for (queue, outcome), jobs in counts.items():
-        _ended.add(jobs, queue, outcome)
+        ENDED.add(jobs, queue, outcome)
     for queue, seconds in busy_s.items():
-        _busy_s.add(seconds, queue)
-    _lost.add(lost)
-
-
-def inserted_pending_follow_ups(jobs: int) -> None:
-    """The pending follow-ups of this many failed jobs were inserted."""
-    _inserted_late.add(jobs)
-
-
-def finish_took(seconds: float) -> None:
-    """A call that ends attempts took this long."""
-    _finish_s.observe(seconds)
-
-
-log = Log("awa")
-
-_beats = Counter("awa_heartbeats_total", "Heartbeats, by result", ["result"])
-_trouble = Counter("awa_database_errors_total", "Calls that failed and are retried", ["call"])
-_listening = Gauge("awa_listener_connected", "1 while the LISTEN connection is up", across="min")
-_leading = Gauge("awa_maintenance_leader", "1 while this process leads maintenance")
-_duty_s = Duration("awa_duty_duration_seconds", "Duration of one run of a duty", ["duty"])
-_duty_failed = Counter("awa_duty_failures_total", "Runs of a duty that failed", ["duty"])
-_blocked_s = Counter(
-    "awa_event_loop_blocked_seconds_total",
-    "Time in seconds during which a handler blocked the event loop",
-    ["kind"],
-)
+        RUN_S.add(seconds, queue)
+    ATTEMPTS_LOST.add(lost)
 
 
 # Database calls that waited for a blocked event loop can run into their time limits afterwards.
@@ -135,7 +141,7 @@ class _Late:
 def loop_blocked(kind: str, seconds: float) -> None:
     """A handler of this kind, or other code (""), blocked the event loop."""
     _Late.until_s = monotonic() + LATE_AFTER_BLOCK_S
-    _blocked_s.add(seconds, kind)
+    LOOP_BLOCKED_S.add(seconds, kind)
 
 
 def claim_stuck(queue: str, seconds: float) -> None:
@@ -175,9 +181,9 @@ def started(runtime_id: UUID, roles: Iterable[str], queues: Collection[str]) -> 
     """A runtime registered."""
     for queue in queues:
         for outcome in ("completed", "failed", "retried"):
-            _ended.begin(queue, outcome)
-    _rescued.begin("runtime")
-    _rescued.begin("stranded")
+            ENDED.begin(queue, outcome)
+    RESCUED.begin("runtime")
+    RESCUED.begin("stranded")
     named = ", ".join(queues) or "none"
     message = "%sruntime %s started: roles %s, queues %s"
     log.info(message, _database(), runtime_id, ", ".join(roles), named)
@@ -191,11 +197,6 @@ def stopped(runtime_id: UUID, returned: int) -> None:
 def _database() -> str:
     """Return the name of the fleet's database that this task serves, as the prefix of a message."""
     return MEMBER_OUTAGE.get(_outage).prefix
-
-
-def beat(result: str) -> None:
-    """A heartbeat was sent: ok, failed or dead."""
-    _beats.add(1, result)
 
 
 def declared_dead(old: UUID, new: UUID, dropped: int) -> None:
@@ -212,7 +213,7 @@ def declared_dead(old: UUID, new: UUID, dropped: int) -> None:
 
 def trouble(call: str, problem: BaseException, retry_in_s: float) -> None:
     """A database call failed and will be repeated."""
-    _trouble.add(1, call)
+    DATABASE_ERRORS.add(1, call)
     level = _level_of(problem)
     log.log(level, "%s failed, retrying in %.2f s: %s", call, retry_in_s, _reason(problem))
 
@@ -224,69 +225,31 @@ def recovered() -> None:
 
 def listening(connected: bool) -> None:
     """The connection for notifications is open or closed."""
-    _listening.set_combined(int(connected), min)
+    LISTENING.set_combined(int(connected), min)
 
 
 def leading(leader: bool) -> None:
     """This process became or ceased to be the maintenance leader."""
-    _leading.set_combined(int(leader), max)
+    LEADING.set_combined(int(leader), max)
     if not leader:  # the next leader reports them
-        _blocked.set_combined(0, max)
-        _pinned.set_combined(0, max)
-
-
-def duty_took(duty: str, seconds: float) -> None:
-    """A duty took this long."""
-    _duty_s.observe(seconds, duty)
+        RING_BLOCKED.set_combined(0, max)
+        RING_PINNED.set_combined(0, max)
 
 
 def duty_failed(duty: str, problem: BaseException) -> None:
     """A duty failed. It runs again at its usual time."""
-    _duty_failed.add(1, duty)
+    DUTY_FAILURES.add(1, duty)
     log.log(_level_of(problem), "duty %s failed: %s", duty, _reason(problem))
 
 
-_dead = Counter("awa_runtimes_declared_dead_total", "Runtimes declared dead")
-_rescued = Counter(
-    "awa_attempts_rescued_total",
-    "Rescued attempts, by cause (runtime, deadline, stranded)",
-    ["cause"],
-)
-_ring = Counter(
-    "awa_ring_rotation_checks_total", "Checks whether the ring can rotate, by result", ["result"]
-)
-_blocked = Gauge(
-    "awa_ring_blocked", "1 while the ring can't rotate because no slot is empty", across="max"
-)
-_pruned = Counter("awa_ring_slots_pruned_total", "Slots whose space was freed")
-_pinned = Gauge("awa_ring_pinned", "1 while an old transaction prevents pruning", across="max")
-_pending = Gauge(
-    "awa_follow_ups_pending",
-    "Failed jobs whose follow-ups are pending, counted up to 10,000",
-    across="database",
-)
-_unknown = Gauge(
-    "awa_jobs_unknown_kind",
-    "Jobs that wait for a worker that knows their kind, counted up to 10,000",
-    ["queue", "kind"],
-    across="database",
-)
 _unknown_now: set[tuple[str, str]] = set()
-_dropped_follow_ups = Counter(
-    "awa_follow_ups_dropped_total",
-    "Failed jobs whose pending follow-ups were dropped after their retention period",
-)
-_restores = Counter(
-    "awa_restores_recovered_total",
-    "Times the database was found to be restored into another cluster",
-)
 
 
 def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
     """A rescue declared runtimes dead, and ended their attempts and those past their deadline."""
-    _dead.add(runtimes)
-    _rescued.add(attempts, "runtime")
-    _rescued.add(deadlines, "deadline")
+    DECLARED_DEAD.add(runtimes)
+    RESCUED.add(attempts, "runtime")
+    RESCUED.add(deadlines, "deadline")
     if runtimes or attempts:
         log.warning(
             "%s without heartbeats declared dead; ended %s of dead runtimes",
@@ -299,7 +262,7 @@ def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
 
 def rescued_stranded(attempts: int) -> None:
     """A rescue ended attempts that no worker held."""
-    _rescued.add(attempts, "stranded")
+    RESCUED.add(attempts, "stranded")
     if attempts:
         log.error("ended %s that no worker held", quantity(attempts, "stranded attempt"))
 
@@ -311,7 +274,7 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
     """
     unnamed: collections.Counter[tuple[str, str]] = collections.Counter()
     for one in counts:
-        _ended.add(one["jobs"], one["queue"], "failed" if one["state"] == "failed" else "retried")
+        ENDED.add(one["jobs"], one["queue"], "failed" if one["state"] == "failed" else "retried")
         unnamed[one["queue"], one["state"]] += one["jobs"]
     for job in named:
         unnamed[job["queue"], job["state"]] -= 1
@@ -338,56 +301,16 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
         )
 
 
-def ring(result: str) -> None:
-    """The ring was checked: rotated, young, empty or blocked."""
-    _ring.add(1, result)
-    _blocked.set_combined(int(result == "blocked"), max)
-    if result == "rotated":
-        log.info("the ring rotated to its next slot")
-
-
-def pruned(result: str, *, pinned: bool) -> None:
-    """Old slots were checked. `pinned` means that one waits for a session with an old snapshot."""
-    _pinned.set_combined(int(pinned), max)
-    if result == "pruned":
-        _pruned.add(1)
-
-
 def set_pending_follow_ups(jobs: int) -> None:
     """Set the number of failed jobs whose follow-ups are pending."""
-    _pending.set(jobs)
+    FOLLOW_UPS_PENDING.set(jobs)
 
 
 def set_unknown_kinds(jobs: Mapping[tuple[str, str], int]) -> None:
     """Set how many jobs of each (queue, kind) wait for a worker that knows the kind."""
     for names in _unknown_now - jobs.keys():
-        _unknown.set(0, *names)
+        UNKNOWN_KINDS.set(0, *names)
     for names, count in jobs.items():
-        _unknown.set(count, *names)
+        UNKNOWN_KINDS.set(count, *names)
     _unknown_now.clear()
     _unknown_now.update(jobs)
-
-
-def count_dropped_follow_ups(jobs: int) -> None:
-    """The pending follow-ups of this many failed jobs were dropped after their retention."""
-    _dropped_follow_ups.add(jobs)
-    if jobs:
-        log.error(
-            "the follow-ups of %d failed jobs were dropped, because no worker with an on_failed "
-            "for their kind ran in time",
-            jobs,
-        )
-
-
-def restored() -> None:
-    """A database that was restored into another cluster was repaired."""
-    _restores.add(1)
-    log.warning(
-        "the database was restored into another cluster; the pending positions of the lanes were "
-        "rebuilt"
-    )
-
-
-def clock_set_back(corrected: int) -> None:
-    """The database's clock was set back, so times in the future were corrected."""
-    log.warning("the clock of the database was set back; %d times were corrected", corrected)

@@ -9,10 +9,8 @@ from pydantic_core import from_json, to_json
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection
-from awa.core.engine.leases import RunOnce
 from awa.core.logs import Log
 from awa.core.outcome import TerminalError
-from awa.core.settings import Settings
 
 RESULT_MAX_BYTES: Final = 1024 * 1024
 
@@ -59,17 +57,12 @@ async def store_results(conn: Connection, results: Mapping[int, bytes]) -> None:
         await run.tuples(conn, "engine/store_results", params)
 
 
-def retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that rotates and truncates the slots of results, one step per run."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        params = {"keep_s": settings.result_retention_hours * 3600, "now": now}
-        done = await run.value(conn, "awa.expire_results", params)
-        if done == "busy":
-            log.warning(
-                "expired results can't be deleted until the transactions that have read "
-                "awa.job_results end; `awa doctor` shows the oldest transaction"
-            )
-        return int(done in {"rotated", "pruned"})
-
-    return run_once
+async def expire(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:
+    """Do one step of rotating and truncating the slots of results. Returns 1 if there was one."""
+    done = await run.value(conn, "awa.expire_results", {"keep_s": keep_s, "now": now})
+    if done == "busy":
+        log.warning(
+            "expired results can't be deleted until the transactions that have read "
+            "awa.job_results end; `awa doctor` shows the oldest transaction"
+        )
+    return int(done in {"rotated", "pruned"})

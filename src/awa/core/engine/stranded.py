@@ -12,19 +12,11 @@ from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Connection, Row
 from awa.core.engine import metrics
-from awa.core.engine.leases import Duty
-from awa.core.settings import Settings
 
 CHECK_MAX_CLAIMS: Final = 100_000
 RESCUE_MAX_ATTEMPTS: Final = 1_000
 INTERVAL_MAX_S: Final = 30.0
 NAMED_MAX_JOBS: Final = 20
-
-
-def duty(settings: Settings) -> Duty:
-    """Return the duty that rescues stranded attempts."""
-    interval_s = min(settings.runtime_stale_s / 2, INTERVAL_MAX_S)
-    return Duty("stranded", interval_s, RESCUE_MAX_ATTEMPTS, rescue)
 
 
 async def rescue(conn: Connection, now: datetime | None = None) -> int:

@@ -1,0 +1,17 @@
+"""The leader's work for callbacks."""
+
+from functools import partial
+
+from awa.callbacks.service import MAX_CALLBACKS, retain, time_out_due
+from awa.core.engine.duties import HOUR_S
+from awa.core.engine.leases import Duty
+from awa.core.settings import Settings
+
+
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of callbacks."""
+    keep_s = settings.callback_retention_hours * HOUR_S
+    return [
+        Duty("callback-time-outs", 1.0, MAX_CALLBACKS, time_out_due),
+        Duty("callback-retention", 60.0, MAX_CALLBACKS, partial(retain, keep_s=keep_s)),
+    ]

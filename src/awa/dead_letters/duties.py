@@ -1,0 +1,14 @@
+"""The leader's work for dead letters."""
+
+from functools import partial
+
+from awa.core.engine.duties import DAY_S
+from awa.core.engine.leases import Duty
+from awa.core.settings import Settings
+from awa.dead_letters.service import MAX_ROWS, retain
+
+
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of dead letters."""
+    keep_s = settings.dlq_retention_days * DAY_S
+    return [Duty("dlq-retention", 60.0, MAX_ROWS, partial(retain, keep_s=keep_s))]

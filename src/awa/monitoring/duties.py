@@ -1,0 +1,24 @@
+"""The leader's work for monitoring."""
+
+from datetime import datetime
+
+from awa.core.db.run import Connection
+from awa.core.engine.leases import ONCE, Duty
+from awa.core.metrics import has_opentelemetry
+from awa.core.settings import Settings
+from awa.monitoring import service
+
+
+def duties(settings: Settings) -> list[Duty]:
+    """Return the duties of monitoring."""
+    return [Duty("gauges", 5.0, ONCE, update_gauges)]
+
+
+async def update_gauges(conn: Connection, now: datetime | None = None) -> int:
+    """Update the cheap gauges, or all of them for OpenTelemetry, which makes no scrape."""
+    if has_opentelemetry():
+        # The rollback keeps the planner settings of these queries from the other duties.
+        async with conn.transaction(force_rollback=True):
+            await service.update_gauges(conn)
+        return 0
+    return await service.update_periodic_gauges(conn)
