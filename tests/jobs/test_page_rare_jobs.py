@@ -15,7 +15,6 @@ async def backlog(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Enqueue 6,000 jobs: 20 with the tag tiny, and one of the kind rare that the sample misses."""
     monkeypatch.setattr(count, "AT_MOST_PARSED_JOBS", 300)
     monkeypatch.setattr(walk, "FEW_PARSED_JOBS", 300)
-    monkeypatch.setattr(kinds, "WAITING_LOOKED_MAX", 300)
     monkeypatch.setattr(sample, "SAMPLE_JOBS", 300)
     for part in range(20):
         await world.enqueue(150, args_json='{"n": 1}')
@@ -51,8 +50,9 @@ async def test_first_step_shows_the_number_of_the_preview(console: Visitor) -> N
 
 @pytest.mark.usefixtures("backlog")
 async def test_kinds_page_says_that_rare_kinds_may_be_missing(
-    console: Visitor, world: World
+    console: Visitor, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(count, "AT_MOST_JOBS", 300)
     assert (await console.get("/kinds")).says("Rare kinds may be missing")
     page = await console.get("/kinds", search="rare")
     assert page.says("rare kinds may be missing")

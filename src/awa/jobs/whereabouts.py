@@ -8,7 +8,7 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict, NotFound
-from awa.core.query import sample
+from awa.core.query import count, sample
 from awa.core.states import WAITING_STATES
 
 # The share of each claim that awa.claim gives to lanes raised by ageing.
@@ -31,6 +31,9 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
             if ahead is None:
                 params = {"id": job["id"], "limit": HOLDERS_MAX_JOBS}
                 holders = await run.rows(conn, "jobs/key_holders", params)
+            else:
+                ahead["state"] = "available"
+                await count.fit_to_totals(conn, [ahead], sample.in_queues([job["queue"]]))
     if ahead and queue["expected_per_s"] and queue["workers"] and not queue["paused"]:
         claims = _starts_before(ahead)
         starts_in_s = claims / queue["expected_per_s"]

@@ -9,14 +9,19 @@ from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import statistics
-from awa.core.formatting import STATES, Bound, Count
+from awa.core.formatting import STATES, Count
 from awa.core.paging import BY_NAME
 from awa.core.query import count, sample
 from awa.core.query.filter import JobFilter
 
-WAITING_LOOKED_MAX: Final = 150_000
-ELSEWHERE_LOOKED_MAX: Final = 50_000
 QUEUES_MAX: Final = 20
+# The states whose jobs are stored together, and so share the limit of a count.
+_PLACES: Final = {
+    "waiting": ("available",),
+    "deferred": sample.DEFERRED_STATES,
+    "running": ("running",),
+    "finished": sample.FINISHED_STATES,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,22 +57,41 @@ async def listing(
     after = BY_NAME.decode(cursor)
     wanted = (search or "").strip().lower()
     async with bounded(conn, "listing kinds", "try again in a moment"):
+        limit_of_count = {"looked_max": count.AT_MOST_JOBS + 1}
         queries: dict[str, Query[Any]] = {
-            **_queries(),
+            "waiting": Query("monitoring/kinds_waiting", limit_of_count, list),
+            "elsewhere": Query("monitoring/kinds_elsewhere", limit_of_count, list),
+            "completed": Query("query/totals", {"scope": "kind", "names": None}, list),
             "hour": statistics.sums("kind", None, statistics.HOUR_S),
         }
         seen = await run_queries(conn, queries)
-        known = _Known(seen["waiting"], seen["elsewhere"], seen["completed"])
-        await known.estimate(conn)
-        hour = seen["hour"]
-        names = sorted({*known.counts, *hour} - {""})
+        counted, hour = seen["waiting"] + seen["elsewhere"], seen["hour"]
+        looked = {row["place"]: row["looked"] for row in counted}
+        rest = await count.sample_rest(conn, [_counts(Counter(), looked)], JobFilter(), by="kind")
+        jobs: dict[str, Counter[str]] = defaultdict(Counter)
+        queues: dict[str, set[str]] = defaultdict(set)
+        for row in counted:
+            jobs[row["kind"]][row["state"]] += row["jobs"]
+        for row in seen["completed"]:
+            jobs[row["name"]]["completed"] = row["jobs"]
+        for row in counted + rest.groups:
+            queues[row["kind"]].add(row["queue"])
+        names = sorted({*jobs, *queues, *hour} - {""})
         names = [
             name for name in names if (after is None or name > after) and wanted in name.lower()
         ]
         shown, following = BY_NAME.page(names, limit, str)
         latency = await statistics.latencies(conn, "kind", shown) if shown else {}
-    rows = [known.row(name) | _done(hour.get(name), latency.get(name)) for name in shown]
-    return Listing(rows, following, bool(known.sampled))
+    rows = [
+        {
+            "kind": name,
+            "counts": rest.estimates(_counts(jobs[name], looked), name),
+            "queues": sorted(queues[name])[:QUEUES_MAX],
+            **_done(hour.get(name), latency.get(name)),
+        }
+        for name in shown
+    ]
+    return Listing(rows, following, not all(row["exact"] for row in rest.groups))
 
 
 async def detail(conn: Connection, kind: str) -> Row:
@@ -88,86 +112,14 @@ async def detail(conn: Connection, kind: str) -> Row:
     }
 
 
-def _queries() -> dict[str, Query[Any]]:
-    """Return the queries for all kinds."""
-    elsewhere = {"looked_max": ELSEWHERE_LOOKED_MAX}
-    return {
-        "waiting": Query("monitoring/kinds_waiting", {"looked_max": WAITING_LOOKED_MAX}, list),
-        "elsewhere": Query("monitoring/kinds_elsewhere", elsewhere, list),
-        "completed": Query("query/totals", {"scope": "kind", "names": None}, list),
-    }
-
-
-class _Known:
-    """The counts of all kinds."""
-
-    def __init__(self, waiting: list[Row], elsewhere: list[Row], completed: list[Row]) -> None:
-        self.counts: dict[str, dict[str, int]] = defaultdict(lambda: defaultdict(int))
-        self.queues: dict[str, set[str]] = defaultdict(set)
-        self.bounds: dict[str, Bound] = {str(state): "exact" for state in STATES}
-        # The groups of each kind, for the states whose jobs were sampled.
-        self.sampled: dict[str, dict[str, list[Row]]] = {}
-        self.lanes: Mapping[int, int] = {}
-        for row in waiting:
-            self.queues[row["kind"]].add(row["queue"])
-            self._add(row["kind"], "available", row, WAITING_LOOKED_MAX)
-        for row in elsewhere:
-            self.queues[row["kind"]].add(row["queue"])
-            self._add(row["kind"], row["state"], row, ELSEWHERE_LOOKED_MAX)
-        for row in completed:
-            self.counts[row["name"]]["completed"] = row["jobs"]
-        self.bounds["completed"] = "about"
-
-    async def estimate(self, conn: Connection) -> None:
-        """Replace the counts that stopped at a limit with estimates."""
-        states = [s for s, bound in self.bounds.items() if bound == "at_least" and s != "running"]
-        groups = await sample.groups(conn, states, sample.in_queues(None)) if states else []
-        self.bounds.update(dict.fromkeys(states, "exact"))
-        self.lanes = sample.long_lanes(groups)
-        inexact = {row["state"] for row in groups if not row["exact"]}
-        self.sampled = {state: defaultdict(list) for state in inexact}
-        estimated: Counter[tuple[str, str]] = Counter()
-        for row in groups:
-            kind, state = row["kind"], row["state"]
-            estimated[kind, state] += row["jobs"]
-            self.queues[kind].add(row["queue"])
-            counted = self.counts[kind][state]
-            if state in inexact:
-                self.sampled[state][kind].append(row)
-            else:
-                self.counts[kind][state] = max(counted, estimated[kind, state])
-
-    def row(self, name: str) -> Row:
-        """Return the counts of a kind."""
-        return {
-            "kind": name,
-            "counts": {str(state): self._count(name, state) for state in STATES},
-            "queues": sorted(self.queues.get(name, set()))[:QUEUES_MAX],
-        }
-
-    def _count(self, kind: str, state: str) -> Count:
-        counted = self.counts.get(kind, {}).get(state, 0)
-        if state not in self.sampled:
-            return Count(counted, self.bounds[state])
-        if not (groups := self.sampled[state][kind]):
-            return Count(counted, "at_least")
-        found = sample.estimate_of(groups, state, least=counted, lanes=self.lanes)
-        # The sample may have missed jobs of this kind in a long lane.
-        return Count(found.jobs, "about") if found.exact else found
-
-    def _add(self, kind: str, state: str, row: Row, looked_max: int) -> None:
-        self.counts[kind][state] += row["jobs"]
-        if row["looked"] >= looked_max:
-            # Kinds that weren't counted may have such jobs too, so all counts of this place are
-            # lower bounds.
-            for other in _SAME_PLACE.get(state, (state,)):
-                self.bounds[other] = "at_least"
-
-
-_SAME_PLACE: Final[dict[str, tuple[str, ...]]] = {
-    **dict.fromkeys(sample.DEFERRED_STATES, sample.DEFERRED_STATES),
-    **dict.fromkeys((*sample.FINISHED_STATES, "completed"), sample.FINISHED_STATES),
-}
+def _counts(jobs: Counter[str], looked: Mapping[str, int]) -> sample.Counts:
+    """Return the counts of a kind. They are lower bounds in each place with too many jobs."""
+    counts = count.merged(
+        count.up_to(count.AT_MOST_JOBS, looked.get(place, 0), {one: jobs[one] for one in states})
+        for place, states in _PLACES.items()
+    )
+    counts["completed"] = Count(jobs["completed"], "about")
+    return {str(state): counts[state] for state in STATES}
 
 
 def _done(hour: Row | None, latency: Row | None) -> dict[str, Any]:

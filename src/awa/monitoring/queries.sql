@@ -29,7 +29,8 @@ SELECT awa.storage() AS storage,
 -- index: primary keys; running as awa.open_attempts
 -- bound: looked_max rows of each table; the newest ended jobs
 -- params: looked_max
-SELECT j.kind, j.state, j.queue, awa.within_slots(j.runtime_id, j.queue, count(*)) AS jobs,
+SELECT j.place, j.kind, j.state, j.queue,
+       awa.within_slots(j.runtime_id, j.queue, count(*)) AS jobs,
        sum(count(*)) OVER (PARTITION BY j.place)::bigint AS looked
   FROM ((SELECT 'deferred' AS place, d.kind, d.state, NULL::uuid AS runtime_id, d.queue
            FROM awa.deferred_jobs d
@@ -48,8 +49,8 @@ SELECT j.kind, j.state, j.queue, awa.within_slots(j.runtime_id, j.queue, count(*
 -- index: those of awa.lane_backlog and awa.parked_backlog_of
 -- bound: looked_max rows in lanes, and as many that are parked
 -- params: looked_max
-SELECT k.kind, coalesce(k.queue, l.queue) AS queue, sum(k.jobs)::bigint AS jobs,
-       sum(sum(k.jobs)) OVER ()::bigint AS looked
+SELECT 'waiting' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.queue) AS queue,
+       sum(k.jobs)::bigint AS jobs, sum(sum(k.jobs)) OVER ()::bigint AS looked
   FROM (SELECT j.kind, NULL AS queue, j.lane_id, count(*) AS jobs
           FROM (SELECT b.kind, b.lane_id FROM awa.lane_backlog b LIMIT %(looked_max)s) j
          GROUP BY j.kind, j.lane_id

@@ -11,20 +11,17 @@ from typing import Any, Final
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_page, check_queue
 from awa.core.db import run
-from awa.core.db.reading import Query, bounded, clock_query, run_queries, run_query
+from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
-from awa.core.formatting import ZERO, Bound, Count
+from awa.core.formatting import STATES, ZERO, Bound, Count
 from awa.core.paging import BY_NAME
-from awa.core.query import remarks, sample
-from awa.core.query.count import AT_MOST_JOBS
+from awa.core.query import count, remarks, sample
+from awa.core.query.sample import Counts
 from awa.core.query.secrets import mask_filters
 from awa.queues import service
 
 SEARCH_MAX_CHARS: Final = 200
-# Up to this number, all waiting jobs are counted.
-LANES_LOOKED_MAX: Final = AT_MOST_JOBS
-ELSEWHERE_LOOKED_MAX: Final = 100_000
 ELSEWHERE_LEAST: Final = 1_000
 RUNTIMES_MAX_ROWS: Final = 100
 OPERATIONS_MAX_ROWS: Final = 10
@@ -97,18 +94,10 @@ async def status(conn: Connection, queue: str) -> Row | None:
     return None
 
 
-async def backlog(
-    conn: Connection, queues: Sequence[str] | None
-) -> tuple[dict[str, "Backlog"], bool]:
-    """Return the waiting jobs in lanes by queue (None: all), and whether the numbers are exact."""
-    found = await whole_backlog(conn, queues, await run_query(conn, backlog_query(queues)))
-    return found, all(one.total.exact for one in found.values())
-
-
 def backlog_query(queues: Sequence[str] | None) -> Query[list[Row]]:
     """Return the first query for `whole_backlog`."""
     names = None if queues is None else list(queues)
-    params = {"queues": names, "looked_max": LANES_LOOKED_MAX}
+    params = {"queues": names, "looked_max": count.AT_MOST_JOBS + 1}
     return Query("queues/queue_backlog", params, list)
 
 
@@ -116,10 +105,11 @@ async def whole_backlog(
     conn: Connection, queues: Sequence[str] | None, lanes: list[Row]
 ) -> dict[str, "Backlog"]:
     """Return the waiting jobs by queue. Sends another query only if there are too many."""
-    if lanes and lanes[0]["looked"] >= LANES_LOOKED_MAX:
-        lanes = await sample.groups(conn, ["available"], sample.in_queues(queues))
+    looked = lanes[0]["looked"] if lanes else 0
+    counted = count.up_to(count.AT_MOST_JOBS, looked, {"available": looked})
+    rest = await count.sample_rest(conn, [counted], sample.in_queues(queues))
     found: dict[str, Backlog] = {}
-    for row in lanes:
+    for row in rest.groups or lanes:
         found.setdefault(row["queue"], Backlog()).add(row)
     return found
 
@@ -151,13 +141,12 @@ class Backlog:
 
     def add(self, lane: Row) -> None:
         """Add the count of a lane."""
-        count = sample.count_of([lane])
+        jobs = sample.count_of([lane])
         if lane["lane_id"] is None and lane["oldest"] is None:
-            self.held += count
+            self.held += jobs
         elif lane["lane_id"] is None:
-            self.parked += count
-        before = self.by_priority.get(lane["priority"], ZERO)
-        self.by_priority[lane["priority"]] = before + count
+            self.parked += jobs
+        self.by_priority[lane["priority"]] = self.by_priority.get(lane["priority"], ZERO) + jobs
         if lane["oldest"] is not None:
             self.oldest = min(self.oldest or lane["oldest"], lane["oldest"])
 
@@ -187,9 +176,10 @@ async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
     names = [row["queue"] for row in rows]
     if not names:
         return []
+    at_most = max(ELSEWHERE_LEAST, count.AT_MOST_JOBS // len(names))
     queries: dict[str, Query[Any]] = {
         "lanes": backlog_query(names),
-        "elsewhere": _elsewhere(names),
+        "elsewhere": _elsewhere(names, at_most),
         "running": _running(),
         "completed": _completed(names),
         **_activity(names),
@@ -197,18 +187,18 @@ async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
     }
     seen = await run_queries(conn, queries)
     waiting = await whole_backlog(conn, names, seen["lanes"])
-    deferred = await _by_state(conn, seen["elsewhere"], "deferred", sample.DEFERRED_STATES)
-    finished = await _by_state(conn, seen["elsewhere"], "finished", sample.FINISHED_STATES)
+    counted: dict[str, Counts] = seen["elsewhere"]
+    large = sample.in_queues(name for name in names if sample.stopped(counted[name]))
+    rest = await count.sample_rest(conn, counted.values(), large, by="queue", at_most=at_most)
     for row in rows:
         name = row["queue"]
         here = waiting.get(name, Backlog())
-        row["depth"] = {
+        depth = rest.estimates(counted[name], name) | {
             "available": here.total,
-            **deferred[name],
             "running": seen["running"](name),
             "completed": Count(seen["completed"].get(name, 0), "about"),
-            **finished[name],
         }
+        row["depth"] = {str(state): depth[state] for state in STATES}
         row["by_priority"] = {n: here.by_priority.get(n, ZERO) for n in range(1, 5)}
         row["waiting_for_key"], row["held"] = here.parked, here.held
         row["oldest_available_at"] = here.oldest
@@ -279,28 +269,18 @@ def _activity(names: list[str]) -> dict[str, Query[Any]]:
     }
 
 
-def _elsewhere(names: list[str]) -> Query[dict[str, Row]]:
-    looked_max = max(ELSEWHERE_LEAST, ELSEWHERE_LOOKED_MAX // len(names))
-    params = {"queues": names, "looked_max": looked_max}
+def _elsewhere(names: list[str], at_most: int) -> Query[dict[str, Counts]]:
+    def counts(row: Row, place: str, states: Sequence[str]) -> Counts:
+        return count.up_to(at_most, row[f"{place}_looked"], {state: row[state] for state in states})
 
-    def convert(rows: list[Row]) -> dict[str, Row]:
-        return {row["queue"]: {**row, "looked_max": looked_max} for row in rows}
+    def convert(rows: list[Row]) -> dict[str, Counts]:
+        return {
+            row["queue"]: counts(row, "deferred", sample.DEFERRED_STATES)
+            | counts(row, "finished", sample.FINISHED_STATES)
+            for row in rows
+        }
 
-    return Query("queues/queue_elsewhere", params, convert)
-
-
-async def _by_state(
-    conn: Connection, counted: Mapping[str, Row], place: str, states: Sequence[str]
-) -> dict[str, dict[str, Count]]:
-    """Return the counts of one place by queue, with estimates where counting stopped."""
-    found = {name: {state: Count(row[state]) for state in states} for name, row in counted.items()}
-    large = [name for name, row in counted.items() if row[f"{place}_looked"] >= row["looked_max"]]
-    groups = await sample.groups(conn, states, sample.in_queues(large)) if large else []
-    for name in large:
-        for state in states:
-            rows = [row for row in groups if row["queue"] == name and row["state"] == state]
-            found[name][state] = sample.estimate_of(rows, state, least=counted[name][state])
-    return found
+    return Query("queues/queue_elsewhere", {"queues": names, "looked_max": at_most + 1}, convert)
 
 
 def _running() -> Query[Callable[[str], Count]]:

@@ -1,11 +1,14 @@
 """Numbers beyond the limits of counting are estimates, not lower bounds."""
 
+import random
+
 import pytest
 
 from awa.core.engine import runtimes
 from awa.core.formatting import STATES, Count
-from awa.core.query import count, sample
+from awa.core.query import causes, count, sample
 from awa.core.query.filter import JobFilter
+from awa.jobs import whereabouts
 from awa.monitoring import kinds, service
 from awa.queues import read as queues
 from tests.fixtures.engine import World
@@ -30,8 +33,7 @@ async def test_sample_of_few_jobs_contains_all_of_them(mixed: World) -> None:
 async def test_long_lane_with_gaps_is_estimated_and_a_short_one_is_counted(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(queues, "LANES_LOOKED_MAX", 100)
-    monkeypatch.setattr(kinds, "WAITING_LOOKED_MAX", 100)
+    monkeypatch.setattr(count, "AT_MOST_JOBS", 1_000)
     monkeypatch.setattr(sample, "SAMPLE_JOBS", 1_000)
     first = await world.enqueue(3_000, "deep", kind="a")
     await world.enqueue(3, "shallow", kind="c")
@@ -53,7 +55,7 @@ async def test_long_lane_with_gaps_is_estimated_and_a_short_one_is_counted(
 async def test_scheduled_and_cancelled_jobs_are_estimated_without_hiding_a_few_failures(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(queues, "ELSEWHERE_LOOKED_MAX", 1_000)
+    monkeypatch.setattr(count, "AT_MOST_JOBS", 1_000)
     monkeypatch.setattr(sample, "SAMPLE_JOBS", 1_200)
     await world.enqueue(3)
     await world.finish(await world.claim(1), "failed")
@@ -73,6 +75,43 @@ async def test_rare_jobs_are_counted_if_the_backlog_is_small_enough(world: World
     rare, none = (JobFilter.parse({"tag": tag, "state": "available"}) for tag in ("rare", "none"))
     assert await count.count(world.conn, rare, at_most=100) == Count(2)
     assert await count.count(world.conn, none, at_most=10) == Count(0, "at_least")
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_estimate_never_exceeds_its_total(
+    world: World, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    chance, conn = random.Random(seed), world.conn
+    monkeypatch.setattr(sample, "ESTIMATE_MIN_HITS", 10)
+    monkeypatch.setattr(queues, "ELSEWHERE_LEAST", 1)
+    later, error = await world.now(later_s=600), {"kind": "Error", "error": "boom"}
+    await world.enqueue(chance.randrange(1_100, 1_500), args_json='{"n": 1}')
+    await world.finish(await world.claim(1_000), "retried", delay_s=600, error=error)
+    await world.enqueue(chance.randrange(1_100, 1_500), args_json='{"n": 1}', run_at=later)
+    for _ in range(5):
+        waiting = await world.enqueue(chance.randrange(200, 400), args_json='{"n": 1}')
+        await world.enqueue(chance.randrange(1, 60), f"other{chance.random()}")
+    await world.cancel(waiting[:-1:2])
+    totals = await count.counts_by_state(conn, JobFilter(queue="default"))
+    monkeypatch.setattr(count, "AT_MOST_JOBS", 3_000)
+    parsed = JobFilter.parse({"queue": "default", "args_contains": {"n": 1}})
+    estimates = 0
+    for size in chance.sample(range(100, 500), 6):
+        monkeypatch.setattr(count, "AT_MOST_PARSED_JOBS", size)
+        monkeypatch.setattr(sample, "SAMPLE_JOBS", size)
+        monkeypatch.setattr(causes, "SAMPLE_JOBS", size)
+        wait = await whereabouts.wait_of(conn, await world.job(waiting[-1]))
+        assert wait is not None
+        for parts in (
+            await count.counts_by_state(conn, parsed),
+            (await queues.page(conn))[0][0]["depth"],
+            *(cause["states"] for cause in await causes.causes(conn, queue="default")),
+            {"available": wait["ahead"]},
+        ):
+            for state, part in parts.items():
+                assert max(part.jobs, part.rounded) <= totals[state].jobs, (state, size)
+                estimates += part.bound == "about" and part.jobs > 0.8 * totals[state].jobs
+    assert estimates > 10
 
 
 async def test_jobs_claimed_ahead_do_not_count_as_running(world: World) -> None:

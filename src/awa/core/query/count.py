@@ -2,17 +2,19 @@
 
 Waiting, running and failed jobs are counted up to a limit, and then estimated from a sample.
 Completed jobs of whole queues and kinds come from the leader's statistics, others from a sample.
+An estimate never exceeds the total of its state in the same queues.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import STATES, ZERO, Count, total
+from awa.core.formatting import NONE_SAMPLED, STATES, ZERO, Count, total
 from awa.core.query import sample
 from awa.core.query.filter import JobFilter
+from awa.core.query.sample import Counts, Sample
 from awa.core.query.sql import Split, compile_filter
 from awa.core.query.walk import NARROW_HINT
 from awa.core.states import JobState
@@ -28,11 +30,9 @@ ALL_JOBS_MAX_MS: Final = 20_000
 RECOUNT_FACTOR: Final = 4
 _KEPT_BY_NAME: Final = {"queue": "queue", "queues": "queue", "kind": "kind", "kinds": "kind"}
 
-Counts = dict[str, Count]
-
 
 async def counts_by_state(
-    conn: Connection, given: JobFilter, *, at_most: int = AT_MOST_JOBS, waiting: int | None = None
+    conn: Connection, given: JobFilter, *, at_most: int | None = None, waiting: int | None = None
 ) -> Counts:
     """Return the number of matching jobs by state, ignoring the filter's own state. Raises TooSlow.
 
@@ -54,11 +54,11 @@ async def counts_by_state(
         counts = await counting.estimated(conn, counts)
         # The statistics can't show that there is exactly no completed job.
         if not counting.is_noted or not counts["completed"].jobs:
-            counts["completed"] = await sample.completed(conn, anywhere)
+            counts["completed"] = await counting.sampled_completed(conn)
     return {str(state): counts[str(state)] for state in STATES}
 
 
-async def count(conn: Connection, given: JobFilter, *, at_most: int = AT_MOST_JOBS) -> Count:
+async def count(conn: Connection, given: JobFilter, *, at_most: int | None = None) -> Count:
     """Return the number of matching jobs, estimated beyond `at_most`. Raises TooSlow."""
     if given.state is None:
         return total((await counts_by_state(conn, given, at_most=at_most)).values())
@@ -68,9 +68,43 @@ async def count(conn: Connection, given: JobFilter, *, at_most: int = AT_MOST_JO
     counting = Counting(given.model_copy(update={"state": None}), at_most)
     async with bounded(conn, "this count", NARROW_HINT):
         if given.state is JobState.COMPLETED and not counting.is_noted:
-            return await sample.completed(conn, given)
-        found = await run_query(conn, counting.of_state(state))
-        return (await counting.estimated(conn, {state: found[state]}))[state]
+            return await counting.sampled_completed(conn)
+        return await counting.count(conn, state)
+
+
+async def sample_rest(
+    conn: Connection,
+    counted: Iterable[Counts],
+    given: JobFilter,
+    *,
+    by: str | None = None,
+    at_most: int | None = None,
+) -> Sample:
+    """Sample the states in which a count stopped at its limit, `at_most`.
+
+    Sends no query if none did.
+    """
+    states = sorted({state for counts in counted for state in sample.stopped(counts)})
+    if not states:
+        return Sample([])
+    at_most = at_most or AT_MOST_JOBS
+    groups = await sample.groups(conn, states, given, jobs=min(at_most, sample.SAMPLE_JOBS))
+    # With the usual limit, the total has stopped too, and comes from the same sample.
+    if at_most < AT_MOST_JOBS:
+        await fit_to_totals(conn, groups, given)
+    return Sample(groups, by)
+
+
+async def fit_to_totals(conn: Connection, groups: Sequence[Row], given: JobFilter) -> None:
+    """Scale down estimated groups that exceed the total of their state in the filter's queues."""
+    split = Split.of(given)
+    everything = Counting(sample.in_queues(split.queues, split.priority))
+    by_state: dict[str, list[Row]] = {}
+    for row in groups:
+        by_state.setdefault("failed" if row["state"] == "dead" else row["state"], []).append(row)
+    for state, rows in by_state.items():
+        if not all(row["exact"] for row in rows):
+            sample.fit(rows, await everything.count(conn, state))
 
 
 async def _by_id(conn: Connection, given: JobFilter) -> Counts:
@@ -86,8 +120,9 @@ async def _by_id(conn: Connection, given: JobFilter) -> Counts:
 class Counting:
     """Counts the jobs of one filter, place by place."""
 
-    def __init__(self, given: JobFilter, at_most: int = AT_MOST_JOBS) -> None:
+    def __init__(self, given: JobFilter, at_most: int | None = None) -> None:
         self._given = given
+        at_most = at_most or AT_MOST_JOBS
         is_expensive = given.reads_args and at_most != ALL_JOBS
         self._at_most = min(at_most, AT_MOST_PARSED_JOBS) if is_expensive else at_most
         self._split = Split.of(given)
@@ -100,25 +135,29 @@ class Counting:
         fields = self._given.given()
         return len(fields) <= 1 and fields.keys() <= _KEPT_BY_NAME.keys()
 
+    async def count(self, conn: Connection, state: str) -> Count:
+        """Return the number of jobs in one state."""
+        found = await run_query(conn, self.of_state(state))
+        return (await self.estimated(conn, {state: found[state]}))[state]
+
     async def estimated(self, conn: Connection, counts: Counts) -> Counts:
         """Return the counts, with estimates instead of those that stopped at the limit."""
-        states = [
-            state
-            for state, found in counts.items()
-            if found.bound == "at_least" and state not in ("running", "completed")
-        ]
-        if not states:
-            return counts
-        size = min(self._at_most, sample.SAMPLE_JOBS)
-        groups = await sample.groups(conn, states, self._given, jobs=size)
-        better = dict(counts)
-        for state in states:
-            rows = [row for row in groups if row["state"] == state]
-            better[state] = sample.estimate_of(rows, state, least=counts[state].jobs)
-            if rows and better[state].bound == "at_least":
-                population = sum(row["population"] for row in rows)
+        rest = await sample_rest(conn, [counts], self._given, at_most=self._at_most)
+        better = rest.estimates(counts)
+        for state in sample.stopped(better):
+            if population := sum(row["population"] for row in rest.groups if row["state"] == state):
                 better[state] = await self._rare(conn, state, better[state], population)
         return better
+
+    async def sampled_completed(self, conn: Connection) -> Count:
+        """Return the number of completed jobs, without the statistics unless it exceeds them."""
+        groups = await sample.completed(conn, self._given)
+        if not groups[0]["exact"]:
+            whole = Counting(sample.in_queues(self._split.queues)).noted()
+            if (noted := (await run_query(conn, whole))["completed"]).jobs:
+                sample.fit(groups, noted)
+        found = sample.count_of(groups)
+        return found if found.exact or found.jobs else NONE_SAMPLED
 
     async def _rare(self, conn: Connection, state: str, seen: Count, population: int) -> Count:
         """Count exactly if the sample has too few matches and there aren't too many jobs."""
@@ -188,21 +227,15 @@ class Counting:
 
         def convert(rows: list[Row]) -> Counts:
             (found,) = rows
-            if found["looked"] <= self._at_most:
-                return {state: Count(found[column]) for state, column in columns.items()}
-            most = self._at_most
-            return {state: capped_count(found[column], most) for state, column in columns.items()}
+            jobs = {state: min(found[column], self._at_most) for state, column in columns.items()}
+            return up_to(self._at_most, found["looked"], jobs)
 
         return Query(statement, params, convert)
 
 
 def too_few_to_estimate(counts: Counts, state: str | None = None) -> bool:
     """Return whether a count (of one state, or any) is a lower bound that `ALL_JOBS` resolves."""
-    return any(
-        found.bound == "at_least" and state in (None, name)
-        for name, found in counts.items()
-        if name not in ("running", "completed")
-    )
+    return any(state in (None, name) for name in sample.stopped(counts))
 
 
 def merged(parts: Iterable[Counts]) -> Counts:
@@ -210,6 +243,8 @@ def merged(parts: Iterable[Counts]) -> Counts:
     return {state: count for part in parts for state, count in part.items()}
 
 
-def capped_count(found: int, at_most: int) -> Count:
-    """Return a count that stopped after `at_most` jobs."""
-    return Count(min(found, at_most), "at_least")
+def up_to(at_most: int, looked: int, jobs: dict[str, int]) -> Counts:
+    """Return the jobs by state among `looked` ones: lower bounds, if the count passed its limit."""
+    return {
+        state: Count(n, "at_least" if looked > at_most else "exact") for state, n in jobs.items()
+    }

@@ -1,12 +1,12 @@
 """Estimate numbers of jobs from a sample, where counting them would take too long."""
 
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import NONE_SAMPLED, Count
+from awa.core.formatting import Count
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import Split
 
@@ -18,6 +18,61 @@ ESTIMATE_MIN_HITS: Final = 400
 _MISSABLE_STATES: Final = ("available", "scheduled", "cancelled")
 DEFERRED_STATES: Final = ("scheduled", "retryable", "waiting_external")
 FINISHED_STATES: Final = ("failed", "cancelled")
+
+Counts = dict[str, Count]
+
+
+class Sample:
+    """Estimates from the `groups` of a sample: for all of them, or `by` queue or kind."""
+
+    def __init__(self, groups: list[Row], by: str | None = None) -> None:
+        self.groups = groups
+        self._parts: dict[tuple[str, str | None], list[Row]] = defaultdict(list)
+        # The number of jobs in each lane that wasn't read whole.
+        self._long_lanes: Counter[int] = Counter()
+        # A queue has lanes of its own, but jobs of a kind may hide in any long lane.
+        self._may_miss = by == "kind"
+        for row in groups:
+            self._parts[row["state"], row[by] if by else None].append(row)
+            if row["lane_id"] is not None and not row["exact"]:
+                self._long_lanes[row["lane_id"]] += row["population"]
+        self._states = {row["state"] for row in groups}
+        self._inexact = {row["state"] for row in groups if not row["exact"]}
+
+    def estimates(self, counted: Counts, name: str | None = None) -> Counts:
+        """Return the counts of a queue or kind, with estimates for those that stopped."""
+        return counted | {
+            state: self._estimate(state, self._parts[state, name], counted[state].jobs)
+            for state in stopped(counted)
+        }
+
+    def _estimate(self, state: str, rows: list[Row], least: int) -> Count:
+        """Return the sum of some groups, or the jobs that were seen if they are too few to
+        estimate. `least` jobs are known to exist.
+        """
+        if not rows:
+            is_missable = state in (self._inexact if state in self._states else _MISSABLE_STATES)
+            return Count(least, "at_least" if least or is_missable else "exact")
+        found = count_of(rows)
+        if self._may_miss and state in self._inexact:
+            found = Count(found.jobs, "about")
+        hits = sum(row["hits"] for row in rows)
+        # Many long lanes share the sample, but a few rows are enough if most jobs of a lane match.
+        matching = [row for row in rows if row["hits"] and row["lane_id"] in self._long_lanes]
+        around = sum(self._long_lanes[lane] for lane in {row["lane_id"] for row in matching})
+        fills_lanes = 2 * sum(row["jobs"] for row in matching) > around
+        if found.jobs >= least and (found.exact or fills_lanes or hits >= ESTIMATE_MIN_HITS):
+            return found
+        return Count(max(hits, least), "at_least")
+
+
+def stopped(counts: Counts) -> list[str]:
+    """Return the states whose count stopped at a limit, and which a sample can estimate."""
+    return [
+        state
+        for state, found in counts.items()
+        if found.bound == "at_least" and state not in ("running", "completed")
+    ]
 
 
 async def groups(
@@ -33,55 +88,38 @@ async def groups(
     return await run.rows_of(conn, statement, params)
 
 
-async def completed(conn: Connection, given: JobFilter) -> Count:
-    """Return the number of matching completed jobs. It is exact if few jobs have completed."""
+async def completed(conn: Connection, given: JobFilter) -> list[Row]:
+    """Return the matching completed jobs as one group. It is exact if few jobs have completed."""
     split = Split.of(given)
     statement = run.statement("query/estimate_completed").format(
         places=split.places.sql, rows=split.rows.sql
     )
-    params = {**split.params, "sample": COMPLETED_SAMPLE_JOBS}
-    found = count_of(await run.rows_of(conn, statement, params))
-    return found if found.exact or found.jobs else NONE_SAMPLED
+    return await run.rows_of(conn, statement, {**split.params, "sample": COMPLETED_SAMPLE_JOBS})
 
 
-def in_queues(queues: Iterable[str] | None) -> JobFilter:
+def in_queues(queues: Iterable[str] | None, priority: int | None = None) -> JobFilter:
     """Return the filter for any number of existing queues (None: all)."""
     fields: dict[str, Any] = {} if queues is None else {"queues": list(queues)}
-    return JobFilter.model_construct(**fields)
+    return JobFilter.model_construct(**fields, priority=priority)
 
 
-def estimate_of(
-    rows: Sequence[Row], state: str, *, least: int, lanes: Mapping[int, int] | None = None
-) -> Count:
-    """Return the sum of some groups, or the jobs that were seen if they are too few to estimate.
-
-    `least` jobs are known to exist. `lanes` is from `long_lanes`, if `rows` aren't all groups.
+def fit(rows: Sequence[Row], whole: Count) -> None:
+    """Scale down the estimates among groups of one state, so that no sum of them exceeds `whole`,
+    even after rounding.
     """
-    found = count_of(rows, least=least)
-    hits = sum(row["hits"] for row in rows)
-    has_none = not rows and not least and state not in _MISSABLE_STATES
-    # Many long lanes share the sample, but a few rows are enough if most jobs of a lane match.
-    lanes = long_lanes(rows) if lanes is None else lanes
-    matching = [row for row in rows if row["hits"] and row["lane_id"] in lanes]
-    around = sum(lanes[lane] for lane in {row["lane_id"] for row in matching})
-    fills_lanes = 2 * sum(row["jobs"] for row in matching) > around
-    if found.exact or has_none or fills_lanes or hits >= ESTIMATE_MIN_HITS:
-        return found
-    return Count(max(hits, least), "at_least")
+    if whole.bound == "at_least":
+        return
+    room = whole.jobs - (whole.jobs % 10 ** max(0, len(str(whole.jobs)) - 3) if whole.exact else 0)
+    room -= sum(row.get("population", row["jobs"]) for row in rows if row["exact"])
+    estimated = [row for row in rows if not row["exact"]]
+    population = sum(row.get("population", row["jobs"]) for row in estimated)
+    if population > max(room, 0):
+        for row in estimated:
+            row["jobs"] = row["jobs"] * max(room, 0) // population
 
 
-def long_lanes(rows: Iterable[Row]) -> Mapping[int, int]:
-    """Return the estimated number of jobs in each lane that wasn't read whole."""
-    jobs: Counter[int] = Counter()
-    for row in rows:
-        if row["lane_id"] is not None and not row["exact"]:
-            jobs[row["lane_id"]] += row["population"]
-    return jobs
-
-
-def count_of(rows: Iterable[Row], *, least: int = 0) -> Count:
-    """Return the sum of some groups. `least` jobs are known to exist."""
+def count_of(rows: Iterable[Row]) -> Count:
+    """Return the sum of some groups."""
     rows = list(rows)
-    jobs = sum(row["jobs"] for row in rows)
-    exact = bool(rows) and jobs >= least and all(row["exact"] for row in rows)
-    return Count(max(jobs, least), "exact" if exact else "about")
+    exact = bool(rows) and all(row["exact"] for row in rows)
+    return Count(sum(row["jobs"] for row in rows), "exact" if exact else "about")
