@@ -39,10 +39,15 @@ _OTHER_FORMATS: Final = {
 
 
 class File:
-    """A file to read once. `field` is the option or variable that names it."""
+    """A file to read once. `field` is the option or variable that names it.
 
-    def __init__(self, path: str | Path, field: str, *, name: str | None = None) -> None:
-        self.path, self.field = str(path), field
+    `data` is the content of a file that was uploaded.
+    """
+
+    def __init__(
+        self, path: str | Path, field: str, *, name: str | None = None, data: bytes | None = None
+    ) -> None:
+        self.path, self.field, self._data = str(path), field, data
         self.name = name or ("standard input" if self.path == STDIN else self.path)
 
     def text(self, max_chars: int) -> str:
@@ -84,6 +89,9 @@ class File:
 
     @contextmanager
     def _open(self) -> Iterator[IO[bytes]]:
+        if self._data is not None:
+            yield io.BytesIO(self._data)
+            return
         if self.path == STDIN and not sys.stdin:
             raise OSError("it is closed")
         # The shell doesn't expand the ~ of `@~/filter.json`.
@@ -129,17 +137,18 @@ def with_known_names(given: Mapping[str, Any], known: Collection[str]) -> dict[s
     """
     if all(map(known.__contains__, given)):
         return dict(given)
-    names = {_letters(name): name for name in known}
+    names = {letters(name): name for name in known}
     typed: dict[str, str] = {}
     for key in given:
-        name = names.get(_letters(key), key)
+        name = names.get(letters(key), key)
         if typed.setdefault(name, key) != key:
             message = f"duplicate key {name!r}, written as {typed[name]!r} and as {key!r}"
             raise ValidationError(message, fields=(FieldProblem(name, message),))
     return {name: given[key] for name, key in typed.items()}
 
 
-def _letters(name: str) -> str:
+def letters(name: str) -> str:
+    """Return a name without what its spellings differ in: `orderid` for `Order ID`."""
     return "".join(name.lower().replace("_", " ").replace("-", " ").split())
 
 

@@ -122,7 +122,10 @@ BEGIN
                                              f.failed_at_gte, f.failed_at_lt))
                       AND (num_nonnulls(f.args_contains, f.args_match) = 0
                            OR awa.args_verdict(j.args, f.args_contains, f.args_match,
-                                               f.large_args IS NOT NULL)) AS verdict,
+                                               f.large_args IS NOT NULL))
+                      -- Only the hold of an operation has a list.
+                      AND (NOT r.filter ?| '{args_in,ids_in}'
+                           OR awa.lists_verdict(r.filter, j.job_id, j.args)) AS verdict,
                       r.action NOT IN ('hold', 'limit')
                       AND ((r.action = 'cancel' OR j.queue <> r.spec ->> 'queue'
                             OR j.priority <> (r.spec ->> 'priority')::smallint) IS NOT TRUE

@@ -26,7 +26,8 @@ LIMIT_MAX_JOBS: Final = 1_000_000
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
 _WHEN_DUE: Final = "has no meaning in a rule, which applies to each job when it is about to start"
 _REFUSED_FIELDS: Final = {
-    "ids": _ONLY_EXISTING,
+    **dict.fromkeys(("ids", "ids_in"), _ONLY_EXISTING),
+    "args_in": "selects by a list, which only an operation can do",
     **dict.fromkeys(("state", "states", "failed_at_gte", "failed_at_lt"), _WHEN_DUE),
     **dict.fromkeys(
         ("finalized_at_gte", "finalized_at_lt", "dlq_reason", "dlq_at_gte", "dlq_at_lt"),

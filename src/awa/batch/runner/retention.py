@@ -20,6 +20,7 @@ async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
 
     The duty runs again at once if that is `CHUNK_ITEMS`. Deleted operations count too.
     """
+    await run.row(conn, "awa.drop_unused_lists", {"names": []})
     deleted = 0
     while deleted < CHUNK_ITEMS:
         done = await _chunk(conn, None, now)

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Annotated, Any, Final, Literal, Self
 
 import orjson
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, model_validator
 from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
@@ -27,6 +27,7 @@ from awa.core.checks import (
 )
 from awa.core.errors import FieldProblem, invalid_fields
 from awa.core.pydantic_errors import checked_by, field_problems
+from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
 from awa.core.states import JobState
 from awa.core.times import InvalidTime, read_time
@@ -112,6 +113,7 @@ Priority = Annotated[int, Field(ge=PRIORITY_FIRST, le=PRIORITY_LAST)]
 Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
 Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
 State = Annotated[JobState, BeforeValidator(_state)]
+ArgsIn = Annotated[Any, BeforeValidator(listed.check_args_in), WithJsonSchema(listed.SCHEMA)]
 Names = Field(default=None, min_length=1, max_length=NAMES_MAX_COUNT)
 
 
@@ -144,6 +146,8 @@ class JobFilter(BaseModel):
     error_contains: Needle | None = None
     args_contains: Annotated[Any, BeforeValidator(_json_container)] = None
     args_match: Annotated[Needle, checked_by(check_predicate)] | None = None
+    args_in: ArgsIn = None
+    ids_in: Annotated[str, Field(pattern=listed.NAME_PATTERN)] | None = None
     large_args: Literal["include"] | None = None
     states: list[State] | None = Names
     tag_prefix: Tag | None = None
@@ -206,7 +210,7 @@ class JobFilter(BaseModel):
     @property
     def reads_args(self) -> bool:
         """True if the arguments of each job have to be parsed, which is slow."""
-        return self.args_contains is not None or self.args_match is not None
+        return (self.args_contains, self.args_match, self.args_in) != (None, None, None)
 
     def warnings(self) -> list[str]:
         """Return what a preview or a submission should point out about this filter."""

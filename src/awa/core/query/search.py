@@ -172,6 +172,11 @@ def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
             return _names(term)
         case "ids":
             return {"ids": _ids(term)}
+        case "values":
+            return _values(term)
+        case "list":
+            path, equals, name = _only(term).rpartition("=")
+            return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
         case "state":
             return _state(term)
         case "priority":
@@ -218,6 +223,14 @@ def _ids(term: SearchTerm) -> list[int]:
     if term.values == (Value(NO_IDS),):
         return []
     return [_whole(term, value.text) for value in term.values if value.text]
+
+
+def _values(term: SearchTerm) -> dict[str, Any]:
+    path, equals, first = _only(term).partition("=")
+    if not equals or any(value.starred for value in term.values):
+        raise _Wrong(f"in: expected an argument and whole values, such as {term.word.example}")
+    values = [first, *(value.text for value in term.values[1:])]
+    return {"args_in": {"path": path, "values": [value for value in values if value]}}
 
 
 def _state(term: SearchTerm) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from awa.core.query.filter import TIMES, JobFilter
+from awa.core.query.listed import key_of, length_of
 from awa.core.query.search_words import NO_IDS, TEXTS, instant, quoted, word
 
 SHOWN_MAX_VALUES: Final = 10
@@ -48,8 +49,8 @@ def _phrase(name: str, value: Any) -> str:
             return f"of the kind {_either(value)}"
         case _ if name in _PHRASES:
             return _PHRASES[name].format(_short(str(value)))
-        case "ids":
-            return _ids(value)
+        case "ids" | "ids_in" | "args_in":
+            return _of_list(name, value)
         case "tags_any":
             return f"with the tag {_either(value)}"
         case "tags_all":
@@ -90,6 +91,16 @@ def _ids(value: list[int]) -> str:
     if len(value) > SHOWN_MAX_VALUES:
         return f"with one of {len(value):,} given ids"
     return f"with the id {_either([str(one) for one in value])}"
+
+
+def _of_list(name: str, value: Any) -> str:
+    if name != "args_in":
+        return _ids(value) if name == "ids" else f"with one of {length_of(value):,} given ids"
+    count = length_of(value["list"]) if "list" in value else len(value["values"])
+    if "list" in value or not 0 < count <= SHOWN_MAX_VALUES:
+        return f"whose argument {value['path']} is one of {count:,} given values"
+    values = _either([key_of(one) for one in value["values"]])
+    return f"whose argument {value['path']} is {_short(values)}"
 
 
 def _attempts(count: int) -> str:
@@ -151,14 +162,25 @@ def _words(given: JobFilter) -> Iterator[str]:
                 yield from (word("tag", tag) for tag in value)
             case "tags_none":
                 yield f"-tag:{','.join(quoted(tag) for tag in value)}"
-            case "ids":
-                yield f"id:{','.join(str(one) for one in value) or NO_IDS}"
+            case "ids" | "ids_in" | "args_in":
+                yield _list_word(name, value)
             case _ if name in _WORDS:
                 yield word(_WORDS[name], value)
             case "args_contains":
                 yield f"args:{json.dumps(value, ensure_ascii=False, separators=(',', ':'))}"
             case _:
                 yield _bound(name, value)
+
+
+def _list_word(name: str, value: Any) -> str:
+    if name == "ids":
+        return f"id:{','.join(str(one) for one in value) or NO_IDS}"
+    if name == "ids_in":
+        return word("list", value)
+    if "list" in value:
+        return word("list", f"{value['path']}={value['list']}")
+    first, *rest = value.listed or [""]
+    return "in:" + ",".join(map(quoted, [f"{value['path']}={first}", *rest]))
 
 
 def _listed(values: list[str]) -> str:

@@ -6,7 +6,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, Literal
 
-Takes = Literal["names", "ids", "state", "priority", "count", "moment", "age", "text", "json"]
+Takes = Literal[
+    "names", "ids", "values", "list", "state", "priority", "count", "moment", "age", "text", "json"
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +23,7 @@ class Word:
     @property
     def listed(self) -> bool:
         """Return whether it accepts several values, separated by commas."""
-        return self.takes in {"names", "ids"}
+        return self.takes in {"names", "ids", "values"}
 
     @property
     def compared(self) -> bool:
@@ -53,6 +55,13 @@ WORDS: Final = (
     Word("error", "text", 'error:"timed out"', "with an error that contains this text"),
     Word("args", "json", 'args:{"customer":"acme"}', "whose arguments contain this JSON"),
     Word("match", "text", 'match:"$.amount > 100"', "whose arguments satisfy this JSON path"),
+    Word("in", "values", "in:order_id=17,18", "whose argument has one of these values"),
+    Word(
+        "list",
+        "list",
+        "list:order_id=3000-5f1c0a7be2d94c38a6b07e41",
+        "whose argument, or else whose id, is in this uploaded list",
+    ),
     Word("large", "text", "large:include", "also with large arguments, which args and match skip"),
     Word("cause", "text", "cause:3f2a9c1b7d40", "whose last error has this fingerprint"),
     Word("dlq", "text", "dlq:terminal_error", "that are dead letters for this reason"),

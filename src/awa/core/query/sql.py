@@ -69,6 +69,12 @@ _FAILED_AT: Final = (
 )
 # A scalar subquery, because for EXISTS the planner may read all dead letters for each chunk.
 _OF_LETTER: Final = "(SELECT q.{} FROM awa.dlq_entries q WHERE q.job_id = j.id)"
+# A probe per job. For EXISTS, the planner may read the whole list for each chunk.
+_IN_LIST: Final = (
+    "(SELECT true FROM awa.list_values v WHERE v.list = %(f_{})s AND v.value = {}) IS TRUE"
+)
+ARG_KEY: Final = "awa.arg_key(j.args, %(f_args_in_path)s)"
+"""The text of a job that `args_in` compares."""
 
 
 def _dead_letter(column: str, comparison: str) -> Condition:
@@ -118,6 +124,9 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "args_match": Condition(
         "awa.args_match(j.args, awa.json_predicate(%(f_args_match)s))", "scan", _ARGS
     ),
+    # Unlike an array, an object is searched quickly in every plan.
+    "args_in": Condition(f"%(f_args_in)s::jsonb ? {ARG_KEY}", "scan", _ARGS),
+    "ids_in": Condition(_IN_LIST.format("ids_in", "j.id::text"), "scan", _EACH_ROW),
     "large_args": Condition("true", "scan", "also parses large arguments, which is slow"),
     "states": Condition("j.state = ANY (%(f_states)s::text[])", "index", "reads their places"),
     "tag_prefix": Condition(
@@ -149,12 +158,15 @@ CONDITIONS: Final[dict[str, Condition]] = {
 _PROMOTED: Final = Condition(
     "j.state IN (%(f_state)s, 'available')", "index", "reads the place of this state"
 )
+_IN_STORED_LIST: Final = Condition(_IN_LIST.format("args_in", ARG_KEY), "scan", _ARGS)
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
 # Values that may be secret, and how a statement reads them from the operation %(id)s instead.
 _STORED: Final = {
     "%(f_args_contains)s": "o.filter -> 'args_contains'",
     "awa.json_predicate(%(f_args_match)s)": "awa.json_predicate(o.filter ->> 'args_match')",
+    "%(f_args_in)s::jsonb": "jsonb_object(awa.list_keys(o.filter -> 'args_in' -> 'values'),"
+    " awa.list_keys(o.filter -> 'args_in' -> 'values'))",
     "%(f_error_contains)s": "o.filter ->> 'error_contains'",
 }
 
@@ -181,8 +193,11 @@ def compile_filter(
         condition = CONDITIONS[name]
         if recheck and name == "state" and value in _DEFERRED:
             condition = _PROMOTED
+        if name == "args_in":
+            condition = _IN_STORED_LIST if "list" in value else condition
+            params["f_args_in_path"] = value["path"]
         text = _with_stored_values(condition.text) if stored else condition.text
-        if name in {"args_contains", "args_match"} and not given.large_args:
+        if name in {"args_contains", "args_match", "args_in"} and not given.large_args:
             text = f"CASE WHEN awa.args_are_small(j.args) THEN {text} ELSE false END"
         # The texts are constants of this module; values are parameters.
         parts.append(sql.SQL(text))
@@ -204,6 +219,8 @@ def _with_stored_values(text: str) -> str:
 def _parameter(name: str, value: Any) -> Any:
     if name == "args_contains":
         return Jsonb(value)
+    if name == "args_in":
+        return value.get("list") or value.as_keys
     if name == "text":
         return [f"%{word}%" for word in re.sub(r"[\\%_]", r"\\\g<0>", value).split()]
     return value.value if isinstance(value, JobState) else value
@@ -226,6 +243,8 @@ RAW_FIELDS = frozenset(
         "run_at_lt",
         "args_contains",
         "args_match",
+        "args_in",
+        "ids_in",
         "large_args",
         "tag_prefix",
         "error_fingerprint",

@@ -1,0 +1,135 @@
+"""The filter fields that select jobs by a list: `args_in` and `ids_in`.
+
+A long list is stored once, in `awa.lists`, and filters refer to it by its name. See
+docs/adr/0057-lists.md.
+"""
+
+import re
+from collections.abc import Mapping
+from decimal import Decimal
+from functools import cached_property
+from hashlib import sha256
+from typing import Any, Final, NoReturn
+from uuid import UUID
+
+import orjson
+from pydantic_core import PydanticCustomError
+
+LIST_MAX_COUNT: Final = 100_000
+# Longer lists are stored. `awa.short_filter` has the same number.
+INLINE_MAX_COUNT: Final = 100
+# More ids are also stored as a list, and shown by its name. `awa.take_list` has the same number.
+SHOWN_IDS_MAX_COUNT: Final = 1_000
+VALUE_MAX_CHARS: Final = 500
+PATH_MAX_CHARS: Final = 200
+FLOAT_EXACT_MAX: Final = 2**53
+NAME_PATTERN: Final = r"^[0-9]{1,6}-[0-9a-f]{24}$"
+"""The name of a stored list: its length, and a digest of its path and values."""
+EXAMPLE: Final = '{"path": "order_id", "values": [17, "A-18"]}'
+SCHEMA: Final = {
+    "type": "object",
+    "required": ["path"],
+    "additionalProperties": False,
+    "properties": {
+        "path": {"type": "string", "maxLength": PATH_MAX_CHARS},
+        "values": {
+            "type": "array",
+            "items": {"type": ["string", "number"]},
+            "maxItems": LIST_MAX_COUNT,
+        },
+        "list": {"type": "string", "pattern": NAME_PATTERN},
+    },
+}
+
+_WHOLE: Final = re.compile(r"-?(0|[1-9][0-9]*)\.0+")
+_PATH: Final = re.compile(r"(?:[^.=\[\]*\x00-\x1f\ud800-\udfff]+(?:\.(?!$)|$))+")
+_UNSTORABLE: Final = re.compile(r"[\x00\ud800-\udfff]")
+
+
+class ArgsIn(dict[str, Any]):
+    """A checked value of `args_in`: `path`, and either `values` or the name of a stored `list`."""
+
+    @cached_property
+    def listed(self) -> list[str]:
+        """The distinct values as they are compared, in their order. Empty for a stored list."""
+        return list(dict.fromkeys(map(key_of, self.get("values", ()))))
+
+    @cached_property
+    def as_keys(self) -> str:
+        """The values as the keys of a JSON object, which PostgreSQL finds by a binary search."""
+        return orjson.dumps(dict.fromkeys(self.listed)).decode()
+
+    @property
+    def count(self) -> int:
+        """The number of distinct values."""
+        return length_of(self["list"]) if "list" in self else len(self.listed)
+
+
+def length_of(name: str) -> int:
+    """Return the number of values in a stored list."""
+    return int(name.partition("-")[0])
+
+
+def with_named_ids(stored: Any) -> Any:
+    """Return the filter of an operation as it is shown: with the name of a long list of ids."""
+    ids = stored.get("ids") if isinstance(stored, dict) else None
+    if not isinstance(ids, list) or len(ids) <= SHOWN_IDS_MAX_COUNT or "ids_in" in stored:
+        return stored
+    keys = sorted(set(map(str, ids)))
+    digest = sha256(f'{{"",{",".join(keys)}}}'.encode()).hexdigest()  # as awa.list_name
+    rest = {name: value for name, value in stored.items() if name != "ids"}
+    return rest | {"ids_in": f"{len(keys)}-{digest[:24]}"}
+
+
+def key_of(value: str | float) -> str:
+    """Return the text that is compared: "17" for 17, "17", 17.0 and "17.0". As `awa.list_key`.
+
+    Other texts stay as they are, because 007 and the version 1.10 aren't numbers.
+    """
+    if isinstance(value, str):
+        return value.partition(".")[0] if "." in value and _WHOLE.fullmatch(value) else value
+    return str(int(value)) if value == int(value) else format(Decimal(repr(value)), "f")
+
+
+def check_args_in(given: object) -> ArgsIn:
+    """Check the value of `args_in` for pydantic. Errors never repeat a value of the list."""
+    if isinstance(given, ArgsIn):
+        return given
+    if not isinstance(given, Mapping) or set(given) not in ({"path", "values"}, {"path", "list"}):
+        _refuse(f"expected an object such as {EXAMPLE}")
+    path = given["path"].removeprefix("$.") if isinstance(given["path"], str) else ""
+    if len(path) > PATH_MAX_CHARS or not _PATH.fullmatch(path):
+        _refuse("path: expected the name of an argument, such as order_id or customer.id")
+    if "values" in given:
+        return ArgsIn(path=path, values=_values(given["values"]))
+    if not (isinstance(given["list"], str) and re.fullmatch(NAME_PATTERN, given["list"])):
+        _refuse("list: expected the name of a stored list; pass your own list as values")
+    return ArgsIn(path=path, list=given["list"])
+
+
+def _values(given: object) -> list[str | float]:
+    if not isinstance(given, list | tuple | set | frozenset | range):
+        _refuse(f"values: expected a list, got {type(given).__name__}")
+    if len(given) > LIST_MAX_COUNT:
+        _refuse(f"at most {LIST_MAX_COUNT:,} values, got {len(given):,}; split the list")
+    return [_value(value, at) for at, value in enumerate(given)]
+
+
+def _value(value: object, at: int) -> str | float:
+    if isinstance(value, UUID):
+        return str(value)
+    if isinstance(value, str):
+        if 0 < len(value) <= VALUE_MAX_CHARS and not _UNSTORABLE.search(value):
+            return value
+        _refuse(f"values[{at}]: expected 1 to {VALUE_MAX_CHARS} characters, without NUL")
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        _refuse(f"values[{at}]: expected a string or a number, got {type(value).__name__}")
+    if abs(value) < FLOAT_EXACT_MAX:
+        return value
+    if not (isinstance(value, int) and abs(value) < 10 ** (VALUE_MAX_CHARS - 1)):
+        _refuse(f"values[{at}]: the number is too large to be exact; pass it as a string")
+    return str(value)  # some JSON parsers would round it
+
+
+def _refuse(problem: str) -> NoReturn:
+    raise PydanticCustomError("awa", "{problem}", {"problem": problem})

@@ -1,0 +1,178 @@
+-- Selection by a list: the filter fields args_in and ids_in. See docs/adr/0057-lists.md.
+
+-- Returns the text that is compared: 17 for 17, "17", 17.0 and "17.0". Null for other types than
+-- numbers and strings. As key_of in core/query/listed.py.
+CREATE OR REPLACE FUNCTION awa.list_key(p_value jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN CASE jsonb_typeof(p_value)
+           WHEN 'number' THEN trim_scale(p_value::numeric)::text
+           WHEN 'string' THEN CASE WHEN p_value #>> '{}' LIKE '%.%0'
+                                    AND p_value #>> '{}' ~ '^-?(0|[1-9][0-9]*)[.]0+$'
+                                   THEN split_part(p_value #>> '{}', '.', 1)
+                                   ELSE p_value #>> '{}' END END;
+
+-- Returns the key of one argument. Null if it is missing, or as in awa.args_contain.
+CREATE OR REPLACE FUNCTION awa.arg_key(p_args json, p_path text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    part jsonb;
+BEGIN
+    part := p_args #> string_to_array(p_path, '.');
+    RETURN awa.list_key(part);
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN NULL;
+END $$;
+
+-- Returns the distinct keys of a JSON array, in order.
+CREATE OR REPLACE FUNCTION awa.list_keys(p_values jsonb) RETURNS text[]
+LANGUAGE sql IMMUTABLE
+    RETURN ARRAY(SELECT DISTINCT awa.list_key(v.value) COLLATE "C"
+                   FROM jsonb_array_elements(p_values) v ORDER BY 1);
+
+-- Returns the name of a list. It depends on the path, so that the values of a hidden argument can't
+-- be read through a filter for another one.
+CREATE OR REPLACE FUNCTION awa.list_name(p_path text, p_keys text[]) RETURNS text
+LANGUAGE sql STABLE
+    RETURN cardinality(p_keys) || '-'
+        || left(encode(sha256(convert_to((p_path || p_keys)::text, 'UTF8')), 'hex'), 24);
+
+-- Returns a filter as an operation stores it: with the name of a long list instead of its values.
+CREATE OR REPLACE FUNCTION awa.short_filter(p_filter jsonb) RETURNS jsonb
+LANGUAGE sql STABLE
+    RETURN CASE WHEN jsonb_typeof(p_filter #> '{args_in,values}') IS DISTINCT FROM 'array'
+                THEN p_filter
+                WHEN jsonb_array_length(p_filter #> '{args_in,values}') <= 100 THEN p_filter
+                ELSE jsonb_set(p_filter #- '{args_in,values}', '{args_in,list}', to_jsonb(
+                         awa.list_name(coalesce(p_filter #>> '{args_in,path}', ''),
+                                       awa.list_keys(p_filter #> '{args_in,values}')))) END;
+
+-- Returns the names of the stored lists of a filter.
+CREATE OR REPLACE FUNCTION awa.lists_of(p_filter jsonb) RETURNS text[]
+LANGUAGE sql IMMUTABLE
+    RETURN array_remove(ARRAY[p_filter #>> '{args_in,list}', p_filter ->> 'ids_in'], NULL);
+
+-- Deletes those of these lists that no operation uses, and unused ones that are a day old.
+-- bound: the lists; reads the operations if one of them may go
+CREATE OR REPLACE FUNCTION awa.drop_unused_lists(p_names text[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    -- A submission locks its list, and the next statement sees the operations that committed.
+    locked constant text[] := ARRAY(
+        SELECT l.name FROM awa.lists l
+         WHERE l.name = ANY (p_names) OR l.used_at < now() - interval '1 day'
+           FOR UPDATE SKIP LOCKED);
+BEGIN
+    IF locked = '{}' THEN RETURN; END IF;
+    WITH gone AS (
+        DELETE FROM awa.lists l
+         WHERE l.name IN (SELECT unnest(locked) COLLATE "C"
+                          EXCEPT SELECT unnest(awa.lists_of(o.filter)) FROM awa.batch_operations o)
+        RETURNING l.name
+    )
+    DELETE FROM awa.list_values v WHERE v.list = ANY (ARRAY(SELECT g.name FROM gone g));
+    UPDATE awa.lists l SET used_at = now() WHERE l.name = ANY (locked);
+END $$;
+
+-- Stores a list, unless it exists, and returns its name. Without an operation, it is kept for a day.
+-- params: the path of the argument (empty: the values are job ids); a JSON array
+CREATE OR REPLACE FUNCTION awa.store_list(p_path text, p_values jsonb) RETURNS text
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    keys text[];
+    stored text;
+BEGIN
+    IF jsonb_array_length(p_values) > 100000 THEN
+        RAISE EXCEPTION 'at most 100,000 values, got %', jsonb_array_length(p_values)
+            USING ERRCODE = '22023', COLUMN = 'args_in';
+    END IF;
+    keys := awa.list_keys(p_values);
+    IF p_path IS NULL OR EXISTS (SELECT FROM unnest(keys) k
+                                  WHERE k IS NULL OR k = '' OR length(k) > 500) THEN
+        RAISE EXCEPTION 'expected a path, and numbers or strings of 1 to 500 characters as values'
+            USING ERRCODE = '22023', COLUMN = 'args_in';
+    END IF;
+    stored := awa.list_name(p_path, keys);
+    INSERT INTO awa.lists (name, path) VALUES (stored, p_path)
+    ON CONFLICT (name) DO UPDATE SET used_at = now();
+    IF NOT EXISTS (SELECT FROM awa.list_values v WHERE v.list = stored) THEN
+        INSERT INTO awa.list_values (list, value) SELECT stored, unnest(keys);
+    END IF;
+    RETURN stored;
+END $$;
+
+-- Raises an error if a filter names a list that doesn't exist. It would silently match nothing.
+CREATE OR REPLACE FUNCTION awa.check_lists(p_filter jsonb) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF EXISTS (SELECT FROM (VALUES (p_filter #>> '{args_in,list}', p_filter #>> '{args_in,path}'),
+                                   (p_filter ->> 'ids_in', '')) w(name, path)
+                WHERE w.name IS NOT NULL AND NOT EXISTS (
+                      SELECT FROM awa.lists l WHERE l.name = w.name AND l.path = w.path)) THEN
+        RAISE EXCEPTION 'this database has no such list; unused lists are deleted after a day'
+            USING ERRCODE = '22023', COLUMN = 'filter', HINT = 'Pass or upload the values again.';
+    END IF;
+END $$;
+
+-- Returns whether a job is in the lists of an operation's filter. Null if its arguments are too
+-- large to check.
+CREATE OR REPLACE FUNCTION awa.lists_verdict(p_filter jsonb, p_job_id bigint, p_args json)
+RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    wanted text;
+BEGIN
+    IF p_filter ? 'ids_in' AND NOT EXISTS (
+           SELECT FROM awa.list_values v
+            WHERE v.list = p_filter ->> 'ids_in' AND v.value = p_job_id::text) THEN
+        RETURN false;
+    ELSIF NOT p_filter ? 'args_in' THEN
+        RETURN true;
+    ELSIF NOT (p_filter ? 'large_args' OR awa.args_are_small(p_args)) THEN
+        RETURN NULL;
+    END IF;
+    wanted := awa.arg_key(p_args, p_filter #>> '{args_in,path}');
+    IF jsonb_typeof(p_filter #> '{args_in,values}') = 'array' THEN
+        RETURN (wanted = ANY (awa.list_keys(p_filter #> '{args_in,values}'))) IS TRUE;
+    END IF;
+    RETURN EXISTS (SELECT FROM awa.list_values v
+                    WHERE v.list = p_filter #>> '{args_in,list}' AND v.value = wanted);
+END $$;
+
+-- Moves the long list of a new operation out of its row, which every chunk reads and writes.
+CREATE OR REPLACE FUNCTION awa.take_list() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF jsonb_typeof(new.filter #> '{args_in,values}') = 'array' THEN
+        IF jsonb_array_length(new.filter #> '{args_in,values}') > 100 THEN
+            new.filter := jsonb_set(new.filter #- '{args_in,values}', '{args_in,list}', to_jsonb(
+                awa.store_list(new.filter #>> '{args_in,path}', new.filter #> '{args_in,values}')));
+        END IF;
+    END IF;
+    -- Ids stay in the row, where the previous release reads them. Pages show the list's name.
+    IF jsonb_typeof(new.filter -> 'ids') = 'array' THEN
+        PERFORM awa.store_list('', new.filter -> 'ids')
+          WHERE jsonb_array_length(new.filter -> 'ids') > 1000;
+    END IF;
+    PERFORM FROM awa.lists l WHERE l.name = ANY (awa.lists_of(new.filter)) FOR KEY SHARE;
+    PERFORM awa.check_lists(new.filter);
+    RETURN new;
+END $$;
+
+CREATE OR REPLACE TRIGGER take_list BEFORE INSERT ON awa.batch_operations
+    FOR EACH ROW WHEN (new.filter ?| '{args_in,ids_in,ids}') EXECUTE FUNCTION awa.take_list();
+
+-- Deletes what belongs to the filter of an operation, when it is deleted or erased.
+CREATE OR REPLACE FUNCTION awa.release_list() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    DELETE FROM awa.unmatched_values u WHERE u.operation_id = old.id;
+    PERFORM awa.drop_unused_lists(awa.lists_of(old.filter));
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER release_list AFTER DELETE ON awa.batch_operations
+    FOR EACH ROW WHEN (old.filter ?| '{args_in,ids_in,ids}') EXECUTE FUNCTION awa.release_list();
+
+CREATE OR REPLACE TRIGGER release_erased_list AFTER UPDATE OF filter ON awa.batch_operations
+    FOR EACH ROW WHEN (old.filter -> 'args_in' IS DISTINCT FROM new.filter -> 'args_in')
+    EXECUTE FUNCTION awa.release_list();
