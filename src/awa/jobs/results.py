@@ -15,6 +15,7 @@ from awa.core.states import JobState
 from awa.core.waiting import waiting_for
 from awa.jobs.waiting import Waiters
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_job_database
 
 
 class ResultMethods(ClientBase):
@@ -28,6 +29,7 @@ class ResultMethods(ClientBase):
     def _waiters(self) -> Waiters:
         return for_this_loop(self._waiters_by_loop, lambda: Waiters(self))
 
+    @in_job_database(waits=True)
     async def wait_job(
         self,
         job: Job[Any] | int,
@@ -52,6 +54,7 @@ class ResultMethods(ClientBase):
             )
         return ended
 
+    @in_job_database(waits=True)
     async def result(
         self,
         job: Job[Any] | int,

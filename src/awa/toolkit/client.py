@@ -28,8 +28,10 @@ from awa.core.db.pool import (
 )
 from awa.core.db.spare import SpareConnections, for_this_loop
 from awa.core.errors import invalid_field, no_database
+from awa.core.fleet.gather import SOLE, Databases
 from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
+from awa.toolkit.fleet import Members
 
 
 class ClientBase:
@@ -37,6 +39,7 @@ class ClientBase:
 
     # Set by CLI commands, which never run the user's SQL.
     _private_pool = False
+    _members: Members | None = None  # set by a fleet
 
     def __init__(
         self,
@@ -92,6 +95,11 @@ class ClientBase:
             prepare=self._prepare,
             private=self._private_pool,
         )
+
+    @property
+    def _databases(self) -> Databases:
+        """The databases for a service that also works in a fleet."""
+        return {SOLE: self.connection}
 
     @property
     def _url(self) -> str:
