@@ -10,12 +10,14 @@ SELECT k.lane_id, coalesce(k.queue, l.queue) AS queue, coalesce(k.priority, l.pr
        sum(k.jobs) OVER ()::bigint AS looked
   FROM (SELECT j.lane_id, NULL AS queue, NULL::smallint AS priority, count(*) AS jobs,
                min(j.ready_at) AS oldest
-          FROM (SELECT b.lane_id, b.ready_at FROM awa.lane_backlog_of(%(queues)b::text[], NULL) b
+          FROM (SELECT b.lane_id, awa.due_since(b.created_at, b.run_at, b.ready_at) AS ready_at
+                  FROM awa.lane_backlog_of(%(queues)b::text[], NULL) b
                  LIMIT %(looked_max)s) j
          GROUP BY j.lane_id
         UNION ALL
         SELECT NULL, j.queue, j.priority, count(*), min(j.ready_at)
-          FROM (SELECT p.queue, p.priority, CASE WHEN p.held_by IS NULL THEN p.deferred_at END
+          FROM (SELECT p.queue, p.priority, CASE WHEN p.held_by IS NULL
+                       THEN awa.due_since(p.created_at, p.run_at, p.deferred_at) END
                   FROM awa.deferred_jobs p
                  WHERE p.state = 'available'
                    AND (%(queues)b::text[] IS NULL OR p.queue = ANY (%(queues)b::text[]))
@@ -110,7 +112,7 @@ SELECT s.queue, count(*) AS workers, coalesce(sum(s.slots), 0)::bigint AS slots
 -- Pauses a queue. Pausing it again keeps the first actor and reason.
 -- params: queue, paused_by, reason
 INSERT INTO awa.queue_meta AS m (queue, paused, paused_by, paused_at, paused_reason)
-VALUES (%(queue)s, true, %(paused_by)s, clock_timestamp(), %(reason)s)
+VALUES (%(queue)s, true, coalesce(%(paused_by)s, session_user), clock_timestamp(), %(reason)s)
 ON CONFLICT (queue) DO UPDATE
    SET paused = true,
        paused_by = CASE WHEN m.paused THEN m.paused_by ELSE excluded.paused_by END,
@@ -153,7 +155,8 @@ SELECT CASE WHEN m.max_running IS NOT NULL THEN awa.count_running(l.lanes) END A
 -- params: queue (null: all)
 WITH waiting AS (
     SELECT j.queue, j.state, count(*) AS jobs,
-           min(j.ready_at) FILTER (WHERE j.state = 'available') AS oldest
+           min(awa.due_since(j.created_at, j.run_at, j.ready_at))
+               FILTER (WHERE j.state = 'available') AS oldest
       FROM awa.waiting_backlog j WHERE %(queue)s::text IS NULL OR j.queue = %(queue)s GROUP BY 1, 2
 ), running AS (
     SELECT l.queue, count(*) AS jobs

@@ -6,7 +6,8 @@
 -- params: states, sample, and those of query/count_backlog
 SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exact,
        sum(k.weight)::bigint AS population, count(*) FILTER (WHERE k.hit) AS hits,
-       coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs, min(k.ready_at) AS oldest
+       coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
+       min(awa.due_since(k.created_at, k.run_at, k.ready_at)) AS oldest
   FROM (SELECT j.*, {rows} AS hit
           FROM awa.job_sample(%(states)b::text[], %(lane_queues)b::text[],
                               %(lane_priority)s::smallint, %(sample)s::int) j OFFSET 0) k
@@ -88,11 +89,12 @@ SELECT awa.error_fingerprint(jsonb_build_object('kind', k.error_kind, 'error', k
        k.queue, k.kind, k.state, min(k.error_kind) AS error_kind,
        (array_agg(k.error ORDER BY k.last_at DESC))[1] AS error, sum(k.jobs)::bigint AS jobs,
        bool_and(k.exact) AS exact, min(k.since) AS since, max(k.last_at) AS last_at,
+       json_agg(k.messages) AS messages,
        extract(epoch FROM clock_timestamp() - max(k.last_at))::float8 AS quiet_s
   -- Normalising is slow, so messages that differ only in their digits are normalised once.
   FROM (SELECT p.queue, p.kind, p.state, p.error_kind, max(p.error) AS error, sum(p.weight) AS jobs,
                bool_and(p.exact) AS exact, min(least(p.first_at, p.last_at)) AS since,
-               max(p.last_at) AS last_at
+               max(p.last_at) AS last_at, json_agg(json_build_array(p.error, p.weight)) AS messages
           FROM picked p
          GROUP BY 1, 2, 3, 4, translate(p.error, '123456789', '000000000')) k
  GROUP BY 1, 2, 3, 4
