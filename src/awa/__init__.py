@@ -9,19 +9,10 @@ await send_email.enqueue("ada@example.org")
 await client.start([("email", 50)])
 """
 
-from awa import bridge
-from awa import events as events
-from awa.apps.client.blocking import Client
-from awa.apps.client.client import AsyncClient
-from awa.apps.client.tasks import FunctionTask
-from awa.apps.fleet.fleet import Fleet
+from typing import TYPE_CHECKING
+
 from awa.apps.node import Node
-from awa.batch.drift import PlanDrifted
-from awa.batch.operation import OperationState
-from awa.batch.plan import PlanExpired
-from awa.core import deprecated as _deprecated
-from awa.core.arrival import ArgumentWarning
-from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
+from awa.core import lazy
 from awa.core.errors import (
     AwaError,
     Conflict,
@@ -37,20 +28,69 @@ from awa.core.errors import (
     UnknownJobKind,
     ValidationError,
 )
-from awa.core.fleet.placement import KeyMoved
-from awa.core.job import Job, JobFailed, current_job
-from awa.core.metrics import registry as metrics_registry
-from awa.core.options import JobOptions, UniqueOpts
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
-from awa.core.prepare import Draft
-from awa.core.query.filter import JobFilter
-from awa.core.settings import Settings
-from awa.core.states import JobState
-from awa.core.task import CallNext, JobEvent, TaskOptions
-from awa.jobs.client import Transaction
 
-FollowUp = Draft
-_deprecated.add_draft_fields(Draft)
+if TYPE_CHECKING:
+    from awa import bridge
+    from awa import events as events
+    from awa.apps.client.blocking import Client
+    from awa.apps.client.client import AsyncClient
+    from awa.apps.client.tasks import FunctionTask
+    from awa.apps.fleet.fleet import Fleet
+    from awa.batch.drift import PlanDrifted
+    from awa.batch.operation import OperationState
+    from awa.batch.plan import PlanExpired
+    from awa.core.arrival import ArgumentWarning
+    from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
+    from awa.core.fleet.placement import KeyMoved
+    from awa.core.job import Job, JobFailed, current_job
+    from awa.core.metrics import registry as metrics_registry
+    from awa.core.options import JobOptions, UniqueOpts
+    from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
+    from awa.core.prepare import Draft
+    from awa.core.prepare import Draft as FollowUp
+    from awa.core.query.filter import JobFilter
+    from awa.core.settings import Settings
+    from awa.core.states import JobState
+    from awa.core.task import CallNext, JobEvent, TaskOptions
+    from awa.jobs.client import Transaction
+else:
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa": ["bridge", "events"],
+            "awa.apps.client.blocking": ["Client"],
+            "awa.apps.client.client": ["AsyncClient"],
+            "awa.apps.client.tasks": ["FunctionTask"],
+            "awa.apps.fleet.fleet": ["Fleet"],
+            "awa.batch.drift": ["PlanDrifted"],
+            "awa.batch.operation": ["OperationState"],
+            "awa.batch.plan": ["PlanExpired"],
+            "awa.core.arrival": ["ArgumentWarning"],
+            "awa.core.callback": [
+                "CallbackFailed",
+                "CallbackRetried",
+                "CallbackTimedOut",
+                "CallbackToken",
+            ],
+            "awa.core.fleet.placement": ["KeyMoved"],
+            "awa.core.job": ["Job", "JobFailed", "current_job"],
+            "awa.core.metrics": ["registry as metrics_registry"],
+            "awa.core.options": ["JobOptions", "UniqueOpts"],
+            "awa.core.outcome": [
+                "Cancel",
+                "RetryAfter",
+                "Snooze",
+                "TerminalError",
+                "WaitForCallback",
+            ],
+            "awa.core.prepare": ["Draft", "Draft as FollowUp"],
+            "awa.core.query.filter": ["JobFilter"],
+            "awa.core.settings": ["Settings"],
+            "awa.core.states": ["JobState"],
+            "awa.core.task": ["CallNext", "JobEvent", "TaskOptions"],
+            "awa.jobs.client": ["Transaction"],
+        },
+    )
 
 __all__ = [
     "ArgumentWarning",

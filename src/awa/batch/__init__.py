@@ -1,11 +1,28 @@
 """Batch operations: durable changes to many jobs that can be paused, resumed and undone."""
 
-from awa.batch.control import update_gauges
-from awa.batch.direct import Bulk, Result
-from awa.batch.kinds import KINDS, Kind
-from awa.batch.operation import throttle_in_words
-from awa.batch.service import preview as preview_operation
-from awa.batch.wording import headline, reason_in_words, result, why_not
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.batch.control import update_gauges
+    from awa.batch.direct import Bulk, Result
+    from awa.batch.kinds import KINDS, Kind
+    from awa.batch.operation import throttle_in_words
+    from awa.batch.service import preview as preview_operation
+    from awa.batch.wording import headline, reason_in_words, result, why_not
+else:
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.batch.control": ["update_gauges"],
+            "awa.batch.direct": ["Bulk", "Result"],
+            "awa.batch.kinds": ["KINDS", "Kind"],
+            "awa.batch.operation": ["throttle_in_words"],
+            "awa.batch.service": ["preview as preview_operation"],
+            "awa.batch.wording": ["headline", "reason_in_words", "result", "why_not"],
+        },
+    )
 
 __all__ = [
     "KINDS",

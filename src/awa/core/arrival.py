@@ -14,13 +14,18 @@ from decimal import Decimal
 from enum import Enum
 from functools import cache
 from gc import get_referents
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from uuid import UUID
 
 import orjson
-from pydantic import BaseModel
 
+from awa.core import lazy
 from awa.core.caller import warn
+
+if TYPE_CHECKING:
+    import pydantic
+else:
+    pydantic = lazy.module("pydantic")
 
 T = TypeVar("T")
 
@@ -96,10 +101,10 @@ def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
     """Yield the changes that are too grave for a warning, each with a hint."""
     name = type(given).__name__
     pairs: list[tuple[object, object]] = []
-    if isinstance(read, BaseModel) or dataclasses.is_dataclass(read):
+    if isinstance(read, pydantic.BaseModel) or dataclasses.is_dataclass(read):
         if not isinstance(given, type(read)):
             yield f"{type(read).__name__} instead of {name}", "add a Literal field to each class"
-        elif isinstance(read, BaseModel):
+        elif isinstance(read, pydantic.BaseModel):
             for key, field in type(read).model_fields.items():
                 pair = getattr(given, key, None), getattr(read, key)
                 if key in read.model_fields_set:
@@ -146,7 +151,7 @@ def _in_fields(given: Any, read: Any, names: Iterable[str], place: str) -> Itera
         one, other = getattr(given, name, None), getattr(read, name, None)
         if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
             yield from changes(one, other, f"{place}.{name}")
-    if isinstance(given, BaseModel) and given.__pydantic_extra__:
+    if isinstance(given, pydantic.BaseModel) and given.__pydantic_extra__:
         yield from named_changes(given.__pydantic_extra__, read.__pydantic_extra__, place)
 
 
@@ -235,7 +240,7 @@ def _has_lost_detail(given: object, converted: object) -> bool:
 
 
 def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
-    if isinstance(converted, BaseModel):
+    if isinstance(converted, pydantic.BaseModel):
         count = len(converted.model_fields_set)
         is_complete = len(given) <= count or bool(
             converted.__pydantic_decorators__.model_validators
@@ -259,7 +264,7 @@ def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> 
 @per_class
 def _compared_fields(kind: type[Any]) -> tuple[str, ...] | None:
     """Return the fields of a model or dataclass, without those that it declares unimportant."""
-    if issubclass(kind, BaseModel):
+    if issubclass(kind, pydantic.BaseModel):
         return tuple(name for name, one in kind.model_fields.items() if not one.exclude)
     if dataclasses.is_dataclass(kind):
         return tuple(one.name for one in dataclasses.fields(kind) if one.init or one.compare)

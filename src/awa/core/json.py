@@ -15,12 +15,19 @@ from dataclasses import fields, is_dataclass
 from datetime import datetime
 from decimal import Decimal
 from math import isfinite
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 from uuid import UUID
 
 import orjson
-from pydantic import BaseModel
-from pydantic_core import from_json
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    import pydantic
+    from pydantic_core import from_json
+else:
+    pydantic = lazy.module("pydantic")
+    from_json = lazy.name("pydantic_core", "from_json")
 
 # Dataclasses are passed to _default, because some define their own form.
 _OPTIONS = orjson.OPT_UTC_Z | orjson.OPT_NON_STR_KEYS | orjson.OPT_PASSTHROUGH_DATACLASS
@@ -47,7 +54,7 @@ def to_text(value: Any, *, indent: bool = False) -> str:
 
 
 def _default(value: Any) -> Any:
-    if isinstance(value, BaseModel):
+    if isinstance(value, pydantic.BaseModel):
         return value.model_dump(mode="json")
     own_form = getattr(value, "json", None)
     if callable(own_form):
@@ -199,7 +206,7 @@ def _not_finite(value: object, at: str) -> Iterator[tuple[str, float]]:
 
 def _items(container: object) -> Iterator[tuple[str, object]]:
     """Yield the parts of a value with their names, as orjson sees them."""
-    if isinstance(container, BaseModel):
+    if isinstance(container, pydantic.BaseModel):
         container = container.model_dump(mode="json", by_alias=True)
     if isinstance(container, Mapping):
         return ((f".{name}", item) for name, item in container.items())

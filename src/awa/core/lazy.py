@@ -1,98 +1,85 @@
 """Imports that run when their names are first used, so that programs start quickly.
 
-    with lazy.imports():
+    if TYPE_CHECKING:
         from awa.queues import service
+    else:
+        service = lazy.module("awa.queues.service")
 
-Type checkers and the import contracts see ordinary imports. Until its first use, such a name is a
-placeholder that can only be called or asked for an attribute. So write `errors.TooSlow` to catch or
-compare something, and import the module. `tests/house/test_startup.py` checks this.
+Until its first use, such a name is a placeholder that can only be called or asked for an attribute.
+So write `errors.TooSlow` to catch or compare something. `tests/house/test_startup.py` checks this,
+and that both branches agree.
 """
 
-import builtins
 import sys
 import threading
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from types import SimpleNamespace
 from typing import Any, Final
 
 # Threads that import parts of one package at the same time can see half-loaded modules, so they
 # take turns. The limit ends a deadlock with the lock of an ordinary import.
 TURN_MAX_S: Final = 10.0
 _loading = threading.RLock()
-_declaring = threading.Lock()
 
 
-def load(module: str, name: str = "") -> Any:
-    """Import a module, and return it or one of its names."""
+def load(path: str, attribute: str = "") -> Any:
+    """Import a module now, and return it or one of its attributes."""
     has_turn = _loading.acquire(timeout=TURN_MAX_S)
     try:
-        found = import_module(module)
-        return getattr(__import__(module, fromlist=[name]), name) if name else found
+        found = import_module(path)
+        return getattr(found, attribute) if attribute else found
     finally:
         if has_turn:
             _loading.release()
 
 
+def module(path: str) -> Any:
+    """Return a placeholder for a module."""
+    return _Placeholder(sys._getframe(1).f_globals, path)
+
+
+def name(path: str, attribute: str) -> Any:
+    """Return a placeholder for a function or class of a module."""
+    return _Placeholder(sys._getframe(1).f_globals, path, attribute)
+
+
 class _Placeholder:
-    """A name that imports its value and then replaces itself in its module."""
+    """Imports its value, and then replaces itself in its module, so later uses cost nothing."""
 
     __slots__ = ("_namespace", "_source")
 
-    def __init__(self, namespace: dict[str, Any], module: str, name: str = "") -> None:
-        self._namespace = namespace
-        is_submodule = module == namespace["__name__"]
-        self._source = (f"{module}.{name}", "") if is_submodule else (module, name)
+    def __init__(self, namespace: dict[str, Any], *source: str) -> None:
+        self._namespace, self._source = namespace, source
 
     def _load(self) -> Any:
         value = load(*self._source)
         self._namespace.update({k: value for k, v in self._namespace.copy().items() if v is self})
         return value
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._load(), name)
+    def __getattr__(self, attribute: str) -> Any:
+        return getattr(self._load(), attribute)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self._load()(*args, **kwargs)
 
 
-def imports() -> AbstractContextManager[None, None]:
-    """Defer the imports of a `with` block at the top level of a module."""
-    return _deferring(sys._getframe(1).f_globals, export=False)
+def exports(
+    namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]]
+) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
+    """Return `__getattr__` and `__dir__` for a package that offers the names of other modules.
 
+    "old as new" renames one. The names under the package's own name are its modules.
+    """
+    package = namespace["__name__"]
+    sources = {
+        one.split()[-1]: (f"{path}.{one}",) if path == package else (path, one.split()[0])
+        for path, names in by_module.items()
+        for one in names
+    }
 
-def exports() -> AbstractContextManager[None, None]:
-    """As `imports`, for names that only other modules use. They never get a placeholder."""
-    return _deferring(sys._getframe(1).f_globals, export=True)
+    def get(wanted: str) -> Any:
+        if wanted not in sources:
+            raise AttributeError(f"module {package!r} has no attribute {wanted!r}")
+        return namespace.setdefault(wanted, load(*sources[wanted]))
 
-
-@contextmanager
-def _deferring(namespace: dict[str, Any], *, export: bool) -> Iterator[None]:
-    def defer(module: str, *args: Any, **kwargs: Any) -> Any:
-        if not args or args[0] is not namespace:  # an import of another thread
-            return usual(module, *args, **kwargs)
-        if names := args[2]:
-            return SimpleNamespace(**{one: _Placeholder(namespace, module, one) for one in names})
-        return _Placeholder(namespace, module)
-
-    with _declaring:
-        usual, builtins.__import__ = builtins.__import__, defer  # type: ignore[assignment]
-        try:
-            yield
-        finally:
-            builtins.__import__ = usual
-    if export:
-        _export(namespace)
-
-
-def _export(namespace: dict[str, Any]) -> None:
-    """Replace the placeholders of a module by its `__getattr__`."""
-    deferred = {k: namespace.pop(k) for k, v in namespace.copy().items() if type(v) is _Placeholder}
-
-    def get(name: str) -> Any:
-        if name not in deferred:
-            raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
-        return namespace.setdefault(name, deferred[name]._load())
-
-    namespace.update(__getattr__=get, __dir__=lambda: sorted({*namespace, *deferred}))
+    return get, lambda: sorted({*namespace, *sources})

@@ -8,17 +8,15 @@ from __future__ import annotations
 
 import dataclasses
 import re
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
-import pydantic
-from pydantic import BaseModel, TypeAdapter
-from pydantic.errors import PydanticUserError
 
-from awa.core import json
+from awa.core import json, lazy
 from awa.core.arrival import (
     Change,
     changes,
@@ -29,7 +27,14 @@ from awa.core.arrival import (
     report,
 )
 from awa.core.errors import FieldProblem, ValidationError
-from awa.core.stable_types import check_of_class
+
+if TYPE_CHECKING:
+    import pydantic
+
+    from awa.core.stable_types import check_of_class
+else:
+    pydantic = lazy.module("pydantic")
+    check_of_class = lazy.name("awa.core.stable_types", "check_of_class")
 
 _WITHOUT_NEWLINE: Callable[[bytes], bytes] = itemgetter(slice(0, -1))
 _BEFORE_WORD = re.compile(r"(?<=[A-Z])(?=[A-Z][a-z])|(?<=[a-z0-9])(?=[A-Z])")
@@ -50,14 +55,14 @@ def encode(args: object) -> bytes:
     """Return the arguments of a job as JSON. Raises ValidationError."""
     if type(args) is dict:
         return _write(args)
-    if isinstance(args, BaseModel):
+    if isinstance(args, pydantic.BaseModel):
         return _model(args)
     if not (isinstance(args, Mapping) or _is_dataclass(args)):
         raise _unsupported(args, "not a dataclass, a pydantic model or a dict")
     return _write(dict(args) if isinstance(args, Mapping) else args)
 
 
-def _model(args: BaseModel) -> bytes:
+def _model(args: pydantic.BaseModel) -> bytes:
     text = args.model_dump_json(by_alias=True).encode()
     nan_mode = args.model_config.get("ser_json_inf_nan", "null")
     if (nan_mode == "null" and b"null" in text) or nan_mode == "constants":
@@ -113,7 +118,10 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
     is_mapping = isinstance(args, Mapping)
     try:
         read = decoder(handler_type or (dict if is_mapping else type(args)))(text)
-    except (PydanticUserError, NameError):  # only the worker may be able to resolve the types
+    except (
+        pydantic.PydanticUserError,
+        NameError,
+    ):  # only the worker may be able to resolve the types
         return
     except Exception as problem:  # also from the application's validators, which ran before
         yield _unreadable(problem)
@@ -131,7 +139,7 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
 
 
 def _fields_of(args: Any) -> dict[str, Any]:
-    if isinstance(args, BaseModel):
+    if isinstance(args, pydantic.BaseModel):
         return args.model_dump(by_alias=True)
     return {one.name: getattr(args, one.name) for one in dataclasses.fields(args)}
 
@@ -145,22 +153,35 @@ def _unreadable(problem: Exception) -> Change:
 @per_class
 def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
     """Return a function that parses JSON into `args_type`. It raises ValueError."""
-    if issubclass(args_type, BaseModel):
-        return args_type.model_validate_json
     if args_type is dict:
         return json.loads
+    if issubclass(args_type, pydantic.BaseModel):
+        return args_type.model_validate_json
     try:
-        return TypeAdapter(args_type).validate_json
-    except PydanticUserError:
+        return pydantic.TypeAdapter(args_type).validate_json
+    except pydantic.PydanticUserError:
         # Before Python 3.12, pydantic doesn't support typing.TypedDict, so the values stay plain
         # JSON.
         return json.loads
 
 
+def late_decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
+    """As `decoder`, but don't load pydantic before the first job."""
+    if "pydantic" in sys.modules:
+        return decoder(args_type)
+
+    def decode(text: bytes | str) -> Any:
+        return decoder(args_type)(text)
+
+    return decode
+
+
 def check_args_type(args_type: object) -> None:
     """Raise an error for a type that can't be used as task arguments."""
     fits = isinstance(args_type, type) and (
-        issubclass(args_type, BaseModel | dict) or dataclasses.is_dataclass(args_type)
+        issubclass(args_type, dict)
+        or dataclasses.is_dataclass(args_type)
+        or issubclass(args_type, pydantic.BaseModel)
     )
     if not fits:
         raise ValidationError(
@@ -176,7 +197,7 @@ def _is_dataclass(args: object) -> bool:
 
 def _plain(value: object) -> object:
     """Convert values that orjson doesn't support: nested pydantic models and mappings."""
-    if isinstance(value, BaseModel):
+    if isinstance(value, pydantic.BaseModel):
         return value.model_dump(mode="json", by_alias=True)
     if isinstance(value, Mapping):
         return dict(value)

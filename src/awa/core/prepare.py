@@ -12,7 +12,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar, Unpack
 
 import orjson
 
-from awa.core import json
+from awa.core import deprecated, json
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
 from awa.core.options import JobOptions, Options, check_options
@@ -40,6 +40,9 @@ class Draft(Generic[A]):
     def __init__(self, args: A, **options: Unpack[JobOptions]) -> None:
         object.__setattr__(self, "args", args)
         object.__setattr__(self, "options", options)
+
+
+deprecated.add_draft_fields(Draft)
 
 
 class Call(Draft[dict[str, Any]]):

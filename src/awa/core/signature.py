@@ -14,30 +14,39 @@ from contextlib import suppress
 from functools import cached_property
 from inspect import Parameter
 from itertools import takewhile
-from types import FrameType, SimpleNamespace, UnionType
+from types import SimpleNamespace
 from typing import (
+    TYPE_CHECKING,
     Any,
     Final,
     NotRequired,
     TypeAlias,
-    Union,
     get_args,
     get_origin,
     get_type_hints,
 )
 
-import pydantic
-from pydantic.fields import FieldInfo
-from pydantic_core import from_json, to_json
-
-from awa.core import arrival
+from awa.core import arrival, lazy
 from awa.core.arrival import are_equal
-from awa.core.call_json import Codec, Unannotated, field_type
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
+from awa.core.hints import is_basic, is_job, is_untyped, locals_of_caller
 from awa.core.job import Job
-from awa.core.pydantic_errors import unknown_field
-from awa.core.stable_types import Check, check_of
 from awa.core.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
+
+if TYPE_CHECKING:
+    import pydantic
+    from pydantic_core import from_json, to_json
+
+    from awa.core import call_json
+    from awa.core.pydantic_errors import unknown_field
+    from awa.core.stable_types import Check, check_of
+else:
+    pydantic = lazy.module("pydantic")
+    from_json = lazy.name("pydantic_core", "from_json")
+    to_json = lazy.name("pydantic_core", "to_json")
+    call_json = lazy.module("awa.core.call_json")
+    unknown_field = lazy.name("awa.core.pydantic_errors", "unknown_field")
+    check_of = lazy.name("awa.core.stable_types", "check_of")
 
 SHAPE_KEY: Final = "_awa_call"
 # How many arguments were `positional`, and which `keywords` were passed although they are optional.
@@ -62,10 +71,9 @@ class Signature:
         self._all = self._wrapping.signature
         self._by_name = all(one.kind in _NAMED for one in self._all.parameters.values())
         self._globals = getattr(layers(function)[-1], "__globals__", {})
-        self._locals = _locals_of_caller(self._globals)
-        self._codec = Codec(self.name, self._locals)
+        self._locals = locals_of_caller(self._globals)
         first = next(iter(self._all.parameters.values()), None)
-        self._has_self = first is not None and first.name == "self" and _is_untyped(first)
+        self._has_self = first is not None and first.name == "self" and is_untyped(first)
 
     def args_type(self) -> type[Any] | None:
         """Return `A` if the only parameter is an `awa.Job[A]`, and None for a function task.
@@ -85,14 +93,17 @@ class Signature:
                     found: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
                     return found
         for name, one in self._all.parameters.items():
-            if isinstance(one.default, FieldInfo):
+            if "pydantic.fields" in sys.modules and isinstance(
+                one.default, pydantic.fields.FieldInfo
+            ):
                 raise invalid_field(
                     name,
                     f"{self.name} would ignore the Field(…) that is its default",
                     hint=f"write `{name}: Annotated[…, Field(…)]`",
                 )
         try:
-            self._adapter  # noqa: B018 - reports unsupported types when the task is defined
+            if not all(map(self._is_basic, self._all.parameters.values())):
+                self._adapter  # noqa: B018 - reports unsupported types when the task is defined
         except ValidationError as problem:
             # A class that is defined further down in the module is found at the first call.
             if not isinstance(problem.__cause__, NameError):
@@ -237,6 +248,18 @@ class Signature:
         return self.function(*args, *surplus, **passed, **dict(rest.get(Parameter.VAR_KEYWORD, ())))
 
     @cached_property
+    def _codec(self) -> call_json.Codec:
+        return call_json.Codec(self.name, self._locals)
+
+    def _is_basic(self, parameter: Parameter) -> bool:
+        """Return whether a parameter is known to be storable, without loading pydantic."""
+        if parameter.annotation is parameter.empty:
+            return True
+        if parameter.name in self._wrapping.supplied:
+            return False
+        return is_basic(hint := self._hint_of(parameter)) or is_job(hint)
+
+    @cached_property
     def _hints(self) -> dict[str, Any]:
         """The types of the parameters, without those that only a wrapper can fill in."""
         hints = {}
@@ -245,13 +268,14 @@ class Signature:
                 hints[name] = self._hint_of(one)
                 continue
             with suppress(ValidationError):
-                if not _is_job(hint := self._hint_of(one)):
+                if not is_job(hint := self._hint_of(one)):
                     self._codec.adapter({name: hint})
                 hints[name] = hint
         return hints
 
     def _hint_of(self, parameter: Parameter) -> Any:
-        written = Unannotated if parameter.annotation is parameter.empty else parameter.annotation
+        is_empty = parameter.annotation is parameter.empty
+        written = call_json.Unannotated if is_empty else parameter.annotation
         try:
             holder = SimpleNamespace(__annotations__={"it": written})
             return get_type_hints(holder, self._globals, self._locals, include_extras=True)["it"]
@@ -269,7 +293,7 @@ class Signature:
     @cached_property
     def _jobs(self) -> list[str]:
         """The parameters that receive the running job."""
-        return [name for name, hint in self._hints.items() if _is_job(hint)]
+        return [name for name, hint in self._hints.items() if is_job(hint)]
 
     @cached_property
     def _stored(self) -> inspect.Signature:
@@ -303,7 +327,7 @@ class Signature:
     @cached_property
     def _fields(self) -> dict[str, Any]:
         return {
-            name: field_type(one, self._hints[name], name in self._wrapping.supplied)
+            name: call_json.field_type(one, self._hints[name], name in self._wrapping.supplied)
             for name, one in self._stored.parameters.items()
         }
 
@@ -364,27 +388,10 @@ def refuse_method(function: Any) -> None:
         if not owner or owner.endswith(">"):
             return
         match list(wrapping(function).signature.parameters.values()):
-            case [Parameter(name="self" | "cls") as first, *_] if _is_untyped(first):
+            case [Parameter(name="self" | "cls") as first, *_] if is_untyped(first):
                 pass
             case _:
                 return
     raise invalid_field(
         "handler", f"{name} is a method, and a job has no object to call it on", hint=_METHOD_HINT
     )
-
-
-def _is_untyped(parameter: Parameter) -> bool:
-    return parameter.annotation in (parameter.empty, Any, "Any", object, "object")
-
-
-def _is_job(hint: Any) -> bool:
-    origin = get_origin(hint) or hint
-    return any(map(_is_job, get_args(hint))) if origin in (Union, UnionType) else origin is Job
-
-
-def _locals_of_caller(module: dict[str, Any]) -> dict[str, Any]:
-    """Return the local names of the function in which a task is defined."""
-    frame: FrameType | None = sys._getframe()
-    while frame is not None and frame.f_globals is not module:
-        frame = frame.f_back
-    return {} if frame is None or frame.f_locals is module else dict(frame.f_locals)

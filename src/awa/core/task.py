@@ -22,7 +22,7 @@ from awa.core.errors import Conflict, UnknownJobKind, invalid_field, nearest, su
 from awa.core.job import Job
 from awa.core.options import Options, UniqueOpts, check_options
 from awa.core.origin import Origin
-from awa.core.payload import check_args_type, decoder, kind_of
+from awa.core.payload import check_args_type, kind_of, late_decoder
 from awa.core.signature import Signature
 from awa.core.wrappers import layers
 
@@ -266,7 +266,7 @@ class Tasks:
             handler=handler,
             queue=defaults.get("queue"),
             is_async=is_async(function),
-            decode=decoder(args_type) if signature is None else signature.decode,
+            decode=late_decoder(args_type) if signature is None else signature.decode,
             on_completed=_callable(options.get("on_completed"), "on_completed"),
             on_failed=_callable(options.get("on_failed"), "on_failed"),
             defaults=defaults,

@@ -1,5 +1,12 @@
 """Dead letters: failed jobs that their queue keeps for review."""
 
-from awa.dead_letters.service import depth
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.dead_letters.service import depth
+else:
+    __getattr__, __dir__ = lazy.exports(globals(), {"awa.dead_letters.service": ["depth"]})
 
 __all__ = ["depth"]

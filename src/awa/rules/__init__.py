@@ -1,5 +1,15 @@
 """Rules: a filter and an action that stay in force until the rule ends."""
 
-from awa.rules.read import active_query, holding, in_force, in_words, update_gauges
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.rules.read import active_query, holding, in_force, in_words, update_gauges
+else:
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {"awa.rules.read": ["active_query", "holding", "in_force", "in_words", "update_gauges"]},
+    )
 
 __all__ = ["active_query", "holding", "in_force", "in_words", "update_gauges"]

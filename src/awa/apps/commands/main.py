@@ -1,25 +1,15 @@
-"""The `awa` program and its commands, in the order of --help."""
+"""The `awa` program and its global options."""
 
 import os
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
-from importlib.metadata import version
 from typing import Annotated
 
 import typer
 
-from awa.apps.commands import bench, demo, maintenance, schema, serve, worker
-from awa.batch.cli import operations
-from awa.callbacks import cli as callbacks
-from awa.cron import cli as cron
-from awa.dead_letters import cli as dead_letters
-from awa.jobs.cli import enqueue, jobs
-from awa.monitoring import cli as monitoring
-from awa.monitoring.status_cli import status as show_status
-from awa.queues import cli as queues
-from awa.rules import cli as rules
+from awa.apps.commands.table import Commands
 from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
 from awa.toolkit.cli.options import check_options, take_options
@@ -32,6 +22,7 @@ GLOBAL_OPTIONS_HELP = (
 
 app = typer.Typer(
     name="awa",
+    cls=Commands,
     help="A PostgreSQL-native job queue: run jobs, monitor them, and change large backlogs safely.",
     epilog=GLOBAL_OPTIONS_HELP,
     no_args_is_help=True,
@@ -57,6 +48,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _show_version(wanted: bool) -> None:
     if wanted:
+        from importlib.metadata import version
+
         typer.echo(f"awa {version('awa-jobs')}")
         raise typer.Exit(errors.DONE)
 
@@ -99,27 +92,3 @@ def _closed_pipe() -> int:
     """End quietly if the reader has closed the pipe, as in `awa job list | head -1`."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     return errors.BROKEN_PIPE
-
-
-_START = "Get started"
-_RUN = "Run"
-_OPERATE = "Operate"
-
-app.command("demo", rich_help_panel=_START)(demo.demo)
-app.command("dev", rich_help_panel=_START)(demo.dev)
-app.command("migrate", rich_help_panel=_START)(schema.migrate)
-app.command("doctor", rich_help_panel=_START)(monitoring.doctor)
-app.add_typer(schema.app, name="storage", rich_help_panel=_START)
-app.add_typer(worker.app, name="worker", rich_help_panel=_RUN)
-app.add_typer(maintenance.app, name="maintenance", rich_help_panel=_RUN)
-app.command("serve", rich_help_panel=_RUN)(serve.serve)
-app.command("bench", rich_help_panel=_RUN)(bench.bench)
-app.command("status", rich_help_panel=_OPERATE)(show_status)
-app.command("enqueue", rich_help_panel=_OPERATE)(enqueue.enqueue)
-app.add_typer(jobs.app, name="job", rich_help_panel=_OPERATE)
-app.add_typer(queues.app, name="queue", rich_help_panel=_OPERATE)
-app.add_typer(dead_letters.app, name="dlq", rich_help_panel=_OPERATE)
-app.add_typer(cron.app, name="cron", rich_help_panel=_OPERATE)
-app.add_typer(callbacks.app, name="callback", rich_help_panel=_OPERATE)
-app.add_typer(operations.app, name="batch-ops", rich_help_panel=_OPERATE)
-app.add_typer(rules.app, name="rule", rich_help_panel=_OPERATE)

@@ -1,0 +1,98 @@
+"""The commands of `awa`, in the order of --help. Only the one that runs is imported."""
+
+from __future__ import annotations
+
+import copy
+import gc
+from collections.abc import Iterator, Mapping
+from functools import cache
+from typing import Any, Final
+
+import typer
+from typer.core import TyperCommand, TyperGroup
+
+from awa.core import lazy
+
+# By panel and name: the function or `typer.Typer` below the package `awa`, and its line in --help.
+PANELS: Final = {
+    "Get started": {
+        "demo": ("apps.commands.demo:demo", "Move a backlog while workers run and one is killed."),
+        "dev": ("apps.commands.demo:dev", "Run a database, example jobs and the console."),
+        "migrate": ("apps.commands.schema:migrate", "Create or upgrade the schema."),
+        "doctor": ("monitoring.cli:doctor", "Check the server, schema, workers and queues."),
+        "storage": ("apps.commands.schema:app", "Show or convert the storage engine."),
+    },
+    "Run": {
+        "worker": ("apps.commands.worker:app", "Run handlers."),
+        "maintenance": ("apps.commands.maintenance:app", "Run maintenance without handlers."),
+        "serve": ("apps.commands.serve:serve", "Serve the console and the HTTP API."),
+        "bench": ("apps.commands.bench:bench", "Measure how fast jobs are enqueued and run."),
+    },
+    "Operate": {
+        "status": ("monitoring.status_cli:status", "Show the jobs and health of each database."),
+        "enqueue": ("jobs.cli.enqueue:enqueue", "Add jobs."),
+        "job": ("jobs.cli.jobs:app", "Show and change single jobs."),
+        "queue": ("queues.cli:app", "List, pause, limit and drain queues."),
+        "dlq": ("dead_letters.cli:app", "List, retry and purge dead letters."),
+        "cron": ("cron.cli:app", "List, pause and trigger schedules."),
+        "callback": ("callbacks.cli:app", "Respond to callbacks."),
+        "batch-ops": ("batch.cli.operations:app", "Change many jobs with one durable operation."),
+        "rule": ("rules.cli:app", "Hold, limit, move or cancel present and future jobs."),
+    },
+}
+_SOURCES: Final = {name: row[0] for rows in PANELS.values() for name, row in rows.items()}
+
+
+@cache
+def _load(name: str) -> Any:
+    found = lazy.load(*f"awa.{_SOURCES[name]}".split(":"))
+    if gc.get_freeze_count():  # `__main__` has done this for the modules that it imported
+        gc.freeze()
+    holder = typer.Typer()
+    if isinstance(found, typer.Typer):
+        holder.add_typer(found, name=name)
+    else:
+        holder.command(name)(found)
+    return typer.main.get_group(holder).commands[name]
+
+
+class _Loader(Mapping[str, Any]):
+    def __getitem__(self, name: str) -> Any:
+        return _load(name)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_SOURCES)
+
+    def __len__(self) -> int:
+        return len(_SOURCES)
+
+
+class Commands(TyperGroup):
+    """The group of all commands."""
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes | {"commands": _Loader()})
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        if cmd_name not in _SOURCES:
+            return None
+        return _without_flag_types(self.commands[cmd_name], ctx)
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        listing = copy.copy(self)
+        listing.commands = {
+            name: TyperCommand(name, help=summary, rich_help_panel=panel)
+            for panel, rows in PANELS.items()
+            for name, (_, summary) in rows.items()
+        }
+        TyperGroup.format_help(_without_flag_types(listing, ctx), ctx, formatter)
+
+
+def _without_flag_types(command: Any, context: Any) -> Any:
+    """Remove `<bool>` from the help of a command and of those below it. Flags take no value."""
+    for parameter in command.get_params(context):
+        if getattr(parameter, "is_flag", False):
+            parameter.metavar = ""
+    for inner in getattr(command, "commands", {}).values():
+        _without_flag_types(inner, context)
+    return command

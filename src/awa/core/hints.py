@@ -1,0 +1,42 @@
+"""Read the annotations of a task's parameters."""
+
+import sys
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from inspect import Parameter
+from types import FrameType, NoneType, UnionType
+from typing import Any, Final, Union, get_args, get_origin
+from uuid import UUID
+
+from awa.core.job import Job
+
+_BASIC: Final = (
+    *(str, int, float, bool, bytes, NoneType, list, dict, Any, ...),
+    *(UUID, Decimal, date, datetime, timedelta),
+)
+
+
+def is_untyped(parameter: Parameter) -> bool:
+    """Return whether a parameter has no annotation, or one that accepts everything."""
+    return parameter.annotation in (parameter.empty, Any, "Any", object, "object")
+
+
+def is_basic(hint: Any) -> bool:
+    """Return whether a type is one that pydantic can always store."""
+    if get_origin(hint) in (list, dict, set, tuple, Union, UnionType):
+        return all(map(is_basic, get_args(hint)))
+    return hint in _BASIC
+
+
+def is_job(hint: Any) -> bool:
+    """Return whether a type is `Job`, or a union with it."""
+    origin = get_origin(hint) or hint
+    return any(map(is_job, get_args(hint))) if origin in (Union, UnionType) else origin is Job
+
+
+def locals_of_caller(module: dict[str, Any]) -> dict[str, Any]:
+    """Return the local names of the function in which a task is defined."""
+    frame: FrameType | None = sys._getframe()
+    while frame is not None and frame.f_globals is not module:
+        frame = frame.f_back
+    return {} if frame is None or frame.f_locals is module else dict(frame.f_locals)
