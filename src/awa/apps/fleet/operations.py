@@ -101,5 +101,9 @@ class FleetOperations(FleetBase):
         return self._connections
 
     @property
+    def _databases(self) -> Databases:
+        return self._connections
+
+    @property
     def _limits(self) -> dict[str, Any]:
         return {"plan_limits": self.settings.plan_limits}

@@ -8,7 +8,7 @@ which may create the queue.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -25,6 +25,7 @@ SHOWN_MAX_COUNT: Final = 10
 CHECKED_MAX_COUNT: Final = 20
 NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
 
+R = TypeVar("R", bound=Mapping[str, Any])
 Noun: TypeAlias = Literal["queue", "kind"]
 
 
@@ -176,9 +177,9 @@ async def no_queue(conn: Connection, queue: str, hint: str | None = None) -> Not
     return NotFound(f"there is no queue {queue!r}{meant}", hint=hint)
 
 
-def added(row: Row, remarks: Sequence[str]) -> Row:
+def added(row: R, remarks: Sequence[str]) -> R:
     """Return a result with the remarks as `warnings`, if there are any."""
-    return row | {"warnings": list(remarks)} if remarks else row
+    return cast("R", {**row, "warnings": list(remarks)}) if remarks else row
 
 
 def log(remarks: Iterable[str]) -> None:
@@ -187,13 +188,13 @@ def log(remarks: Iterable[str]) -> None:
         Log(NAME).warning("%s", remark)
 
 
-def logged(row: Row) -> Row:
+def logged(row: R) -> R:
     """Log the `warnings` of a result, and return it."""
     log(row.get("warnings", ()))
     return row
 
 
-def in_all(rows: Collection[Row]) -> list[str]:
+def in_all(rows: Collection[Mapping[str, Any]]) -> list[str]:
     """Return the `warnings` of a setting in a fleet. A queue is new if no database knew it."""
     warnings: list[list[str]] = [row.get("warnings", []) for row in rows]
     return max(warnings, key=lambda texts: len("".join(texts))) if all(warnings) else []
