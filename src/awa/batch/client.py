@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Any, Final, TypeAlias, Unpack
 from uuid import UUID
 
-from awa.batch import control, read
+from awa.batch import control, service
 from awa.batch.operation import (
     OperationOptions,
     OperationState,
@@ -20,17 +20,17 @@ from awa.batch.operation import (
     SubmitOptions,
     operation_changes,
 )
-from awa.batch.preview import preview
 from awa.batch.runner import retention
 from awa.batch.shorthands import Shorthands
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo, undo
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.errors import Conflict
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.waiting import Backoff
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database
 
 Row: TypeAlias = dict[str, Any]
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | None
@@ -58,8 +58,9 @@ class BatchMethods(ClientBase):
         Its `plan_token` binds a submission to these counts. Changes and locks nothing. Raises
         ValidationError as `submit_batch_operation` does, and TooSlow.
         """
-        async with self.connection() as conn:
-            return await preview(conn, op_kind, filter, spec, plan_limits=self.settings.plan_limits)
+        return await service.preview(
+            self._databases, op_kind, filter, spec, plan_limits=self.settings.plan_limits
+        )
 
     async def submit_batch_operation(
         self,
@@ -76,16 +77,15 @@ class BatchMethods(ClientBase):
         Conflict if the idempotency key belongs to another request. With a plan token it also raises
         PlanDrifted if the number of jobs has changed, and PlanExpired.
         """
-        async with self.connection() as conn:
-            row = await submit(
-                conn,
-                op_kind,
-                filter,
-                spec,
-                allow_all=allow_all,
-                plan_limits=self.settings.plan_limits,
-                **options,
-            )
+        row = await service.submit(
+            self._databases,
+            op_kind,
+            filter,
+            spec,
+            allow_all=allow_all,
+            plan_limits=self.settings.plan_limits,
+            **options,
+        )
         return remarks.logged(row)
 
     @property
@@ -137,9 +137,11 @@ class BatchMethods(ClientBase):
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[Row]:
         """Return operations, newest first. `batch_operations_page` returns more than `limit`."""
-        async with self.connection() as conn:
-            found, _ = await read.operations_page(conn, state=state, limit=limit)
-        return found
+        rows, cursor = await self.batch_operations_page(state=state, limit=limit)
+        while cursor and len(rows) < limit:  # a fleet's page can be short
+            more, cursor = await self.batch_operations_page(state=state, limit=limit, cursor=cursor)
+            rows += more
+        return rows[:limit]
 
     async def batch_operations_page(
         self,
@@ -151,15 +153,15 @@ class BatchMethods(ClientBase):
         """Return operations, newest first, and the cursor of the next page (None: the last
         page).
         """
-        async with self.connection() as conn:
-            return await read.operations_page(conn, state=state, limit=limit, cursor=cursor)
+        return await service.operations_page(
+            self._databases, state=state, limit=limit, cursor=cursor
+        )
 
     async def get_batch_operation(self, operation_id: UUID | str) -> Row:
         """Return an operation with `pending` and its `totals` by outcome and reason. Raises
         NotFound.
         """
-        async with self.connection() as conn:
-            return await read.get(conn, operation_id)
+        return await service.get(self._databases, operation_id)
 
     async def wait_batch_operation(
         self,
@@ -188,22 +190,19 @@ class BatchMethods(ClientBase):
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row:
         """Cancel an operation. Changed jobs stay changed. Raises NotFound, Conflict."""
-        async with self.connection() as conn:
-            return await control.cancel(conn, operation_id, reason=reason)
+        return await service.cancel(self._databases, operation_id, reason=reason)
 
     async def pause_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row:
         """Pause an operation after its current chunk. Raises NotFound, Conflict."""
-        async with self.connection() as conn:
-            return await control.pause(conn, operation_id, reason=reason)
+        return await service.pause(self._databases, operation_id, reason=reason)
 
     async def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row:
         """Resume a paused operation where it stopped. Raises NotFound, Conflict."""
-        async with self.connection() as conn:
-            return await control.resume(conn, operation_id, reason=reason)
+        return await service.resume(self._databases, operation_id, reason=reason)
 
     async def change_batch_operation(
         self,
@@ -219,8 +218,7 @@ class BatchMethods(ClientBase):
         Conflict, ValidationError.
         """
         changes = operation_changes(max_rows_per_second, priority)
-        async with self.connection() as conn:
-            return await control.change(conn, operation_id, changes, reason=reason)
+        return await service.change(self._databases, operation_id, changes, reason=reason)
 
     async def preview_undo_batch_operation(self, operation_id: UUID | str) -> Row:
         """Return how many jobs an undo would restore, and why it can't restore others. As
@@ -229,8 +227,9 @@ class BatchMethods(ClientBase):
         Changes and locks nothing. Raises NotFound, Conflict as `undo_batch_operation` does, and
         TooSlow.
         """
-        async with self.connection() as conn:
-            return await preview_undo(conn, operation_id, plan_limits=self.settings.plan_limits)
+        return await service.preview_undo(
+            self._databases, operation_id, plan_limits=self.settings.plan_limits
+        )
 
     async def undo_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
@@ -240,9 +239,11 @@ class BatchMethods(ClientBase):
         Jobs that have been changed since are skipped. An undo can be undone. Raises NotFound, and
         Conflict with the present state if the operation is active, changed nothing, or was undone.
         """
-        async with self.connection() as conn:
-            return await undo(conn, operation_id, plan_limits=self.settings.plan_limits, **options)
+        return await service.undo(
+            self._databases, operation_id, plan_limits=self.settings.plan_limits, **options
+        )
 
+    @in_each_database(merge.row, ignore=Conflict)
     async def hold_batch_operations(self, *, reason: str | None = None) -> Row:
         """Hold all operations after their current chunks, until they are released.
 
@@ -251,11 +252,13 @@ class BatchMethods(ClientBase):
         async with self.connection() as conn:
             return await control.hold_all(conn, reason=reason)
 
+    @in_each_database(merge.row, ignore=Conflict)
     async def release_batch_operations(self, *, reason: str | None = None) -> Row:
         """Release all operations. Raises Conflict if they aren't held."""
         async with self.connection() as conn:
             return await control.release_all(conn, reason=reason)
 
+    @in_each_database(merge.row)
     async def batch_operations_held(self) -> Row:
         """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
         async with self.connection() as conn:
@@ -274,11 +277,10 @@ class BatchMethods(ClientBase):
 
         `batch_operation_items_page` returns more than `limit`.
         """
-        async with self.connection() as conn:
-            found, _ = await read.items_page(
-                conn, operation_id, outcome=outcome, reason=reason, limit=limit
-            )
-        return found
+        items, _ = await self.batch_operation_items_page(
+            operation_id, outcome=outcome, reason=reason, limit=limit
+        )
+        return items
 
     async def batch_operation_items_page(
         self,
@@ -292,11 +294,16 @@ class BatchMethods(ClientBase):
         """Return items by job id, and the cursor of the next page (None: the last page). Raises
         NotFound.
         """
-        async with self.connection() as conn:
-            return await read.items_page(
-                conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
-            )
+        return await service.items_page(
+            self._databases,
+            operation_id,
+            outcome=outcome,
+            reason=reason,
+            limit=limit,
+            cursor=cursor,
+        )
 
+    @in_each_database(merge.total)
     async def purge_batch_operations(self, before: datetime) -> int:
         """Delete operations that ended before a time. Returns how many."""
         async with self.connection() as conn:

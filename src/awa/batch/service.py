@@ -3,7 +3,7 @@
 Each function takes a connection or the databases of a fleet.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
@@ -22,9 +22,10 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes
 from awa.core.errors import Conflict
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import SOLE, Databases, as_databases, gather
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
+from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each, either
 
 preview: Final = either(previews.preview, fleet.preview)
@@ -44,8 +45,7 @@ change: Final = either(control.change, fleet.change)
 async def _events(databases: Databases, operation_id: UUID | str) -> list[Row]:
     params = {"id": read.as_uuid(operation_id)}
     found = await each(databases, lambda conn: run.rows(conn, "batch/events", params))
-    rows = (row | {"database": name} for name, rows in found.items() for row in rows)
-    return sorted(rows, key=lambda row: row["at"])
+    return sorted(merge.labelled(found), key=lambda row: row["at"])
 
 
 async def _present_hold(databases: Databases) -> Row:
@@ -59,11 +59,9 @@ async def _present_hold(databases: Databases) -> Row:
 
 
 async def _switch(action: Callable[..., Awaitable[Row]], databases: Databases, **who: Any) -> Row:
-    found = await gather(databases, lambda _, conn: action(conn, **who))
-    for name, error in list(found.errors.items()):
-        if found.results and isinstance(error, Conflict):  # it has that state already
-            del found.errors[name]
-    return {**await _present_hold(databases), "unreachable": found.check().unreachable}
+    # A Conflict means that a database has the requested state already.
+    found = (await gather(databases, lambda _, conn: action(conn, **who))).check(Conflict)
+    return {**await _present_hold(databases), "unreachable": found.unreachable}
 
 
 events: Final = either(read.events, _events)
@@ -80,11 +78,10 @@ async def leaders(target: Target) -> dict[str, bool]:
 async def _plans(
     target: Target, token: str, subject: PlanSubject
 ) -> dict[str, tuple[Plan, datetime]]:
-    if not isinstance(target, Mapping):
-        return {"": await plan.unsealed(target, token, subject)}
-    tokens = tokens_in(token, target)
+    databases = as_databases(target)
+    tokens = {SOLE: token} if SOLE in databases else tokens_in(token, databases)
     found = await gather(
-        {name: target[name] for name in tokens},
+        {name: databases[name] for name in tokens},
         lambda name, conn: plan.unsealed(conn, tokens[name], subject),
     )
     return found.check().results
@@ -112,10 +109,9 @@ async def without_newer_jobs(
         assert sealed is not None  # `unsealed` could read the secret
         return sealed
 
-    if not isinstance(target, Mapping):
-        return given, await seal("", target)
-    sealed = await gather({name: target[name] for name in plans}, seal)
-    return given, _packed(sealed.check().results)
+    databases = as_databases(target)
+    tokens = (await gather({name: databases[name] for name in plans}, seal)).check().results
+    return given, tokens.get(SOLE) or _packed(tokens)
 
 
 async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Row:
@@ -154,9 +150,9 @@ async def submit_missing(target: Target, operation_id: UUID | str, **options: An
 
 
 def _fleet(target: Target) -> Databases:
-    if not isinstance(target, Mapping):
+    if SOLE in (databases := as_databases(target)):
         raise Conflict(
             "missing parts can only be submitted through the whole fleet",
             hint="leave out --database, or /db/NAME in the path",
         )
-    return target
+    return databases

@@ -12,7 +12,7 @@ from uuid import UUID
 from awa.batch import preview as single
 from awa.batch import undo
 from awa.batch.fleet.operations import get
-from awa.batch.fleet.totals import total, values
+from awa.batch.fleet.totals import total
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
@@ -20,6 +20,7 @@ from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.fleet.nodes import node_of
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
+from awa.toolkit.merge import values
 
 T = TypeVar("T")
 

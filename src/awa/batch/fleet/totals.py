@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.core.db.run import Row
+from awa.toolkit.merge import values
 
 # An operation has the first of these states that one of its parts has.
 STATE_ORDER: Final = (
@@ -101,11 +102,6 @@ def _in_all(notes: list[Row], column: str) -> set[str]:
 def _combined(rows: list[Row]) -> Row:
     first = min(rows, key=lambda row: STATE_ORDER.index(row["state"]))
     return first | {column: total(rows, column) for column in _COUNTS if column in first}
-
-
-def values(rows: Iterable[Row], column: str) -> list[Any]:
-    """Return the values of a column, without nulls."""
-    return [row[column] for row in rows if row.get(column) is not None]
 
 
 def total(rows: Iterable[Row], column: str) -> Any:
