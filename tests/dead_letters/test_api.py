@@ -19,7 +19,7 @@ async def letters(conn: AsyncConnection[object]) -> list[int]:
         await world.enqueue(jobs, kind="send", args_json='{"password": "hunter2"}')
         claimed = await world.claim()
         await world.finish(claimed, "failed", error={"error": error, "kind": "E"})
-    rows, _ = await dead_letters.page(conn, dead_letters.which())
+    rows, _ = await dead_letters.page(conn, dead_letters.DeadLetterFilter())
     return [row["id"] for row in rows]
 
 

@@ -7,7 +7,7 @@ import pytest
 from awa.core.engine.duties import retain_finished
 from awa.core.errors import Conflict, NotFound, ValidationError
 from awa.dead_letters import service as dead_letters
-from awa.dead_letters.service import which
+from awa.dead_letters.service import DeadLetterFilter
 from tests.batch.kit import letter_ids
 from tests.fixtures.duties import duty
 from tests.fixtures.engine import Connection, World
@@ -34,7 +34,7 @@ async def fail(
 async def test_failed_job_becomes_a_dead_letter_if_its_queue_keeps_them(world: World) -> None:
     (kept,) = await fail(world)
     await fail(world, queue="careless")
-    rows, _ = await dead_letters.page(world.conn, which())
+    rows, _ = await dead_letters.page(world.conn, DeadLetterFilter())
     assert [row["id"] for row in rows] == [kept]
     row = rows[0]
     assert (row["reason"], row["error"], row["queue"], row["kind"]) == (
@@ -53,7 +53,7 @@ async def test_dead_letter_reason_distinguishes_exhausted_attempts_from_a_termin
 ) -> None:
     (job,) = await world.enqueue(max_attempts=1)
     await world.finish(await world.claim(), "retried", error={"error": "no", "kind": "E"})
-    rows, _ = await dead_letters.page(world.conn, which())
+    rows, _ = await dead_letters.page(world.conn, DeadLetterFilter())
     assert [(row["id"], row["reason"]) for row in rows] == [(job, "attempts_exhausted")]
 
 
@@ -61,7 +61,7 @@ async def test_job_failed_by_a_rescue_becomes_a_dead_letter(world: World) -> Non
     (job,) = await world.enqueue(max_attempts=1)
     await world.claim()
     await world.rescue(stale_after_s=-1.0)
-    rows, _ = await dead_letters.page(world.conn, which())
+    rows, _ = await dead_letters.page(world.conn, DeadLetterFilter())
     assert [(row["id"], row["errors"][0]["kind"]) for row in rows] == [(job, "RuntimeLost")]
 
 
@@ -69,7 +69,7 @@ async def test_cancelled_and_retried_jobs_are_not_dead_letters(world: World) -> 
     await world.cancel(await world.enqueue())
     await world.enqueue()
     await world.finish(await world.claim(), "retried", error={"error": "again"})
-    assert await dead_letters.page(world.conn, which()) == ([], None)
+    assert await dead_letters.page(world.conn, DeadLetterFilter()) == ([], None)
 
 
 async def test_queue_keeps_its_present_dead_letters_when_it_stops_collecting_them(
@@ -95,7 +95,7 @@ async def test_retried_dead_letter_gets_all_its_attempts_and_keeps_its_data(worl
     again = await dead_letters.retry_one(world.conn, job)
     assert (again.state, again.attempt, again.kind, again.tags) == ("available", 0, "send", ("t",))
     assert [error["kind"] for error in again.errors] == ["SMTPError"]
-    assert await dead_letters.page(world.conn, which()) == ([], None)
+    assert await dead_letters.page(world.conn, DeadLetterFilter()) == ([], None)
     assert await world.claim_ids() == [job]
     await world.audit()
 
@@ -117,7 +117,7 @@ async def test_retried_dead_letter_that_fails_becomes_a_dead_letter_again(world:
     (job,) = await fail(world)
     await dead_letters.retry_one(world.conn, job)
     await world.finish(await world.claim(), "failed", error={"error": "boom", "kind": "SMTPError"})
-    rows, _ = await dead_letters.page(world.conn, which())
+    rows, _ = await dead_letters.page(world.conn, DeadLetterFilter())
     assert [(row["id"], len(row["errors"])) for row in rows] == [(job, 2)]
 
 
@@ -136,7 +136,7 @@ async def test_ordinary_retry_of_a_dead_letter_removes_it_from_the_dead_letters(
 ) -> None:
     (job,) = await fail(world)
     assert await world.retry([job]) == [job]
-    assert await dead_letters.page(world.conn, which()) == ([], None)
+    assert await dead_letters.page(world.conn, DeadLetterFilter()) == ([], None)
 
 
 async def test_dead_letters_are_grouped_by_kind_and_cause(world: World) -> None:
@@ -146,7 +146,7 @@ async def test_dead_letters_are_grouped_by_kind_and_cause(world: World) -> None:
     groups = await dead_letters.groups(world.conn)
     assert [(g["kind"], g["depth"]) for g in groups] == [("send", 3), ("send", 1)]
     assert groups[0]["error"].startswith("no answer from 10.0.0.2")
-    chosen = which(fingerprint=groups[0]["fingerprint"])
+    chosen = DeadLetterFilter(fingerprint=groups[0]["fingerprint"])
     assert await dead_letters.count(world.conn, chosen) == 3
 
 
@@ -154,7 +154,9 @@ async def test_pages_of_dead_letters_are_complete_and_newest_first(world: World)
     ids = [(await fail(world))[0] for _ in range(5)]
     seen, cursor = [], None
     while True:
-        rows, cursor = await dead_letters.page(world.conn, which(), limit=2, cursor=cursor)
+        rows, cursor = await dead_letters.page(
+            world.conn, DeadLetterFilter(), limit=2, cursor=cursor
+        )
         seen += [row["id"] for row in rows]
         if cursor is None:
             break
@@ -181,13 +183,13 @@ async def test_dead_letters_have_their_own_retention(world: World) -> None:
 )
 def test_invalid_filter_of_dead_letters_is_rejected(wrong: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
-        which(**wrong)  # type: ignore[arg-type]
+        DeadLetterFilter(**wrong)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("cursor", ["x", "MjAyNg", "%", "MjAyNi0wMS0wMVQwMDowMDowMCswMDowMCAtMQ"])
 async def test_invalid_cursor_of_dead_letters_is_rejected(world: World, cursor: str) -> None:
     with pytest.raises(ValidationError):
-        await dead_letters.page(world.conn, which(), cursor=cursor)
+        await dead_letters.page(world.conn, DeadLetterFilter(), cursor=cursor)
 
 
 async def test_dead_letter_setting_of_a_queue_must_be_a_boolean(conn: Connection) -> None:

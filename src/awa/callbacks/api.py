@@ -4,22 +4,20 @@ A signed URL permits one response to one callback until it expires. The signatur
 or in the header X-Awa-Signature. The recorded actor is then `signed`.
 """
 
-from datetime import datetime
 from typing import Annotated, Any
-from uuid import UUID
 
 from fastapi import APIRouter, Body, Header, Path, Query, Request, Response
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, Field
 
 from awa.callbacks import service
 from awa.core.callback import Action, check_action, check_callback_id
 from awa.core.errors import NotFound, ValidationError, invalid_field
-from awa.core.masking import Mask
+from awa.core.masking import CALLBACK_COLUMNS, Mask
 from awa.toolkit.fleet import holder_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
 from awa.toolkit.http.fleet import select_database
-from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
+from awa.toolkit.http.openapi import AUTHORIZED, fields_of, problems, shown
 from awa.toolkit.http.route import GuardedRoute
 
 router = APIRouter(
@@ -63,7 +61,7 @@ class CallbackResponse(BaseModel):
     )
 
 
-class CallbackResult(BaseModel):
+class CallbackResult(fields_of(service.CallbackResult)):  # type: ignore[misc]
     """The effect of a response."""
 
     model_config = shown(
@@ -77,61 +75,38 @@ class CallbackResult(BaseModel):
         }
     )
 
-    callback_id: UUID
-    action: str
-    outcome: str = Field(
-        description="applied, recorded (the attempt still runs and will receive it) or extended"
-    )
-    job_id: int
-    state: str | None = Field(description="the job's current state")
-    expires_at: datetime
+
+_UNLISTED = "timeout_s waiting_since payload error resolved_at resolved_by applied_at led_to"
 
 
-class Callback(BaseModel):
+class Callback(fields_of(service.Callback, _UNLISTED.split())):  # type: ignore[misc]
     """A callback and its state."""
 
-    model_config = ConfigDict(
-        extra="allow",
-        json_schema_extra={
-            "examples": [
-                {
-                    "callback_id": _ID,
-                    "job_id": 41007,
-                    "attempt": 1,
-                    "queue": "payments",
-                    "kind": "charge",
-                    "registered_at": "2026-06-01T09:30:00Z",
-                    "timeout_s": 3600,
-                    "expires_at": "2026-06-01T10:30:00Z",
-                    "waiting_since": "2026-06-01T09:30:01Z",
-                    "resolution": None,
-                    "payload": None,
-                    "error": None,
-                    "resolved_at": None,
-                    "resolved_by": None,
-                    "applied_at": None,
-                    "led_to": None,
-                    "follows_completion": 1,
-                    "follows_failure": 0,
-                    "job_state": "waiting_external",
-                    "waits": True,
-                }
-            ]
+    model_config = shown(
+        {
+            "callback_id": _ID,
+            "job_id": 41007,
+            "attempt": 1,
+            "queue": "payments",
+            "kind": "charge",
+            "registered_at": "2026-06-01T09:30:00Z",
+            "timeout_s": 3600,
+            "expires_at": "2026-06-01T10:30:00Z",
+            "waiting_since": "2026-06-01T09:30:01Z",
+            "resolution": None,
+            "payload": None,
+            "error": None,
+            "resolved_at": None,
+            "resolved_by": None,
+            "applied_at": None,
+            "led_to": None,
+            "follows_completion": 1,
+            "follows_failure": 0,
+            "job_state": "waiting_external",
+            "waits": True,
         },
+        extra="allow",
     )
-
-    callback_id: UUID
-    job_id: int
-    attempt: int
-    queue: str
-    kind: str
-    registered_at: datetime
-    expires_at: datetime
-    resolution: str | None
-    follows_completion: int = Field(description="number of follow-ups if the job completes")
-    follows_failure: int = Field(description="number of follow-ups if the job fails permanently")
-    job_state: str | None
-    waits: bool = Field(description="whether the job is waiting for this callback")
 
 
 _NOTHING = CallbackResponse()
@@ -150,8 +125,7 @@ async def show(request: Request, callback_id: CallbackId) -> Response:
     async with reading(request) as conn:
         found = await service.get(conn, callback_id)
     mask = Mask.of(served(request).settings.masked_keys)
-    hidden = {name: mask.value(found[name])[0] for name in ("payload", "error")}
-    return with_etag(request, {**found, **hidden})
+    return with_etag(request, mask.row(found, CALLBACK_COLUMNS)[0])
 
 
 @response_router.post(
@@ -171,7 +145,7 @@ async def respond(  # noqa: PLR0917 -- each is a parameter of the request
     x_awa_signature: Annotated[
         str | None, Header(description="alternative to both: expiry, a dot, and the signature")
     ] = None,
-) -> dict[str, Any]:
+) -> service.CallbackResult:
     """Respond to a callback: complete, fail, retry, resume or heartbeat.
 
     The first response counts. Later ones return 409 with the first.

@@ -96,7 +96,7 @@ def _respond(
     run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
 
-def _result_text(came: dict[str, Any]) -> str:
+def _result_text(came: service.CallbackResult) -> str:
     match came["outcome"]:
         case "extended":
             return (

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, Literal, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias, TypedDict, cast
 from uuid import UUID
 
 import orjson
@@ -27,13 +27,10 @@ from awa.core.checks import check_actor
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.documents import documents
-from awa.core.engine.duties import HOUR_S
-from awa.core.engine.leases import RunOnce
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.logs import Log
 from awa.core.metrics import Counter
 from awa.core.prepare import NewJob
-from awa.core.settings import Settings
 
 log = Log("awa")
 
@@ -49,18 +46,6 @@ _timed_out = Counter("awa_callbacks_timed_out_total", "Callbacks that timed out"
 def registered() -> None:
     """A handler registered a callback."""
     _registered.add(1)
-
-
-def responded(action: str, outcome: str) -> None:
-    """A response had this effect: applied, recorded, extended, resolved, over or not_found."""
-    _responses.add(1, action, outcome)
-
-
-def timed_out(callbacks: int) -> None:
-    """The leader ended the wait of this many callbacks."""
-    _timed_out.add(callbacks)
-    if callbacks:
-        log.info("%d callbacks timed out", callbacks)
 
 
 MAX_CALLBACKS = 1_000
@@ -89,25 +74,56 @@ class Resolved(NamedTuple):
     expires_at: datetime | None
 
 
+class JobCallback(TypedDict):
+    """A callback of a job."""
+
+    callback_id: UUID
+    job_id: int
+    attempt: int
+    queue: str
+    kind: str
+    registered_at: datetime
+    timeout_s: float
+    expires_at: datetime
+    waiting_since: datetime | None
+    resolution: str | None
+    payload: Any
+    error: Any
+    resolved_at: datetime | None
+    resolved_by: str | None
+    applied_at: datetime | None
+    led_to: str | None
+    follows_completion: Annotated[int, "number of follow-ups if the job completes"]
+    follows_failure: Annotated[int, "number of follow-ups if the job fails permanently"]
+    waits: Annotated[bool, "whether the job is waiting for this callback"]
+
+
+class Callback(JobCallback):
+    """A callback with the state of its job."""
+
+    job_state: str | None
+
+
+class CallbackResult(TypedDict):
+    """The effect of a response."""
+
+    callback_id: UUID
+    action: str
+    outcome: Annotated[
+        str, "applied, recorded (the attempt still runs and will receive it) or extended"
+    ]
+    job_id: int
+    state: Annotated[str | None, "the job's current state"]
+    expires_at: datetime
+
+
 async def register(
-    conn: Connection,
-    runtime_id: UUID,
-    attempt: tuple[int, int, int],
-    timeout_s: float,
+    conn: Connection, runtime_id: UUID, attempt: tuple[int, int, int], timeout_s: float
 ) -> Registered | None:
     """Register a callback for an attempt. None if this runtime no longer owns it."""
     lane_id, claim_no, lane_seq = attempt
-    found = await run.row(
-        conn,
-        "awa.register_callback",
-        {
-            "runtime": runtime_id,
-            "lane": lane_id,
-            "claim_no": claim_no,
-            "seq": lane_seq,
-            "timeout_s": timeout_s,
-        },
-    )
+    params = {"runtime": runtime_id, "lane": lane_id, "claim_no": claim_no, "seq": lane_seq}
+    found = await run.row(conn, "awa.register_callback", {**params, "timeout_s": timeout_s})
     return None if found is None else Registered(**found)
 
 
@@ -146,11 +162,12 @@ async def time_out(
     return int(await run.value(conn, "awa.time_out_callbacks", params))
 
 
-async def read_response(conn: Connection, callback_id: UUID) -> Row | None:
-    """Return resolution (None without a response), payload, error and left_s. None for an unknown
-    callback.
-    """
-    return await run.row(conn, "callbacks/callback_response", {"callback_id": callback_id})
+async def read_response(conn: Connection, callback_id: UUID) -> Row:
+    """Return resolution (None without a response), payload, error and left_s. Raises NotFound."""
+    found = await run.row(conn, "callbacks/callback_response", {"callback_id": callback_id})
+    if found is None:
+        raise _unknown(callback_id)
+    return found
 
 
 async def keep_follow_ups(
@@ -173,15 +190,16 @@ async def use(conn: Connection, callback_id: UUID) -> None:
     await run.count(conn, "callbacks/use_callback", {"callback_id": callback_id})
 
 
-async def read_callback(conn: Connection, callback_id: UUID) -> Row | None:
-    """Return a callback with the state of its job, or None."""
-    return await run.row(conn, "callbacks/get_callback", {"callback_id": callback_id})
+async def read_callback(conn: Connection, callback_id: UUID) -> Callback | None:
+    """Return a callback, or None."""
+    found = await run.row(conn, "callbacks/get_callback", {"callback_id": callback_id})
+    return cast("Callback | None", found)
 
 
-async def of_job(conn: Connection, job_id: int) -> list[Row]:
+async def of_job(conn: Connection, job_id: int) -> list[JobCallback]:
     """Return the newest 50 callbacks of a job."""
     params = {"job_id": job_id, "max_rows": LIST_MAX_ROWS}
-    return await run.rows(conn, "callbacks/callbacks_of_job", params)
+    return cast("list[JobCallback]", await run.rows(conn, "callbacks/callbacks_of_job", params))
 
 
 async def retain(
@@ -201,33 +219,15 @@ def _as_document(jobs: Sequence[NewJob]) -> list[dict[str, Any]]:
     return found
 
 
-BOUND_TIME_OUTS = MAX_CALLBACKS
-
-
 async def time_out_due(conn: Connection, now: datetime | None = None) -> int:
     """End the wait of expired callbacks. Usually there are none, so the first check is cheap."""
     if not await run.value(conn, "callbacks/time_outs_due", {"now": now}):
         return 0
-    ended = await time_out(conn, max_callbacks=BOUND_TIME_OUTS, now=now)
-    timed_out(ended)
+    ended = await time_out(conn, now=now)
+    _timed_out.add(ended)
+    if ended:
+        log.info("%d callbacks timed out", ended)
     return ended
-
-
-BOUND_CALLBACKS = MAX_CALLBACKS
-
-
-def callback_retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that deletes old callbacks."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        return await retain(
-            conn,
-            keep_s=settings.callback_retention_hours * HOUR_S,
-            max_rows=BOUND_CALLBACKS,
-            now=now,
-        )
-
-    return run_once
 
 
 PAYLOAD_MAX_BYTES: Final = 1024 * 1024
@@ -286,12 +286,8 @@ async def respond(
     error: Any = None,
     timeout_seconds: float | None = None,
     by: str | None = None,
-) -> dict[str, Any]:
-    """Respond to a callback. Returns callback_id, action, outcome, job_id, job_state and
-    expires_at.
-
-    Raises ValidationError, NotFound, and Conflict if it has no effect.
-    """
+) -> CallbackResult:
+    """Respond to a callback. Raises ValidationError, NotFound, and Conflict if it has no effect."""
     found_id, checked_action = check_callback_id(callback_id), check_action(action)
     if timeout_seconds is not None and checked_action is not Action.HEARTBEAT:
         raise invalid_field("timeout_seconds", "is for a heartbeat only")
@@ -305,19 +301,19 @@ async def respond(
         by=None if by is None else check_actor(by, field="by"),
         timeout_s=None if timeout_seconds is None else check_timeout(timeout_seconds),
     )
-    responded(checked_action.value, resolved.outcome)
+    _responses.add(1, checked_action.value, resolved.outcome)
     _refuse(found_id, resolved)
     return {
         "callback_id": found_id,
         "action": checked_action.value,
         "outcome": resolved.outcome,
-        "job_id": resolved.job_id,
+        "job_id": cast("int", resolved.job_id),
         "state": resolved.job_state,
-        "expires_at": resolved.expires_at,
+        "expires_at": cast("datetime", resolved.expires_at),
     }
 
 
-async def get(conn: Connection, callback_id: UUID | str) -> Row:
+async def get(conn: Connection, callback_id: UUID | str) -> Callback:
     """Return a callback with its state. Raises NotFound, ValidationError."""
     found_id = check_callback_id(callback_id)
     found = await read_callback(conn, found_id)

@@ -12,7 +12,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeVar, cast
+
+R = TypeVar("R", bound=Mapping[str, Any])
 
 MASKED: Final = "•••"
 # Deeper documents are hidden as a whole.
@@ -54,6 +56,7 @@ DEFAULT_MASKED_KEYS: Final = (
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")
 MASKED_COLUMNS: Final = ("args", "metadata", "result")
+CALLBACK_COLUMNS: Final = ("payload", "error")
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,19 +105,17 @@ class Mask:
             return given, False
         return self._container(given)
 
-    def row(self, row: Mapping[str, Any]) -> tuple[dict[str, Any], bool]:
-        """Return a job's row with hidden secrets in arguments, metadata and result, and whether
-        there were any.
-        """
+    def row(self, row: R, columns: Iterable[str] = MASKED_COLUMNS) -> tuple[R, bool]:
+        """Return a row with hidden secrets in these columns, and whether there were any."""
         shown = dict(row)
         hidden = False
-        for column in MASKED_COLUMNS:
+        for column in columns:
             if column in shown:
                 shown[column], here = self.value(shown[column])
                 hidden = hidden or here
-        return shown, hidden
+        return cast("R", shown), hidden
 
-    async def rows(self, rows: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    async def rows(self, rows: Iterable[R]) -> list[R]:
         """Return a page of rows with hidden secrets. Uses a thread, because it can take seconds."""
         return await asyncio.to_thread(lambda: [self.row(row)[0] for row in rows])
 

@@ -5,9 +5,9 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.job import Job
 from awa.core.masking import Mask
 from awa.cron import service
+from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
 from awa.toolkit.http.openapi import AUTHORIZED, JOB, example, page_of, problems
@@ -99,7 +99,7 @@ async def get_schedule(request: Request, name: ScheduleName) -> Response:
     responses=problems(404) | _ONE,
 )
 @needs(Right.CHANGE)
-async def pause_schedule(request: Request, name: ScheduleName) -> dict[str, Any]:
+async def pause_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
     async with changing(request) as conn:
         return _masked(request, await service.pause(conn, name, actor_of(request).name))
@@ -112,7 +112,7 @@ async def pause_schedule(request: Request, name: ScheduleName) -> dict[str, Any]
     responses=problems(404) | _ONE,
 )
 @needs(Right.CHANGE)
-async def resume_schedule(request: Request, name: ScheduleName) -> dict[str, Any]:
+async def resume_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Resume a schedule with its next run. Missed runs are skipped."""
     async with changing(request) as conn:
         return _masked(request, await service.resume(conn, name))
@@ -133,10 +133,10 @@ async def trigger_schedule(request: Request, name: ScheduleName) -> dict[str, An
     paused.
     """
     async with changing(request) as conn:
-        job: Job[Any] = await service.trigger(conn, name)
+        job = await service.trigger(conn, name)
     return {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
 
 
-def _masked(request: Request, row: dict[str, Any]) -> dict[str, Any]:
+def _masked(request: Request, row: CronJob) -> CronJob:
     """Hide secrets in a schedule's arguments."""
     return Mask.of(served(request).settings.masked_keys).row(row)[0]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page
 from awa.core.db import run
@@ -20,8 +20,9 @@ from awa.core.errors import AwaError, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.metrics import Counter
-from awa.core.options import DEFAULTS
+from awa.core.options import DEFAULTS, JobOptions
 from awa.core.paging import BY_NAME
+from awa.core.rows import Result
 from awa.cron import declarations
 from awa.cron.declarations import expression_of
 from awa.cron.schedule import Missed, check_schedule_name, explain
@@ -35,28 +36,40 @@ _fired = Counter("awa_cron_fires_total", "Jobs that schedules enqueued", ["name"
 _failures = Counter("awa_cron_failures_total", "Schedules that could not run", ["name"])
 
 
-def fired(name: str, jobs: int) -> None:
-    """A schedule enqueued jobs."""
-    _fired.add(jobs, name)
-
-
-def held_up(name: str, problem: Exception) -> None:
-    """A schedule can't run now, and is retried soon."""
-    log.info("the schedule %s will be retried: %s", name, problem)
-
-
-def failed(name: str, problem: Exception) -> None:
-    """A schedule can't run until it is declared again."""
-    _failures.add(1, name)
-    log.error("the schedule %s is stopped because of an error: %s", name, problem)
-
-
 SCHEDULE_OPTIONS: Final = {name: DEFAULTS[name] for name in DEFAULTS if name != "run_at"}
+DUE_MAX_SCHEDULES: Final = 50
+CATCH_UP_MAX_TICKS: Final = 100
+NEXT_FIRES: Final = 5
 
 
-async def read_due(conn: Connection, *, max_rows: int, now: datetime | None = None) -> list[Row]:
-    """Return schedules that are due, the most overdue first."""
-    return await run.rows(conn, "cron/due", {"now": now, "max_rows": max_rows})
+class CronJob(JobOptions, Result):
+    """A stored schedule, with the options of its jobs."""
+
+    name: str
+    app: str
+    cron_expr: str
+    every_s: float | None
+    description: str
+    timezone: str
+    missed: str
+    args: Any
+    state: str
+    versions: int
+    next_fire_at: datetime | None
+    next_fires: list[datetime]
+    last_tick_at: datetime | None
+    fired_at: datetime | None
+    fired_count: int
+    skipped_count: int
+    last_job_id: int | None
+    last_job_state: str | None
+    last_error: str | None
+    paused_at: datetime | None
+    paused_by: str | None
+    retired_at: datetime | None
+    declared_at: datetime
+    created_at: datetime
+    now: datetime
 
 
 async def enqueue_ticks(
@@ -72,62 +85,15 @@ async def enqueue_ticks(
     return ids
 
 
-async def fail(
-    conn: Connection, name: str, seen: datetime, following: datetime | None, error: str
-) -> None:
-    """Record why a schedule can't run, and advance it."""
-    await run.count(
-        conn, "cron/fail", {"name": name, "seen": seen, "next": following, "error": error}
-    )
-
-
-async def enqueue_now(conn: Connection, name: str) -> tuple[int, str] | None:
-    """Enqueue a schedule's job now. Returns its id and the outcome, or None for an unknown
-    schedule.
-    """
-    ((job_id, outcome),) = await run.tuples(conn, "awa.trigger_cron", {"name": name})
-    return None if job_id is None else (job_id, outcome)
-
-
-async def set_paused(conn: Connection, name: str, paused_by: str | None) -> bool:
-    """Pause a schedule. Returns whether it exists."""
-    return bool(await run.rows(conn, "cron/pause", {"name": name, "paused_by": paused_by}))
-
-
-async def set_resumed(conn: Connection, name: str, next_fire_at: datetime | None) -> bool:
-    """Resume a schedule from `next_fire_at` on. Returns whether it exists."""
-    return bool(await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": next_fire_at}))
-
-
-async def read_schedules(
-    conn: Connection,
-    *,
-    name: str | None = None,
-    after: str | None = None,
-    retired: bool = False,
-    max_rows: int,
-) -> list[Row]:
-    """Return schedules by name, with the options of their jobs."""
-    params = {"name": name, "after": after, "retired": retired, "max_rows": max_rows}
-    return [
-        {**SCHEDULE_OPTIONS, **row.pop("options"), **row}
-        for row in await run.rows(conn, "cron/list", params)
-    ]
-
-
-DUE_MAX_SCHEDULES: Final = 50
-CATCH_UP_MAX_TICKS: Final = 100
-NEXT_FIRES: Final = 5
-
-
 async def fire_due(conn: Connection, now: datetime | None = None) -> int:
     """Run the schedules that are due. Returns how many, or `DUE_MAX_SCHEDULES` if there may be
     more.
     """
-    due = await read_due(conn, max_rows=DUE_MAX_SCHEDULES, now=now)
+    params = {"now": now, "max_rows": DUE_MAX_SCHEDULES}
+    due = await run.rows(conn, "cron/due", params)
     # A schedule must not run as a worker declared it that has stopped since the last check.
     if due and await declarations.follow_workers(conn, now):
-        due = await read_due(conn, max_rows=DUE_MAX_SCHEDULES, now=now)
+        due = await run.rows(conn, "cron/due", params)
     left = False
     for row in due:
         left = await _fire(conn, row) or left
@@ -157,17 +123,18 @@ async def _fire(conn: Connection, row: Row) -> bool:
             ids = await enqueue_ticks(conn, name, seen, ticks, following)
     except AwaError as problem:
         if not isinstance(problem, ValidationError) and classify(problem) is Failure.TRY_AGAIN:
-            held_up(
-                name, problem
-            )  # an open transaction holds its unique key; continue with the others
+            # An open transaction holds its unique key. The other schedules continue.
+            log.info("the schedule %s will be retried: %s", name, problem)
             return False
         if not isinstance(problem, ValidationError) and classify(problem) is not Failure.BAD_ROW:
             raise
-        failed(name, problem)
-        await fail(conn, name, seen, None, str(problem))
+        _failures.add(1, name)
+        log.error("the schedule %s is stopped because of an error: %s", name, problem)
+        params = {"name": name, "seen": seen, "next": None, "error": str(problem)}
+        await run.count(conn, "cron/fail", params)
         return False
     if ids:
-        fired(name, len(ids))
+        _fired.add(len(ids), name)
     return following is not None and following <= row["now"]
 
 
@@ -197,24 +164,20 @@ async def page(
     retired: bool = False,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> tuple[list[Row], str | None]:
+) -> tuple[list[CronJob], str | None]:
     """Return schedules by name, with their state, next runs and expression in words."""
-    rows = await read_schedules(
-        conn,
-        after=BY_NAME.decode(cursor),
-        retired=retired,
-        max_rows=check_page(limit) + 1,
-    )
+    params = {"after": BY_NAME.decode(cursor), "max_rows": check_page(limit) + 1}
+    rows = await run.rows(conn, "cron/list", {"name": None, "retired": retired, **params})
     shown, following = BY_NAME.page(rows, limit, lambda row: row["name"])
     return [_document(row) for row in shown], following
 
 
-async def get(conn: Connection, name: str) -> Row:
+async def get(conn: Connection, name: str) -> CronJob:
     """Return a schedule. Raises NotFound."""
-    rows = await read_schedules(conn, name=check_schedule_name(name), retired=True, max_rows=1)
-    if not rows:
+    params = {"name": check_schedule_name(name), "after": None, "retired": True, "max_rows": 1}
+    if (row := await run.row(conn, "cron/list", params)) is None:
         raise _no_such(name)
-    return _document(rows[0])
+    return _document(row)
 
 
 async def own_name(conn: Connection, name: str, app: str) -> str:
@@ -223,27 +186,27 @@ async def own_name(conn: Connection, name: str, app: str) -> str:
     return str(params["name"]) if await run.rows(conn, "cron/owned", params) else name
 
 
-async def pause(conn: Connection, name: str, paused_by: str | None = None) -> Row:
+async def pause(conn: Connection, name: str, paused_by: str | None = None) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor. Raises NotFound."""
     by = None if paused_by is None else check_actor(paused_by, field="paused_by")
-    if not await set_paused(conn, check_schedule_name(name), by):
-        raise _no_such(name)
+    await run.rows(conn, "cron/pause", {"name": check_schedule_name(name), "paused_by": by})
     return await get(conn, name)
 
 
-async def resume(conn: Connection, name: str) -> Row:
+async def resume(conn: Connection, name: str) -> CronJob:
     """Resume a schedule. Missed runs are skipped. Raises NotFound."""
     row = await get(conn, name)
-    await set_resumed(conn, name, next_tick(row["cron_expr"], row["timezone"], row["now"]))
+    following = next_tick(row["cron_expr"], row["timezone"], row["now"])
+    await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": following})
     return await get(conn, name)
 
 
 async def trigger(conn: Connection, name: str) -> Job[Any]:
     """Enqueue a schedule's job now. Raises NotFound, UniqueConflict."""
-    result = await enqueue_now(conn, check_schedule_name(name))
-    if result is None:
+    params = {"name": check_schedule_name(name)}
+    ((job_id, outcome),) = await run.tuples(conn, "awa.trigger_cron", params)
+    if job_id is None:
         raise _no_such(name)
-    job_id, outcome = result
     if outcome == "conflict":
         raise UniqueConflict(
             f"the schedule {name!r} enqueued no job, because job {job_id} holds its unique key",
@@ -253,7 +216,7 @@ async def trigger(conn: Connection, name: str) -> Job[Any]:
     return replace(await get_job(conn, job_id), insertion=outcome)
 
 
-def _document(row: Row) -> Row:
+def _document(row: Row) -> CronJob:
     """Add the state, the next runs and the expression in words."""
     row["cron_expr"] = expression_of(row)
     fires = row["paused_at"] is None and row["retired_at"] is None
@@ -262,19 +225,12 @@ def _document(row: Row) -> Row:
         upcoming = [row["next_fire_at"]]
         upcoming += next_ticks(row["cron_expr"], row["timezone"], upcoming[0], NEXT_FIRES - 1)
     state = "retired" if row["retired_at"] else "paused" if row["paused_at"] else "active"
-    return {**row, "state": state, "description": explain(row["cron_expr"]), "next_fires": upcoming}
+    row |= {"state": state, "description": explain(row["cron_expr"]), "next_fires": upcoming}
+    return cast("CronJob", {**SCHEDULE_OPTIONS, **row.pop("options"), **row})
 
 
 def _no_such(name: str) -> NotFound:
     return NotFound(f"there is no schedule {name!r}", hint="see: awa cron list --all")
-
-
-BOUND_SCHEDULES = DUE_MAX_SCHEDULES
-
-
-async def fire(conn: Connection, now: datetime | None = None) -> int:
-    """Run the schedules that are due."""
-    return await fire_due(conn, now)
 
 
 async def retire(conn: Connection, now: datetime | None = None) -> int:

@@ -9,7 +9,6 @@ from pydantic import BaseModel, Field, StrictBool, StrictInt, StrictStr
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.errors import NotConfirmed
 from awa.core.masking import Mask
 from awa.core.query import remarks
 from awa.core.query.filter import Moment
@@ -104,9 +103,7 @@ async def list_letters(  # noqa: PLR0917 -- each is a query parameter
     cursor: Cursor = None,
 ) -> Response:
     """List dead letters with their jobs, newest first."""
-    chosen = service.which(
-        queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=before
-    )
+    chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
     async with reading(request) as conn:
         rows, next_cursor = await service.page(conn, chosen, limit=limit, cursor=cursor)
         warnings = [] if rows else await remarks.about(conn, chosen.for_jobs())
@@ -130,10 +127,7 @@ async def list_letters(  # noqa: PLR0917 -- each is a query parameter
 async def depth(request: Request, queue: Text = None) -> Response:
     """Return the number of dead letters by queue, and by kind and cause (the 200 most frequent)."""
     async with reading(request) as conn:
-        queues = [row for row in await service.depth(conn) if queue in (None, row["queue"])]
-        causes = await service.groups(conn, queue=queue)
-        warnings = await remarks.about(conn, DeadLetterFilter(queue).for_jobs())
-    return with_etag(request, remarks.added({"queues": queues, "causes": causes}, warnings))
+        return with_etag(request, await service.summary(conn, queue))
 
 
 @router.put(
@@ -143,7 +137,7 @@ async def depth(request: Request, queue: Text = None) -> Response:
     responses=example({"queue": "email", "dlq_enabled": True}),
 )
 @needs(Right.CHANGE)
-async def keep(request: Request, queue: QueueName) -> dict[str, Any]:
+async def keep(request: Request, queue: QueueName) -> service.DlqSetting:
     """Keep jobs of a queue that fail from now on as dead letters."""
     async with changing(request) as conn:
         return await service.enable(conn, queue, True)
@@ -156,7 +150,7 @@ async def keep(request: Request, queue: QueueName) -> dict[str, Any]:
     responses=example({"queue": "email", "dlq_enabled": False}),
 )
 @needs(Right.CHANGE)
-async def keep_no_more(request: Request, queue: QueueName) -> dict[str, Any]:
+async def keep_no_more(request: Request, queue: QueueName) -> service.DlqSetting:
     """Stop keeping failed jobs of a queue as dead letters. Existing ones stay."""
     async with changing(request) as conn:
         return await service.enable(conn, queue, False)
@@ -177,11 +171,7 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
     chosen = _chosen(body, "retry")
     async with bulk_of(request) as bulk:
         done = await service.retry_all(
-            bulk,
-            chosen,
-            queue=body.to_queue,
-            priority=body.to_priority,
-            run_at=body.run_at,
+            bulk, chosen, queue=body.to_queue, priority=body.to_priority, run_at=body.run_at
         )
     result = {"jobs": done.changed, "more": done.more, "kept": done.operation["errored"]}
     return remarks.added(result, done.warnings)
@@ -228,15 +218,8 @@ async def retry(
 
 
 def _chosen(body: Choice, action: str) -> DeadLetterFilter:
-    chosen = service.which(
-        queue=body.queue,
-        kind=body.kind,
-        fingerprint=body.fingerprint,
-        reason=body.reason,
-        before=body.before,
-    )
-    if chosen == DeadLetterFilter() and not body.all:
-        raise NotConfirmed(f"this would {action} every dead letter", hint='send "all": true')
+    chosen = DeadLetterFilter(body.queue, body.kind, body.fingerprint, body.reason, body.before)
+    chosen.check_scope(action, allow_all=body.all, hint='send "all": true')
     return chosen
 
 

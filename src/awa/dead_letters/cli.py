@@ -1,6 +1,7 @@
 """`awa dlq …`: list, retry and purge dead letters."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import Annotated, Any, Final, TypedDict
@@ -10,12 +11,12 @@ import typer
 from awa import batch
 from awa.core.checks import check_queue
 from awa.core.db.reading import omitting_large
-from awa.core.errors import NotConfirmed
 from awa.core.formatting import quantity
 from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.client import DeadLetterMethods
-from awa.dead_letters.service import DeadLetterFilter
+from awa.dead_letters.service import REASONS, DeadLetterFilter
+from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
@@ -25,21 +26,36 @@ from awa.toolkit.cli.values import aware_time, time_or_date, wrong
 app = typer.Typer(help="List, retry and purge dead letters.", no_args_is_help=True)
 
 Queue = Annotated[str | None, typer.Option(help="Only in this queue.")]
-Kind = Annotated[str | None, typer.Option(help="Only of this kind.")]
-Fingerprint = Annotated[
-    str | None, typer.Option(help="Only with this cause, as shown by awa dlq depth.")
-]
-Reason = Annotated[
-    str | None, typer.Option(help=f"Only for this reason, such as {', '.join(service.REASONS)}.")
-]
-Before = Annotated[
-    str | None,
-    typer.Option(
-        metavar="DATE", help="Only jobs that became dead letters before this date or time."
-    ),
-]
 Everything = Annotated[bool, typer.Option("--all", help="All dead letters.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
+ALL_HINT: Final = "select some of them, or add --all"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """The options that select dead letters."""
+
+    queue: Queue = None
+    kind: Annotated[str | None, typer.Option(help="Only of this kind.")] = None
+    fingerprint: Annotated[
+        str | None, typer.Option(help="Only with this cause, as shown by awa dlq depth.")
+    ] = None
+    reason: Annotated[
+        str | None, typer.Option(help=f"Only for this reason, such as {', '.join(REASONS)}.")
+    ] = None
+    before: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DATE", help="Only jobs that became dead letters before this date or time."
+        ),
+    ] = None
+
+    def filter(self, context: typer.Context) -> DeadLetterFilter:
+        """Return the filter. Raises ValidationError."""
+        refuse_repeated(context, "--queue", "--kind", "--fingerprint", "--reason", "--before")
+        before = None if self.before is None else time_or_date(self.before, "--before")
+        return DeadLetterFilter(self.queue, self.kind, self.fingerprint, self.reason, before)
+
 
 _LETTERS: Final = (
     Column("id", "ID", right=True, plain=True),
@@ -67,19 +83,16 @@ _GROUPS: Final = (
 
 
 @app.command("list")
+@with_flags
 def list_letters(
     context: typer.Context,
     *,
-    queue: Queue = None,
-    kind: Kind = None,
-    fingerprint: Fingerprint = None,
-    reason: Reason = None,
-    before: Before = None,
+    flags: Selection,
     limit: Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)] = 20,
     cursor: Annotated[str | None, typer.Option(help="The cursor of the next page.")] = None,
 ) -> None:
     """List dead letters, newest first."""
-    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
+    chosen = flags.filter(context)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
@@ -99,16 +112,15 @@ def depth(context: typer.Context, queue: Queue = None) -> None:
 
     async def work(session: Session[DeadLetterMethods]) -> None:
         async with session.client.connection() as conn:
-            queues = [row for row in await service.depth(conn) if queue in (None, row["queue"])]
-            causes = await service.groups(conn, queue=queue)
-            warnings = await remarks.about(conn, DeadLetterFilter(queue).for_jobs())
+            found = await service.summary(conn, queue)
+        queues, causes = found["queues"], found["causes"]
         if session.out.as_json:
-            session.out.json(remarks.added({"queues": queues, "causes": causes}, warnings))
+            session.out.json(found)
             return
         nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
         shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
         session.out.listing(shown, _DEPTHS, empty=nothing)
-        session.out.warn(warnings)
+        session.out.warn(found.get("warnings", ()))
         if causes:
             session.out.say("")
             session.out.listing(causes, _GROUPS, empty="")
@@ -136,6 +148,7 @@ def keep(
 
 
 @app.command("retry")
+@with_flags
 def retry(
     context: typer.Context,
     job_id: Annotated[
@@ -145,11 +158,7 @@ def retry(
         ),
     ] = None,
     *,
-    queue: Queue = None,
-    kind: Kind = None,
-    fingerprint: Fingerprint = None,
-    reason: Reason = None,
-    before: Before = None,
+    flags: Selection,
     everything: Everything = False,
     to_queue: Annotated[str | None, typer.Option(help="Move the jobs to this queue.")] = None,
     priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
@@ -160,7 +169,7 @@ def retry(
 ) -> None:
     """Retry one dead letter, or all that match, with all their attempts."""
     way: _Way = {"queue": to_queue, "priority": priority, "run_at": aware_time(run_at, "--run-at")}
-    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
+    chosen = flags.filter(context)
     if job_id is not None and (everything or chosen != DeadLetterFilter()):
         raise wrong(
             "ID",
@@ -181,7 +190,7 @@ def retry(
         if job_id is not None:
             await one(session, job_id)
         else:
-            _refuse_everything(chosen, everything, "retry")
+            chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
             done = await _go_on(
                 session, chosen, "Retry", yes, partial(service.retry_all, **way), to_queue=to_queue
             )
@@ -200,22 +209,15 @@ def retry(
 
 
 @app.command("purge")
+@with_flags
 def purge(
-    context: typer.Context,
-    *,
-    queue: Queue = None,
-    kind: Kind = None,
-    fingerprint: Fingerprint = None,
-    reason: Reason = None,
-    before: Before = None,
-    everything: Everything = False,
-    yes: Yes = False,
+    context: typer.Context, *, flags: Selection, everything: Everything = False, yes: Yes = False
 ) -> None:
     """Delete dead letters permanently."""
-    chosen = _chosen(context, queue, kind, fingerprint, reason, before)
+    chosen = flags.filter(context)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
-        _refuse_everything(chosen, everything, "purge")
+        chosen.check_scope("purge", allow_all=everything, hint=ALL_HINT)
         done = await _go_on(session, chosen, "Permanently delete", yes, service.purge_all)
         session.out.result(
             remarks.added({"purged": done.changed}, done.warnings),
@@ -259,27 +261,5 @@ async def _go_on(
         return await change(batch.Bulk(client.pool, client.settings, on_progress=bar.at), seen)
 
 
-def _chosen(  # noqa: PLR0917 -- each is an option
-    context: typer.Context,
-    queue: str | None,
-    kind: str | None,
-    fingerprint: str | None,
-    reason: str | None,
-    before: str | None,
-) -> DeadLetterFilter:
-    refuse_repeated(context, "--queue", "--kind", "--fingerprint", "--reason", "--before")
-    moment = None if before is None else time_or_date(before, "--before")
-    return service.which(
-        queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=moment
-    )
-
-
-def _refuse_everything(chosen: DeadLetterFilter, everything: bool, action: str) -> None:
-    if chosen == DeadLetterFilter() and not everything:
-        raise NotConfirmed(
-            f"this would {action} every dead letter", hint="select some of them, or add --all"
-        )
-
-
-def _line(row: dict[str, Any]) -> dict[str, Any]:
+def _line(row: service.DeadLetter) -> Mapping[str, Any]:
     return {**row, "tries": f"{row['attempt']}/{row['max_attempts']}"}

@@ -7,11 +7,12 @@ from typing import Any
 
 from awa import batch
 from awa.core.db.reading import PYTHON_FACTOR, omitting_large
-from awa.core.errors import NotConfirmed
 from awa.core.job import Job
 from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.toolkit.client import ClientBase
+
+_ALL_HINT = "pass a filter, or allow_all=True"
 
 
 class DeadLetterMethods(ClientBase):
@@ -68,9 +69,7 @@ class DeadLetterMethods(ClientBase):
         cursor: str | None = None,
     ) -> tuple[list[dict[str, Any]], str | None]:
         """As `list_dlq`, with the cursor of the next page (None: the last page)."""
-        chosen = service.which(
-            queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=before
-        )
+        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
         async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
             return await service.page(conn, chosen, limit=limit, cursor=cursor)
 
@@ -116,10 +115,8 @@ class DeadLetterMethods(ClientBase):
         The ids of those that stay because another job has their unique key are added to the list
         `kept`.
         """
-        chosen = service.which(
-            queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=before
-        )
-        _confirmed(chosen, allow_all, "retry")
+        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        chosen.check_scope("retry", allow_all=allow_all, hint=_ALL_HINT)
         await self.open()
         bulk = batch.Bulk(self.pool, self.settings)
         done = await service.retry_all(
@@ -144,18 +141,9 @@ class DeadLetterMethods(ClientBase):
         """Delete all matching dead letters in a batch operation. Returns how many. `allow_all` is
         required without a filter.
         """
-        chosen = service.which(
-            queue=queue, kind=kind, fingerprint=fingerprint, reason=reason, before=before
-        )
-        _confirmed(chosen, allow_all, "purge")
+        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        chosen.check_scope("purge", allow_all=allow_all, hint=_ALL_HINT)
         await self.open()
         done = await service.purge_all(batch.Bulk(self.pool, self.settings), chosen)
         remarks.log(done.warnings)
         return done.changed
-
-
-def _confirmed(chosen: service.DeadLetterFilter, allow_all: bool, action: str) -> None:
-    if chosen == service.DeadLetterFilter() and not allow_all:
-        raise NotConfirmed(
-            f"this would {action} every dead letter", hint="pass a filter, or allow_all=True"
-        )

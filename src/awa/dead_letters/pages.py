@@ -1,12 +1,10 @@
 """The console pages of dead letters."""
 
 from dataclasses import replace
-from datetime import datetime
 
 from fastapi import APIRouter, Request, Response
 
 from awa.core import formatting
-from awa.core.checks import check_queue
 from awa.core.options import check_run_at
 from awa.core.query import remarks
 from awa.dead_letters import service
@@ -53,7 +51,7 @@ async def letters(
     cursor: str | None = None,
 ) -> Response:
     """Show the dead letters of a group, newest first."""
-    chosen = _chosen({"queue": queue, "kind": kind, "fingerprint": fingerprint})
+    chosen = _chosen(queue, kind, fingerprint)
     async with reading(request) as conn:
         rows, next_cursor = await service.page(
             conn, chosen, limit=page_rows(request), cursor=cursor
@@ -78,7 +76,7 @@ async def ask_purge(
     request: Request, queue: str = "", kind: str = "", fingerprint: str = ""
 ) -> Response:
     """Ask before purging a group."""
-    chosen = _chosen({"queue": queue, "kind": kind, "fingerprint": fingerprint})
+    chosen = _chosen(queue, kind, fingerprint)
     return await _ask(request, chosen)
 
 
@@ -98,7 +96,7 @@ async def retry_one(request: Request) -> Response:
 async def keep(request: Request) -> Response:
     """Set whether a queue keeps dead letters."""
     form = await read_form(request)
-    queue, on = check_queue(form.one("queue")), form.one("on") == "1"
+    queue, on = form.one("queue"), form.one("on") == "1"
     async with changing(request) as conn:
         row = await service.enable(conn, queue, on)
     become = "become" if on else "no longer become"
@@ -111,7 +109,7 @@ async def keep(request: Request) -> Response:
 async def purge(request: Request) -> Response:
     """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
-    chosen = _chosen({name: form.get(name) for name in NAMES})
+    chosen = _chosen(*map(form.get, NAMES))
     seen = int(form.one("seen")) if form.one("seen").isdecimal() else -1
     async with reading(request) as conn:
         now = await service.count(conn, chosen)
@@ -159,15 +157,6 @@ async def _ask(
     )
 
 
-def _chosen(given: dict[str, str]) -> DeadLetterFilter:
-    return service.which(
-        queue=given["queue"] or None,
-        kind=given["kind"] or None,
-        fingerprint=given["fingerprint"] or None,
-        before=_moment(given.get("before")),
-    )
-
-
-def _moment(text: str | None) -> datetime | None:
-    """Return the time from the form. Raises ValidationError."""
-    return check_run_at(text, field="before") if text else None
+def _chosen(queue: str, kind: str, fingerprint: str, before: str = "") -> DeadLetterFilter:
+    moment = check_run_at(before, field="before") if before else None
+    return DeadLetterFilter(queue or None, kind or None, fingerprint or None, before=moment)

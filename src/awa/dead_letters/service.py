@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypedDict, cast
 
 from awa import batch
 from awa.core.checks import (
@@ -22,31 +23,72 @@ from awa.core.checks import (
 )
 from awa.core.db import run
 from awa.core.db.reading import clock
-from awa.core.db.run import Connection, Row
-from awa.core.engine.change import (
-    Retried,
-    check_job_id,
-    check_retried,
-    get_job,
-    record_change,
-)
-from awa.core.engine.duties import DAY_S
-from awa.core.engine.leases import RunOnce
-from awa.core.errors import Conflict, invalid_field
+from awa.core.db.run import Connection
+from awa.core.engine.change import Retried, check_job_id, check_retried, get_job, record_change
+from awa.core.errors import Conflict, NotConfirmed, invalid_field
 from awa.core.job import Job
 from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query import remarks
-from awa.core.settings import Settings
+from awa.core.rows import Result, StoredJob
 
 MAX_ROWS = 1_000
 MAX_GROUPS = 200
+# Why a job became a dead letter. `move_to_dlq` can store any other reason.
+REASONS: Final = ("attempts_exhausted", "terminal_error", "callback_failed", "manual")
+
+
+class DeadLetter(StoredJob):
+    """A dead letter with its job and its last error."""
+
+    dlq_at: datetime
+    reason: str
+    fingerprint: str
+    error: str | None
+
+
+class Depth(Result):
+    """The dead letters of a queue, and whether it keeps new ones."""
+
+    queue: str
+    depth: int
+    oldest_at: datetime | None
+    newest_at: datetime | None
+    enabled: bool
+
+
+class Group(TypedDict):
+    """The dead letters of one kind and cause."""
+
+    kind: str
+    fingerprint: str
+    depth: int
+    oldest_at: datetime
+    newest_at: datetime
+    error: str | None
+    error_kind: str | None
+    queues: list[str]
+    reasons: list[str]
+
+
+class Summary(Result):
+    """Dead letters by queue, and by kind and cause."""
+
+    queues: list[Depth]
+    causes: list[Group]
+
+
+class DlqSetting(Result):
+    """The setting of a queue for dead letters."""
+
+    queue: str
+    dlq_enabled: bool
 
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterFilter:
     """Selects dead letters that match all given fields. `before` selects those that became dead
-    letters before that time.
+    letters before that time. Raises ValidationError.
     """
 
     queue: str | None = None
@@ -55,23 +97,27 @@ class DeadLetterFilter:
     reason: str | None = None
     before: datetime | None = None
 
+    def __post_init__(self) -> None:
+        checks: dict[str, Callable[..., object]] = {
+            "queue": check_queue,
+            "kind": check_kind,
+            "fingerprint": partial(check_queue, field="fingerprint"),
+            "reason": check_dlq_reason,
+            "before": partial(check_run_at, field="before"),
+        }
+        for name, check in checks.items():
+            if (value := getattr(self, name)) is not None:
+                object.__setattr__(self, name, check(value))
+
+    def check_scope(self, action: str, *, allow_all: bool, hint: str) -> None:
+        """Raise NotConfirmed for an empty filter, unless all dead letters are meant."""
+        if not (allow_all or self.for_jobs()):
+            raise NotConfirmed(f"this would {action} every dead letter", hint=hint)
+
     def for_jobs(self) -> dict[str, Any]:
         """Return the filter of a batch operation."""
         names = {"fingerprint": "error_fingerprint", "reason": "dlq_reason", "before": "dlq_at_lt"}
         return {names.get(name, name): value for name, value in asdict(self).items() if value}
-
-
-async def read_page(
-    conn: Connection,
-    which: DeadLetterFilter,
-    *,
-    after: tuple[datetime, int] | None = None,
-    max_rows: int,
-) -> list[Row]:
-    """Return dead letters with their jobs, newest first."""
-    at, job_id = after or (None, None)
-    more = {"after_at": at, "after_id": job_id, "max_rows": max_rows}
-    return await run.rows(conn, "dead_letters/list", {**asdict(which), **more})
 
 
 async def count(conn: Connection, which: DeadLetterFilter) -> int:
@@ -79,14 +125,24 @@ async def count(conn: Connection, which: DeadLetterFilter) -> int:
     return int(await run.value(conn, "dead_letters/count", asdict(which)))
 
 
-async def depth(conn: Connection) -> list[Row]:
-    """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
-    return await run.rows(conn, "dead_letters/depth")
+async def depth(conn: Connection) -> list[Depth]:
+    """Return each queue that has or keeps dead letters."""
+    return cast("list[Depth]", await run.rows(conn, "dead_letters/depth"))
 
 
-async def groups(conn: Connection, *, queue: str | None = None) -> list[Row]:
+async def groups(conn: Connection, *, queue: str | None = None) -> list[Group]:
     """Return up to 200 groups by kind and cause, the largest first."""
-    return await run.rows(conn, "dead_letters/groups", {"queue": queue, "max_rows": MAX_GROUPS})
+    params = {"queue": queue, "max_rows": MAX_GROUPS}
+    return cast("list[Group]", await run.rows(conn, "dead_letters/groups", params))
+
+
+async def summary(conn: Connection, queue: str | None) -> Summary:
+    """Return the dead letters of one queue or of all, with `warnings` if it doesn't exist."""
+    found: Summary = {
+        "queues": [row for row in await depth(conn) if queue in (None, row["queue"])],
+        "causes": await groups(conn, queue=queue),
+    }
+    return remarks.added(found, await remarks.about(conn, {"queue": queue} if queue else None))
 
 
 async def retry_letters(
@@ -110,47 +166,13 @@ async def retain(
     return int(await run.value(conn, "dead_letters/retain", params))
 
 
-async def set_enabled(conn: Connection, queue: str, enabled: bool) -> Row:
-    """Set whether failed jobs of a queue become dead letters. Returns queue and dlq_enabled."""
+async def enable(conn: Connection, queue: str, enabled: bool) -> DlqSetting:
+    """Set whether failed jobs of a queue become dead letters from now on. The queue may be new."""
+    if not isinstance(enabled, bool):
+        raise invalid_field("enabled", f"expected True or False, got {enabled!r}")
+    warnings = await remarks.about_setting(conn, check_queue(queue))
     found = await run.row(conn, "dead_letters/enable", {"queue": queue, "enabled": enabled})
-    assert found is not None
-    return found
-
-
-BOUND_LETTERS = MAX_ROWS
-
-
-def dead_letter_retention_duty(settings: Settings) -> RunOnce:
-    """Return the duty that deletes old dead letters."""
-
-    async def run_once(conn: Connection, now: datetime | None = None) -> int:
-        return await retain(
-            conn, keep_s=settings.dlq_retention_days * DAY_S, max_rows=BOUND_LETTERS, now=now
-        )
-
-    return run_once
-
-
-# Why a job became a dead letter. `move_to_dlq` can store any other reason.
-REASONS: Final = ("attempts_exhausted", "terminal_error", "callback_failed", "manual")
-
-
-def which(
-    *,
-    queue: str | None = None,
-    kind: str | None = None,
-    fingerprint: str | None = None,
-    reason: str | None = None,
-    before: datetime | None = None,
-) -> DeadLetterFilter:
-    """Check a choice of dead letters. Raises ValidationError."""
-    return DeadLetterFilter(
-        queue=None if queue is None else check_queue(queue),
-        kind=None if kind is None else check_kind(kind),
-        fingerprint=None if fingerprint is None else check_queue(fingerprint, field="fingerprint"),
-        reason=None if reason is None else check_dlq_reason(reason),
-        before=None if before is None else check_run_at(before, field="before"),
-    )
+    return remarks.added(cast("DlqSetting", found), warnings)
 
 
 async def page(
@@ -159,10 +181,16 @@ async def page(
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> tuple[list[Row], str | None]:
+) -> tuple[list[DeadLetter], str | None]:
     """Return a page of dead letters with their jobs, newest first, and the next cursor."""
-    after = BY_TIME_AND_JOB.decode(cursor)
-    rows = await read_page(conn, chosen, after=after, max_rows=check_page(limit) + 1)
+    at, job_id = BY_TIME_AND_JOB.decode(cursor) or (None, None)
+    params = {
+        **asdict(chosen),
+        "after_at": at,
+        "after_id": job_id,
+        "max_rows": check_page(limit) + 1,
+    }
+    rows = cast("list[DeadLetter]", await run.rows(conn, "dead_letters/list", params))
     return BY_TIME_AND_JOB.page(rows, limit, lambda row: (row["dlq_at"], row["id"]))
 
 
@@ -231,14 +259,6 @@ async def kept_by(conn: Connection, retry: batch.Result) -> list[int]:
 async def purge_all(bulk: batch.Bulk, chosen: DeadLetterFilter) -> batch.Result:
     """Delete the matching dead letters."""
     return await bulk.run("purge_dlq", chosen.for_jobs(), {})
-
-
-async def enable(conn: Connection, queue: str, enabled: bool) -> Row:
-    """Set whether failed jobs of a queue become dead letters from now on. The queue may be new."""
-    if not isinstance(enabled, bool):
-        raise invalid_field("enabled", f"expected True or False, got {enabled!r}")
-    warnings = await remarks.about_setting(conn, check_queue(queue))
-    return remarks.added(await set_enabled(conn, queue, enabled), warnings)
 
 
 def _check_destination(

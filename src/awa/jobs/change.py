@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from time import monotonic
-from typing import Any, Final, cast
+from typing import Any, Final, TypedDict, cast
 
 from awa.core.checks import check_priority, check_queue, check_reason
 from awa.core.db.run import Connection
@@ -245,9 +245,17 @@ def key_of(
     return prepare({} if args is None else args, checked, tasks)
 
 
-async def key_document(
-    conn: Connection, job_id: int, queue: str, state: str
-) -> dict[str, Any] | None:
+class UniqueKey(TypedDict):
+    """The parts of a job's unique key, the states in which it holds the key, and the holder."""
+
+    by: list[str]
+    states: list[str]
+    held: bool
+    holder: int | None
+    description: str
+
+
+async def key_document(conn: Connection, job_id: int, queue: str, state: str) -> UniqueKey | None:
     """Describe the unique key of a job. Returns None if the job isn't unique."""
     row = await unique.of_job(conn, job_id, queue, state)
     if row is None:
@@ -280,17 +288,12 @@ def _sentence(job_id: int, state: str, row: dict[str, Any]) -> str:
     return f"it lost its unique key to job {row['holder']}"
 
 
-async def holder(conn: Connection, key: NewJob) -> int | None:
-    """Return the id of the job that holds the key, or None."""
-    return await unique.holder(conn, key)
-
-
 async def cancel_by_unique_key(
     conn: Connection, key: NewJob, *, reason: str | None = None
 ) -> Job[Any]:
     """Cancel the job that holds the key. Raises NotFound, and Conflict if it has ended."""
     while True:
-        job_id = await holder(conn, key)
+        job_id = await unique.holder(conn, key)
         if job_id is None:
             raise NotFound(
                 "no job holds this unique key",
@@ -298,7 +301,7 @@ async def cancel_by_unique_key(
             )
 
         async def still(held_by: int = job_id) -> None:
-            if await holder(conn, key) != held_by:
+            if await unique.holder(conn, key) != held_by:
                 raise _KeyTaken
 
         try:
@@ -306,5 +309,5 @@ async def cancel_by_unique_key(
         except _KeyTaken:
             continue
         except (Conflict, NotFound):
-            if await holder(conn, key) == job_id:
+            if await unique.holder(conn, key) == job_id:
                 raise

@@ -1,7 +1,10 @@
 """Read pages of jobs, and single jobs with their history and possible actions."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from datetime import datetime
+from typing import Annotated, Any, Final, TypedDict
+from uuid import UUID
 
 from awa import callbacks
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS, check_page
@@ -11,10 +14,11 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.engine.change import check_job_id
 from awa.core.engine.limited import concurrency_of
-from awa.core.masking import DEFAULT_MASK, NO_MASK, Mask
+from awa.core.masking import CALLBACK_COLUMNS, DEFAULT_MASK, NO_MASK, Mask
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.walk import NARROW_HINT, Walk
+from awa.core.rows import StoredJob
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change, timeline
 
@@ -50,14 +54,46 @@ _WHY_NOT: Final = {
 }  # fmt: skip
 
 
+class JobColumns(StoredJob):
+    """A row of the view `awa.jobs`."""
+
+    ready_at: datetime | None
+    deadline_at: datetime | None
+    runtime_id: UUID | None
+    enqueue_shard: int | None
+    progress: Any
+
+
+class JobDetail(TypedDict):
+    """A job with its history and possible actions."""
+
+    job: Row
+    masked: Annotated[
+        bool, "whether some values of the arguments, the metadata or the result are hidden"
+    ]
+    events: Annotated[list[timeline.Event], "the job's history, oldest first"]
+    operations: Annotated[list[Row], "batch operations that included the job"]
+    runtime: Annotated[Row | None, "the runtime that runs the job or ran it last"]
+    callbacks: Annotated[list[Mapping[str, Any]], "the job's callbacks, newest first"]
+    unique: Annotated[
+        change.UniqueKey | None,
+        "how the unique key is formed, and which job holds it; null if the job isn't unique",
+    ]
+    concurrency: Annotated[
+        Row | None,
+        "the concurrency key, its limit, the number of admitted jobs, and whether this job is "
+        "admitted",
+    ]
+    actions: Annotated[
+        dict[str, str | None],
+        "cancel, retry, set_priority, move: null where possible, else why not",
+    ]
+
+
 async def detail(
     conn: Connection, job_id: int, *, mask: Mask = DEFAULT_MASK, reveal: bool = False
-) -> dict[str, Any]:
-    """Return a job with its events, operations, runtime and possible actions.
-
-    Secrets are hidden unless `reveal` is set, and `masked` says whether there were any. Raises
-    NotFound, ValidationError.
-    """
+) -> JobDetail:
+    """Return a job. Secrets are hidden unless `reveal` is set. Raises NotFound, ValidationError."""
     check_job_id(job_id)
     async with bounded(conn, "reading this job's history", "try again in a moment"):
         job = await engine.read_job(conn, job_id)
@@ -72,14 +108,15 @@ async def detail(
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
     events = timeline.events(job, stays, operations, responses, changes)
-    shown, masked = (NO_MASK if reveal else mask).row(job)
+    mask = NO_MASK if reveal else mask
+    shown, masked = mask.row(job)
     return {
         "job": shown,
         "masked": masked,
         "events": events,
         "operations": operations,
         "runtime": runtime,
-        "callbacks": [_masked(NO_MASK if reveal else mask, one) for one in responses],
+        "callbacks": [mask.row(one, CALLBACK_COLUMNS)[0] for one in responses],
         "unique": key,
         "concurrency": concurrency,
         "actions": actions(job["state"]),
@@ -92,11 +129,6 @@ def actions(state: str) -> dict[str, str | None]:
         name: None if state in possible else _why_not(name, state)
         for name, possible in _ACTIONS.items()
     }
-
-
-def _masked(mask: Mask, callback: Row) -> Row:
-    hidden = {name: mask.value(callback[name])[0] for name in ("payload", "error")}
-    return {**callback, **hidden}
 
 
 def _why_not(action: str, state: str) -> str:

@@ -6,7 +6,7 @@ Old places are deleted with their ring slot, so the middle of a long history may
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
 from awa import batch
@@ -66,13 +66,29 @@ MARKS: Final = {
 }
 
 
+class Event(TypedDict):
+    """An entry in the history of a job. `what` selects its symbol in `MARKS`."""
+
+    at: datetime
+    what: str
+    text: str
+    attempt: int | None
+    duration_s: float | None
+    error: str | None
+    error_kind: str | None
+    traceback: str | None
+    runtime_id: UUID | None
+    operation_id: UUID | None
+    future: bool
+
+
 def events(
     job: Row,
     stays: Sequence[Row],
     operations: Sequence[Row],
-    callbacks: Sequence[Row] = (),
+    callbacks: Sequence[Mapping[str, Any]] = (),
     changes: Sequence[Row] = (),
-) -> list[dict[str, Any]]:
+) -> list[Event]:
     """Return the events of a job, oldest first. A planned one (`future`) comes last."""
     history = [_enqueued(job, stays)]
     errors = {error.get("attempt"): error for error in job["errors"] if isinstance(error, dict)}
@@ -94,24 +110,12 @@ def is_of_unknown_kind(error: object) -> bool:
     return isinstance(error, dict) and error.get("kind") == UnknownJobKind.__name__
 
 
-def _event(at: datetime, what: str, text: str, **more: Any) -> dict[str, Any]:
-    return {
-        "at": at,
-        "what": what,
-        "text": text,
-        "attempt": None,
-        "duration_s": None,
-        "error": None,
-        "error_kind": None,
-        "traceback": None,
-        "runtime_id": None,
-        "operation_id": None,
-        "future": False,
-        **more,
-    }
+def _event(at: datetime, what: str, text: str, **more: Any) -> Event:
+    given = {"at": at, "what": what, "text": text, "future": False, **more}
+    return cast("Event", dict.fromkeys(Event.__annotations__) | given)
 
 
-def _enqueued(job: Row, stays: Sequence[Row]) -> dict[str, Any]:
+def _enqueued(job: Row, stays: Sequence[Row]) -> Event:
     first = stays[0] if stays else job
     queue = job["metadata"].get("_awa_original_queue", first["queue"])
     priority = job["metadata"].get("_awa_original_priority", first["priority"])
@@ -126,7 +130,7 @@ def _stay(
     seen: set[Any],
     before: Row | None,
     after: Row | None,
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[Event]:
     place = {"queue": stay["queue"], "priority": stay["priority"]}
     # A job that was handed back keeps its position, so it didn't become ready again.
     ready_before = stay["created_at"] if before is None else before["ready_at"]
@@ -159,7 +163,7 @@ def _stay(
         yield _event(stay["closed_at"], what, text, duration_s=max(0.0, took_s), **by, **error)
 
 
-def _old_errors(job: Row, errors: Mapping[Any, Any], seen: set[Any]) -> Iterator[dict[str, Any]]:
+def _old_errors(job: Row, errors: Mapping[Any, Any], seen: set[Any]) -> Iterator[Event]:
     """Return failed attempts whose place was deleted, from the job's errors."""
     for attempt, error in errors.items():
         at = _moment(error.get("at"))
@@ -171,7 +175,7 @@ def _old_errors(job: Row, errors: Mapping[Any, Any], seen: set[Any]) -> Iterator
         yield _event(at, what, text, attempt=attempt, **_error(error))
 
 
-def _of_operations(operations: Sequence[Row]) -> Iterator[dict[str, Any]]:
+def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
     for operation in operations:
         why = operation["error"] or batch.reason_in_words(operation["item_reason"] or "")
         if operation["outcome"] == "processed":
@@ -188,12 +192,12 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[dict[str, Any]]:
         )
 
 
-def _of_change(row: Row) -> dict[str, Any]:
+def _of_change(row: Row) -> Event:
     change, who = row["change"], with_login(row["actor"], row["login"])
     return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {who}")
 
 
-def _of_callbacks(callbacks: Sequence[Row]) -> Iterator[dict[str, Any]]:
+def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
     """Return the responses to callbacks, except those without an effect so far."""
     for callback in callbacks:
         if callback["resolution"] in {None, "abandoned"}:
@@ -204,7 +208,7 @@ def _of_callbacks(callbacks: Sequence[Row]) -> Iterator[dict[str, Any]]:
         yield _event(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
 
 
-def _end(job: Row, history: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
     """Return the end of the job, if its place doesn't show it."""
     state = job["state"]
     if job["finalized_at"] is None or any(event["what"] == state for event in history):
@@ -214,7 +218,7 @@ def _end(job: Row, history: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]
     yield _event(job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error)
 
 
-def _ahead(job: Row) -> Iterator[dict[str, Any]]:
+def _ahead(job: Row) -> Iterator[Event]:
     if job["state"] == "scheduled":
         yield _event(job["run_at"], "due", "Will be ready", future=True)
     elif job["state"] == "retryable":

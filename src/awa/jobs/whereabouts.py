@@ -1,13 +1,14 @@
 """The reasons why a job waits, and the stack of a running one."""
 
-from typing import Final
+from typing import Final, TypedDict
 
 from awa import queues
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
-from awa.core.errors import Conflict, NotFound
+from awa.core.errors import Conflict
+from awa.core.formatting import Count
 from awa.core.query import count, sample
 from awa.core.states import WAITING_STATES
 
@@ -16,8 +17,19 @@ AGED_SHARE: Final = 0.2
 HOLDERS_MAX_JOBS: Final = 5
 
 
-async def wait_of(conn: Connection, job: Row) -> Row | None:
-    """Return the status of a waiting job's queue, the jobs ahead of it and its expected start."""
+class Wait(TypedDict):
+    """The status of a waiting job's queue, the jobs ahead of it and its expected start."""
+
+    queue: queues.QueueStatus
+    ahead: Count | None
+    starts_in_s: float | None
+    overtakes: bool
+    is_overtaken: bool
+    holders: list[int]
+
+
+async def wait_of(conn: Connection, job: Row) -> Wait | None:
+    """Return what a job waits for, or None if it doesn't wait."""
     queue = await queues.status(conn, job["queue"]) if job["state"] in WAITING_STATES else None
     if queue is None:
         return None
@@ -42,7 +54,7 @@ async def wait_of(conn: Connection, job: Row) -> Row | None:
             ahead = {"jobs": round(claims), "exact": False}
     return {
         "queue": queue,
-        "ahead": ahead and sample.count_of([ahead]),
+        "ahead": sample.count_of([ahead]) if ahead else None,
         "starts_in_s": starts_in_s,
         "overtakes": overtakes,
         "is_overtaken": is_overtaken,
@@ -62,7 +74,7 @@ async def request_stack(conn: Connection, job_id: int) -> None:
     """Ask the worker of a running job for the stack of its handler. Raises NotFound, Conflict."""
     job = await engine.read_job(conn, job_id)
     if job is None:
-        raise NotFound(f"there is no job {job_id}")
+        raise engine.no_job(job_id)
     if job["state"] != "running":
         raise Conflict(f"job {job_id} has the state {job['state']}; only running jobs have a stack")
     await run.rows(conn, "jobs/request_stack", {"id": job_id, "runtime_id": job["runtime_id"]})

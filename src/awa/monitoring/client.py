@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from time import perf_counter
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from awa.core.db import migrate
 from awa.core.errors import AwaError
@@ -16,10 +16,22 @@ ELECTION_MAX_S: Final = 3.0
 ELECTION_POLL_S: Final = 0.2
 
 
+class Health(TypedDict):
+    """The result of a health check. Facts that couldn't be read are missing."""
+
+    healthy: bool
+    problems: list[str]
+    pending_migrations: NotRequired[list[str]]
+    server_version: NotRequired[int]
+    workers: NotRequired[int]
+    maintenance: NotRequired[int]
+    database_ms: NotRequired[float]
+
+
 class MonitoringMethods(ClientBase):
     """The client's health check."""
 
-    async def health_check(self) -> dict[str, Any]:
+    async def health_check(self) -> Health:
         """Return whether jobs can run (`healthy`), the `problems` and some facts.
 
         Never raises AwaError.
@@ -32,8 +44,8 @@ class MonitoringMethods(ClientBase):
                 return seen
             await asyncio.sleep(ELECTION_POLL_S)
 
-    async def _read_health(self) -> dict[str, Any]:
-        seen: dict[str, Any] = {"healthy": False, "problems": []}
+    async def _read_health(self) -> Health:
+        seen: Health = {"healthy": False, "problems": []}
         began_s = perf_counter()
         try:
             async with self.connection() as conn:

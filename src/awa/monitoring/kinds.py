@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
@@ -24,11 +24,39 @@ _PLACES: Final = {
 }
 
 
+class Activity(TypedDict):
+    """The attempts of a kind in the last hour, and their recent durations."""
+
+    ended_last_hour: int
+    failed_last_hour: int
+    failure_share: float | None
+    pickup_p50_ms: float | None
+    pickup_p95_ms: float | None
+    run_p50_ms: float | None
+    run_p95_ms: float | None
+
+
+class Kind(Activity):
+    """A kind with its jobs by state, and some of their queues."""
+
+    kind: str
+    counts: sample.Counts
+    queues: list[str]
+
+
+class KindDetail(Activity):
+    """A kind with its jobs by state, and its rates by minute."""
+
+    kind: str
+    counts: sample.Counts
+    series: list[Row]
+
+
 @dataclass(frozen=True, slots=True)
 class Listing:
     """A page of kinds. If their jobs were `sampled`, a rare kind may be missing."""
 
-    rows: list[Row]
+    rows: list[Kind]
     next_cursor: str | None
     sampled: bool
 
@@ -39,7 +67,7 @@ async def page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
-) -> tuple[list[Row], str | None]:
+) -> tuple[list[Kind], str | None]:
     """Return kinds by name, and the cursor of the next page. `search` is a part of the name, in any
     case.
 
@@ -82,7 +110,7 @@ async def listing(
         ]
         shown, following = BY_NAME.page(names, limit, str)
         latency = await statistics.latencies(conn, "kind", shown) if shown else {}
-    rows = [
+    rows: list[Kind] = [
         {
             "kind": name,
             "counts": rest.estimates(_counts(jobs[name], looked), name),
@@ -94,7 +122,7 @@ async def listing(
     return Listing(rows, following, not all(row["exact"] for row in rest.groups))
 
 
-async def detail(conn: Connection, kind: str) -> Row:
+async def detail(conn: Connection, kind: str) -> KindDetail:
     """Return the counts of a kind and its last hour. Raises ValidationError, TooSlow."""
     counts = await count.counts_by_state(conn, JobFilter(kind=check_kind(kind)))
     queries: dict[str, Query[Any]] = {
@@ -122,14 +150,10 @@ def _counts(jobs: Counter[str], looked: Mapping[str, int]) -> sample.Counts:
     return {str(state): counts[state] for state in STATES}
 
 
-def _done(hour: Row | None, latency: Row | None) -> dict[str, Any]:
+def _done(hour: Row | None, latency: Row | None) -> Activity:
     done = hour or {}
     failed = int(done.get("failed", 0) + done.get("retried", 0))
     ended = int(failed + done.get("completed", 0) + done.get("cancelled", 0))
-    nothing = dict.fromkeys(("pickup_p50_ms", "pickup_p95_ms", "run_p50_ms", "run_p95_ms"))
-    return {
-        "ended_last_hour": ended,
-        "failed_last_hour": failed,
-        "failure_share": round(failed / ended, 4) if ended else None,
-        **(latency or nothing),
-    }
+    share = round(failed / ended, 4) if ended else None
+    figures = {"ended_last_hour": ended, "failed_last_hour": failed, "failure_share": share}
+    return cast("Activity", dict.fromkeys(Activity.__annotations__) | figures | (latency or {}))

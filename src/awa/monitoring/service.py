@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from awa import batch, dead_letters, queues, rules
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
 from awa.core.engine import metrics as engine
-from awa.core.formatting import STATES, total
+from awa.core.formatting import STATES, Count, total
 from awa.core.query.count import Counting, merged
 from awa.core.query.filter import JobFilter
 from awa.core.query.secrets import mask_filters
@@ -52,6 +52,24 @@ THROUGHPUT: Final = {"enqueued": "arrived"} | {
 }
 KEEPING_UP_S: Final = 10
 OPERATIONS_MAX_ROWS: Final = 20
+
+
+class QueueBacklog(queues.Flow):
+    """A queue with waiting jobs."""
+
+    queue: str
+    available: Count
+    oldest_age_s: float
+    paused: bool
+
+
+class Outlook(TypedDict):
+    """The time until the last queue is empty, and the queues that this doesn't cover."""
+
+    empty_in_s: float | None
+    growing: list[str]
+    stalled: list[str]
+    failing: list[str]
 
 
 async def overview(
@@ -115,9 +133,7 @@ def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[st
     return {f"{name}_per_s": fresh.rate(done.get(column, 0)) for name, column in THROUGHPUT.items()}
 
 
-def _backlog(
-    waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]
-) -> list[dict[str, Any]]:
+def _backlog(waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]) -> list[QueueBacklog]:
     limits = {row["queue"]: row for row in found["rate_limits"]}
     fullest = sorted(waiting.items(), key=lambda item: (-item[1].total.jobs, item[0]))
     return [
@@ -138,18 +154,13 @@ def _backlog(
     ]
 
 
-def _outlook(backlog: Sequence[Row]) -> dict[str, Any]:
-    """Return when the last queue will be empty, and the queues that this doesn't cover."""
-    moving = [row for row in backlog if row["worked_off_in_s"] and not row["paused"]]
+def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
+    moving = [(row, s) for row in backlog if (s := row["worked_off_in_s"]) and not row["paused"]]
     return {
-        "empty_in_s": max(
-            (row["empty_in_s"] or row["worked_off_in_s"] for row in moving), default=None
-        ),
+        "empty_in_s": max((row["empty_in_s"] or s for row, s in moving), default=None),
         # A queue that keeps up with its new jobs is never quite empty, but it has no backlog.
         "growing": [
-            row["queue"]
-            for row in moving
-            if row["empty_in_s"] is None and row["worked_off_in_s"] > KEEPING_UP_S
+            row["queue"] for row, s in moving if row["empty_in_s"] is None and s > KEEPING_UP_S
         ],
         "stalled": [row["queue"] for row in backlog if row["paused"] or row["started_per_s"] == 0],
         "failing": [row["queue"] for row in backlog if row["trend"] == "failing"],

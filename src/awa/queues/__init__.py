@@ -1,5 +1,5 @@
 """Queues: their jobs, rates, limits and pauses."""
 
-from awa.queues.read import Backlog, backlog_query, flow, status, whole_backlog
+from awa.queues.read import Backlog, Flow, QueueStatus, backlog_query, flow, status, whole_backlog
 
-__all__ = ["Backlog", "backlog_query", "flow", "status", "whole_backlog"]
+__all__ = ["Backlog", "Flow", "QueueStatus", "backlog_query", "flow", "status", "whole_backlog"]

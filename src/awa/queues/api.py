@@ -1,31 +1,24 @@
 """The HTTP API of queues."""
 
-from datetime import datetime
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Request, Response
-from pydantic import BaseModel, ConfigDict, Field, StrictInt
+from pydantic import BaseModel, Field, StrictInt
 
 from awa import batch
-from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
+from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.options import UNCHANGED
-from awa.core.query import remarks
 from awa.queues import fleet, read, service
-from awa.queues.service import queue_limits
+from awa.queues.service import QueueSettings, queue_limits
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import (
-    actor_of,
-    changing,
-    changing_in_steps,
-    reading,
-    with_etag,
-)
+from awa.toolkit.http.context import actor_of, changing, changing_in_steps, reading, with_etag
 from awa.toolkit.http.fleet import reading_all, with_gaps
 from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
     ReasonBody,
     example,
+    fields_of,
     page_of,
     problems,
     shown,
@@ -64,38 +57,27 @@ class Drained(BaseModel):
     )
 
 
-class QueueState(BaseModel):
+_SETTINGS: dict[str, Any] = {
+    "queue": "email",
+    "paused": False,
+    "paused_by": None,
+    "paused_at": None,
+    "paused_reason": None,
+    "description": None,
+    "enqueue_shards": 1,
+    "max_running": None,
+    "rate_limit": 100,
+    "rate_period_s": 1.0,
+}
+_PAUSE = {"paused": True, "paused_by": "deploy", "paused_reason": "the mail provider is down"}
+
+
+class QueueState(fields_of(service.QueueState)):  # type: ignore[misc]
     """The settings of a queue."""
 
-    model_config = ConfigDict(
-        extra="allow",
-        json_schema_extra={
-            "examples": [
-                {
-                    "queue": "email",
-                    "paused": True,
-                    "paused_by": "deploy",
-                    "paused_reason": "the mail provider is down",
-                    "paused_at": "2026-06-01T09:30:00Z",
-                    "enqueue_shards": 1,
-                    "description": None,
-                    "max_running": 20,
-                    "rate_limit": 100,
-                    "rate_period_s": 1.0,
-                }
-            ]
-        },
+    model_config = shown(
+        _SETTINGS | _PAUSE | {"paused_at": "2026-06-01T09:30:00Z", "max_running": 20}, extra="allow"
     )
-
-    queue: str
-    paused: bool
-    paused_by: str | None
-    paused_at: datetime | None
-    paused_reason: str | None
-    enqueue_shards: int
-    max_running: int | None
-    rate_limit: int | None
-    rate_period_s: float | None
 
 
 DRAIN_MAX_S = 20.0
@@ -114,16 +96,7 @@ router = APIRouter(
 _NO_REASON = ReasonBody()
 _LIST_HINT = "see: GET /api/queues"
 _QUEUE: dict[str, Any] = {
-    "queue": "email",
-    "paused": False,
-    "paused_by": None,
-    "paused_at": None,
-    "paused_reason": None,
-    "description": None,
-    "enqueue_shards": 1,
-    "max_running": None,
-    "rate_limit": 100,
-    "rate_period_s": 1.0,
+    **_SETTINGS,
     "depth": {"available": COUNT},
     "waiting_for_key": COUNT,
     "held": COUNT,
@@ -196,11 +169,10 @@ async def get_queue(request: Request, queue: QueueName) -> Response:
     responses=problems(413, 415),
 )
 @needs(Right.CHANGE)
-async def change_queue(request: Request, queue: QueueName, body: QueueChange) -> dict[str, Any]:
+async def change_queue(request: Request, queue: QueueName, body: QueueChange) -> QueueSettings:
     """Set the limits of a queue for all workers together. Null removes a limit. Running jobs
     finish.
     """
-    check_queue(queue)
     given = {name: getattr(body, name) for name in body.model_fields_set}
     changes = queue_limits(
         given.get("max_running", UNCHANGED),
@@ -221,9 +193,8 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
 @needs(Right.CHANGE)
 async def pause_queue(
     request: Request, queue: QueueName, body: Annotated[ReasonBody, Body()] = _NO_REASON
-) -> dict[str, Any]:
+) -> QueueSettings:
     """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
-    check_queue(queue)
     async with changing(request, urgent=True) as conn:
         return await service.pause(conn, queue, actor_of(request).name, body.reason)
 
@@ -235,14 +206,10 @@ async def pause_queue(
     responses=problems(404),
 )
 @needs(Right.CHANGE)
-async def resume_queue(request: Request, queue: QueueName) -> dict[str, Any]:
+async def resume_queue(request: Request, queue: QueueName) -> QueueSettings:
     """Resume a queue. Returns 404 for a queue that was never paused or configured."""
-    check_queue(queue)
     async with changing(request) as conn:
-        resumed = await service.resume(conn, queue)
-        if resumed is None:
-            raise await remarks.no_queue(conn, queue, _LIST_HINT)
-    return resumed
+        return await service.resume(conn, queue, hint=_LIST_HINT)
 
 
 @router.post(
@@ -254,14 +221,12 @@ async def resume_queue(request: Request, queue: QueueName) -> dict[str, Any]:
 @needs(Right.CHANGE)
 async def drain_queue(
     request: Request, queue: QueueName, body: Annotated[ReasonBody, Body()] = _NO_REASON
-) -> dict[str, Any]:
+) -> Drained:
     """Cancel all waiting jobs of a queue with a batch operation. Running jobs finish.
 
     Waits for some seconds. If `more` is true, repeat the request.
     """
-    check_queue(queue)
     async with reading(request) as conn:
-        if not await service.exists(conn, queue):
-            raise await remarks.no_queue(conn, queue, _LIST_HINT)
+        await service.require(conn, queue, hint=_LIST_HINT)
     done = await drain(request, queue, body.reason)
-    return {"queue": queue, "drained": done.changed, "more": done.more}
+    return Drained(queue=queue, drained=done.changed, more=done.more)

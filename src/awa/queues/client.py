@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from awa import batch
-from awa.core.checks import check_actor, check_queue, check_shards
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.queues import service
@@ -20,19 +19,13 @@ class QueueMethods(ClientBase):
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> dict[str, Any]:
         """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
-        check_queue(queue)
-        by = None if paused_by is None else check_actor(paused_by, field="paused_by")
         async with self.connection() as conn:
-            return remarks.logged(await service.pause(conn, queue, by, reason))
+            return remarks.logged(await service.pause(conn, queue, paused_by, reason))
 
     async def resume_queue(self, queue: str) -> dict[str, Any]:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
-        check_queue(queue)
         async with self.connection() as conn:
-            resumed = await service.resume(conn, queue)
-            if resumed is None:
-                raise await remarks.no_queue(conn, queue, "see: awa queue list")
-        return resumed
+            return await service.resume(conn, queue)
 
     async def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
         """Cancel all waiting jobs of a queue. Returns how many. Running jobs finish.
@@ -51,8 +44,6 @@ class QueueMethods(ClientBase):
         With more lanes, more workers can claim at the same time. Jobs with the same ordering key
         stay in one. Raises Conflict while the queue has unfinished jobs with an ordering key.
         """
-        check_queue(queue)
-        check_shards(shards)
         async with self.connection() as conn:
             return remarks.logged(await service.set_enqueue_shards(conn, queue, shards))
 
@@ -70,7 +61,6 @@ class QueueMethods(ClientBase):
         None removes a limit; missing ones don't change. Running jobs finish. Raises
         ValidationError.
         """
-        check_queue(queue)
         changes = queue_limits(max_running, rate_limit, rate_period_seconds)
         async with self.connection() as conn:
             return remarks.logged(await service.set_limits(conn, queue, changes))

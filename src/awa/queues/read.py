@@ -7,7 +7,7 @@ sample. Rates come from the statistics.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_page, check_queue
 from awa.core.db import run
@@ -16,10 +16,11 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
 from awa.core.formatting import STATES, ZERO, Bound, Count
 from awa.core.paging import BY_NAME
-from awa.core.query import count, remarks, sample
+from awa.core.query import count, sample
 from awa.core.query.sample import Counts
 from awa.core.query.secrets import mask_filters
 from awa.queues import service
+from awa.queues.service import QueueSettings
 
 SEARCH_MAX_CHARS: Final = 200
 ELSEWHERE_LEAST: Final = 1_000
@@ -30,6 +31,50 @@ OPERATIONS_LOOKED_MAX: Final = 500
 STEADY_SHARE: Final = 0.02
 
 
+class Flow(TypedDict):
+    """The rates of a queue, and where its backlog is heading. None means unknown."""
+
+    rate_in_per_s: float | None
+    rate_out_per_s: float | None
+    started_per_s: float | None
+    failed_per_s: float | None
+    empty_in_s: float | None
+    worked_off_in_s: float | None
+    trend: str
+
+
+class Queue(QueueSettings, Flow):
+    """A queue with its jobs, rates and workers."""
+
+    depth: Counts
+    by_priority: dict[int, Count]
+    waiting_for_key: Count
+    held: Count
+    oldest_available_at: datetime | None
+    oldest_available_age_s: float | None
+    workers: int
+    slots: int
+
+
+class QueueDetail(Queue):
+    """A queue with its workers, recent operations and last hour."""
+
+    held_by: str | None
+    runtimes: list[Row]
+    operations: list[Row]
+    unknown_kinds: list[Row]
+    series: list[Row]
+
+
+class QueueStatus(QueueSettings):
+    """The facts that decide when the jobs of a queue start."""
+
+    workers: int
+    started_per_s: float | None
+    expected_per_s: float
+    held_by: str | None
+
+
 async def page(
     conn: Connection,
     *,
@@ -37,7 +82,7 @@ async def page(
     cursor: str | None = None,
     search: str | None = None,
     bytewise: bool = False,
-) -> tuple[list[Row], str | None]:
+) -> tuple[list[Queue], str | None]:
     """Return queues by name, and the cursor of the next page. `search` is a part of the name, in
     any case.
     """
@@ -50,13 +95,11 @@ async def page(
         return await _filled(conn, shown), following
 
 
-async def detail(conn: Connection, queue: str) -> dict[str, Any]:
-    """Return a queue with its workers, recent operations and last hour. Raises NotFound."""
+async def detail(conn: Connection, queue: str) -> QueueDetail:
+    """Return a queue. Raises NotFound."""
     check_queue(queue)
     async with bounded(conn, f"reading queue {queue!r}", "try again in a moment"):
-        found = await _names(conn, 1, names=[queue])
-        if not found:
-            raise await remarks.no_queue(conn, queue, "see: awa queue list")
+        found = await service.existing(conn, queue, await _names(conn, 1, names=[queue]))
         looked = {"looked_max": OPERATIONS_LOOKED_MAX, "max_rows": OPERATIONS_MAX_ROWS}
         queries: dict[str, Query[Any]] = {
             "operations": Query("queues/queue_operations", {"queue": queue, **looked}, list),
@@ -65,13 +108,14 @@ async def detail(conn: Connection, queue: str) -> dict[str, Any]:
             "now": clock_query(),
         }
         (row,) = await _filled(conn, found)
-        row["held_by"] = await service.held_by(conn, row)
+        held_by = await service.held_by(conn, row)
         seen = await run_queries(conn, queries)
         serving, _ = await runtimes.page(conn, limit=RUNTIMES_MAX_ROWS, queue=queue)
     series = statistics.series(seen["noted"], seen["now"])
     unknown = [one for one in seen["unknown_kinds"] if one.pop("queue") == queue]
     return {
         **row,
+        "held_by": held_by,
         "runtimes": [{**one, "slots": one["queues"].get(queue)} for one in serving],
         "operations": mask_filters(seen["operations"]),
         "unknown_kinds": unknown,
@@ -79,8 +123,8 @@ async def detail(conn: Connection, queue: str) -> dict[str, Any]:
     }
 
 
-async def status(conn: Connection, queue: str) -> Row | None:
-    """Return what decides when the jobs of a queue start: pause, workers, limits and rate."""
+async def status(conn: Connection, queue: str) -> QueueStatus | None:
+    """Return the status of a queue, or None if it doesn't exist."""
     for row in await _names(conn, 1, names=[queue]):
         seen = await run_queries(conn, _activity([queue]))
         started = seen["rates"].get(queue, {}).get("started", 0)
@@ -159,7 +203,7 @@ async def _names(
     search: str | None = None,
     bytewise: bool = False,
     names: Sequence[str] | None = None,
-) -> list[Row]:
+) -> list[QueueSettings]:
     wanted = (search or "").strip().lower()[:SEARCH_MAX_CHARS].replace("\x00", "")
     params = {
         "after": after,
@@ -168,10 +212,10 @@ async def _names(
         "names": None if names is None else list(names),
         "max_rows": max_rows,
     }
-    return await run.rows(conn, "queues/queue_names", params)
+    return cast("list[QueueSettings]", await run.rows(conn, "queues/queue_names", params))
 
 
-async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
+async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
     """Add all counts to the rows."""
     names = [row["queue"] for row in rows]
     if not names:
@@ -190,30 +234,31 @@ async def _filled(conn: Connection, rows: list[Row]) -> list[Row]:
     counted: dict[str, Counts] = seen["elsewhere"]
     large = sample.in_queues(name for name in names if sample.stopped(counted[name]))
     rest = await count.sample_rest(conn, counted.values(), large, by="queue", at_most=at_most)
-    for row in rows:
-        name = row["queue"]
-        here = waiting.get(name, Backlog())
+
+    def filled(row: QueueSettings, name: str) -> Queue:
+        here, serving = waiting.get(name, Backlog()), seen["servers"].get(name, {})
         depth = rest.estimates(counted[name], name) | {
             "available": here.total,
             "running": seen["running"](name),
             "completed": Count(seen["completed"].get(name, 0), "about"),
         }
-        row["depth"] = {str(state): depth[state] for state in STATES}
-        row["by_priority"] = {n: here.by_priority.get(n, ZERO) for n in range(1, 5)}
-        row["waiting_for_key"], row["held"] = here.parked, here.held
-        row["oldest_available_at"] = here.oldest
-        age_s = (seen["now"] - here.oldest).total_seconds() if here.oldest else None
-        row["oldest_available_age_s"] = None if age_s is None else max(0.0, age_s)
-        row.update(
-            flow(here.total.jobs - here.held.jobs, seen["rates"].get(name), seen["fresh"], row)
-        )
-        serving = seen["servers"].get(name)
-        row["workers"] = serving["workers"] if serving else 0
-        row["slots"] = serving["slots"] if serving else 0
-    return rows
+        return {
+            **row,
+            "depth": {str(state): depth[state] for state in STATES},
+            "by_priority": {n: here.by_priority.get(n, ZERO) for n in range(1, 5)},
+            "waiting_for_key": here.parked,
+            "held": here.held,
+            "oldest_available_at": here.oldest,
+            "oldest_available_age_s": here.age_s(seen["now"]) if here.oldest else None,
+            **flow(here.total.jobs - here.held.jobs, seen["rates"].get(name), seen["fresh"], row),
+            "workers": serving.get("workers", 0),
+            "slots": serving.get("slots", 0),
+        }
+
+    return list(map(filled, rows, names))
 
 
-def _within_limit(per_s: float, limits: Row | None) -> float:
+def _within_limit(per_s: float, limits: Mapping[str, Any] | None) -> float:
     """Cap a measured rate at the queue's rate limit, which may be newer than the measurement."""
     if limits is None or limits["rate_limit"] is None:
         return per_s
@@ -224,14 +269,11 @@ def flow(
     waiting: int,
     noted: Mapping[str, Any] | None,
     fresh: statistics.Freshness,
-    limits: Row | None = None,
-) -> dict[str, Any]:
+    limits: Mapping[str, Any] | None = None,
+) -> Flow:
     """Return the rates in and out, the trend of the backlog, and when it will be empty."""
     if not fresh.is_known:
-        nothing = dict.fromkeys(
-            ("rate_in_per_s", "rate_out_per_s", "started_per_s", "failed_per_s")
-        )
-        return {**nothing, "empty_in_s": None, "worked_off_in_s": None, "trend": "unknown"}
+        return cast("Flow", dict.fromkeys(Flow.__annotations__) | {"trend": "unknown"})
     noted = noted or {}
 
     def per_s(*names: str) -> float:

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 
 from awa import batch
 from awa.core import rates
-from awa.core.checks import REASON_MAX_CHARS, check_queue, check_reason, check_whole_number
+from awa.core.checks import (
+    REASON_MAX_CHARS,
+    check_actor,
+    check_queue,
+    check_reason,
+    check_shards,
+    check_whole_number,
+)
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
+from awa.core.rows import Result
 from awa.core.states import WAITING_STATES
 
 if TYPE_CHECKING:
@@ -27,6 +36,44 @@ RATE_PERIOD_MIN_S: Final = 0.1
 RATE_PERIOD_MAX_S: Final = rates.PERIOD_MAX_S
 
 Limit: TypeAlias = "int | Literal[Unchanged.UNCHANGED] | None"
+T = TypeVar("T")
+
+LIST_HINT: Final = "see: awa queue list"
+
+
+class QueueState(Result):
+    """The pause, shards and limits of a queue."""
+
+    queue: str
+    paused: bool
+    paused_by: str | None
+    paused_at: datetime | None
+    paused_reason: str | None
+    enqueue_shards: int
+    max_running: int | None
+    rate_limit: int | None
+    rate_period_s: float | None
+
+
+class QueueSettings(QueueState):
+    """All settings of a queue."""
+
+    description: str | None
+
+
+class QueueStats(QueueState):
+    """A queue with the exact numbers of its jobs."""
+
+    available: int
+    scheduled: int
+    retryable: int
+    running: int
+    waiting_external: int
+    completed: int
+    failed: int
+    cancelled: int
+    oldest_available_at: datetime | None
+    oldest_available_age_s: float | None
 
 
 def queue_limits(
@@ -71,50 +118,50 @@ def _period(seconds: Any, field: str) -> float:
 
 async def pause(
     conn: Connection, queue: str, paused_by: str | None = None, reason: str | None = None
-) -> Row:
+) -> QueueSettings:
     """Pause a queue. Pausing it again keeps the first actor and reason."""
-    params = {"queue": queue, "paused_by": paused_by, "reason": check_reason(reason)}
-    return await _configure(conn, "queues/pause_queue", params)
+    by = None if paused_by is None else check_actor(paused_by, field="paused_by")
+    params = {"paused_by": by, "reason": check_reason(reason)}
+    return await _configure(conn, "queues/pause_queue", queue, params)
 
 
-async def resume(conn: Connection, queue: str) -> Row | None:
-    """Resume a queue. None if it was never paused or configured."""
-    found = await run.row(conn, "queues/resume_queue", {"queue": queue})
-    if found is not None:
-        found.pop("woken")
-    return found
+async def resume(conn: Connection, queue: str, *, hint: str | None = LIST_HINT) -> QueueSettings:
+    """Resume a queue. Raises NotFound if it was never paused or configured."""
+    found = await run.row(conn, "queues/resume_queue", {"queue": check_queue(queue)})
+    return _settings(await existing(conn, queue, found, hint))
 
 
-async def set_enqueue_shards(conn: Connection, queue: str, shards: int) -> Row:
+async def set_enqueue_shards(conn: Connection, queue: str, shards: int) -> QueueSettings:
     """Spread new jobs of each priority over `shards` lanes, 1 to 64."""
-    return await _configure(conn, "queues/set_enqueue_shards", {"queue": queue, "shards": shards})
+    params = {"shards": check_shards(shards)}
+    return await _configure(conn, "queues/set_enqueue_shards", queue, params)
 
 
-async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -> Row:
+async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -> QueueSettings:
     """Store the result of `queue_limits`. Other limits don't change."""
     params = {
-        "queue": queue,
         "set_max_running": "max_running" in changes,
         "set_rate": "rate_limit" in changes,
         **dict.fromkeys(("max_running", "rate_limit", "rate_period_s")),
         **changes,
     }
-    found = await _configure(conn, "queues/set_queue_limits", params)
-    found.pop("woken")
-    return found
+    return await _configure(conn, "queues/set_queue_limits", queue, params)
 
 
-async def _configure(conn: Connection, statement: str, params: Row) -> Row:
+async def _configure(conn: Connection, statement: str, queue: str, params: Row) -> QueueSettings:
     """Change a setting. The result has `warnings` if this has created the queue."""
-    warnings = await remarks.about_setting(conn, params["queue"])
-    (found,) = await run.rows(conn, statement, params)
-    return remarks.added(found, warnings)
+    warnings = await remarks.about_setting(conn, check_queue(queue))
+    (found,) = await run.rows(conn, statement, {"queue": queue, **params})
+    return remarks.added(_settings(found), warnings)
 
 
-async def held_by(conn: Connection, queue: Mapping[str, Any]) -> str | None:
-    """Return the limit that is reached: max_running, rate or None. `queue` is a row with its name
-    and limits.
-    """
+def _settings(row: Row) -> QueueSettings:
+    row.pop("woken", None)
+    return cast("QueueSettings", row)
+
+
+async def held_by(conn: Connection, queue: QueueState) -> str | None:
+    """Return the limit that is reached: max_running, rate or None."""
     if queue["max_running"] is None and queue["rate_limit"] is None:
         return None
     room = await run.row(conn, "queues/queue_room", {"queue": queue["queue"]})
@@ -131,11 +178,28 @@ async def exists(conn: Connection, queue: str) -> bool:
     return bool(await run.value(conn, "queues/queue_exists", {"queue": queue}))
 
 
-async def stats(conn: Connection, queue: str | None = None) -> list[Row]:
-    """Return each queue with its jobs by state, its pause, and the age of the oldest waiting job in
-    seconds.
-    """
-    return await run.rows(conn, "queues/queue_stats", {"queue": queue})
+async def require(conn: Connection, queue: str, *, hint: str = LIST_HINT) -> None:
+    """Raise NotFound unless the queue exists."""
+    await existing(conn, queue, await exists(conn, check_queue(queue)), hint)
+
+
+async def existing(
+    conn: Connection, queue: str, found: T | None, hint: str | None = LIST_HINT
+) -> T:
+    """Return what was found for a queue. Raises NotFound with a similar name if it is empty."""
+    if not found:
+        raise await remarks.no_queue(conn, queue, hint)
+    return found
+
+
+async def stats(conn: Connection, queue: str | None = None) -> list[QueueStats]:
+    """Return all queues, or the one with this name if it exists."""
+    return cast("list[QueueStats]", await run.rows(conn, "queues/queue_stats", {"queue": queue}))
+
+
+async def stats_of(conn: Connection, queue: str) -> QueueStats:
+    """Return one queue. Raises NotFound."""
+    return (await existing(conn, queue, await stats(conn, check_queue(queue))))[0]
 
 
 async def drain(bulk: batch.Bulk, queue: str, reason: str | None = None) -> batch.Result:

@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
@@ -19,6 +20,7 @@ from awa.core.rates import read_rate
 from awa.core.times import DURATION_EXAMPLES, duration
 from awa.rules import service
 from awa.rules.actions import Rule, read_expiry
+from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
@@ -35,20 +37,9 @@ Search = Annotated[
     str, typer.Argument(metavar="SEARCH", help="The jobs, such as 'kind:send_invoice tag:acme'.")
 ]
 RuleId = Annotated[str, typer.Argument(metavar="ID", help="The rule's id.")]
-For = Annotated[
-    str | None,
-    typer.Option(
-        "--for", metavar="TIME", help="When the rule expires: 2h, a time, or never. Default: 24h."
-    ),
-]
 Reason = Annotated[
     str | None, typer.Option(metavar="TEXT", help="The reason, stored with the rule.")
 ]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't preview and don't ask.")]
-All = Annotated[
-    bool, typer.Option("--all", help="Confirm an empty search, which matches every job.")
-]
-Preview = Annotated[bool, typer.Option("--preview", help="Only show the preview.")]
 MaxRunning = Annotated[int | None, typer.Option(metavar="N", help="Jobs that may run at once.")]
 Rate = Annotated[
     str | None, typer.Option(metavar="N/TIME", help="Jobs that may start, such as 100/min.")
@@ -70,59 +61,66 @@ _JOB_COLUMNS: Final = (
 )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewRule:
+    """The options that all actions share."""
+
+    lifetime: Annotated[
+        str | None,
+        typer.Option(
+            "--for",
+            metavar="TIME",
+            help="When the rule expires: 2h, a time, or never. Default: 24h.",
+        ),
+    ] = None
+    reason: Reason = None
+    all_: Annotated[
+        bool, typer.Option("--all", help="Confirm an empty search, which matches every job.")
+    ] = False
+    only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Don't preview and don't ask.")] = False
+
+
 @app.command("hold")
-def hold(
-    context: typer.Context,
-    text: Search = "",
-    *,
-    lifetime: For = None,
-    reason: Reason = None,
-    all_: All = False,
-    only_preview: Preview = False,
-    yes: Yes = False,
-) -> None:
+@with_flags
+def hold(context: typer.Context, text: Search = "", *, flags: NewRule) -> None:
     """Keep matching jobs from starting. They run when the rule ends."""
-    _create(context, "hold", {})
+    _create(context, "hold", {}, text, flags)
 
 
 @app.command("limit")
+@with_flags
 def limit(
     context: typer.Context,
     text: Search = "",
     *,
     max_running: MaxRunning = None,
     rate: Rate = None,
-    lifetime: For = None,
-    reason: Reason = None,
-    all_: All = False,
-    only_preview: Preview = False,
-    yes: Yes = False,
+    flags: NewRule,
 ) -> None:
     """Limit how many matching jobs run at once, or start per period. Other jobs pass them."""
     spec = _limits(max_running, rate)
     if not spec:
         raise wrong("--max-running", "a limit needs --max-running, --rate or both")
-    _create(context, "limit", spec)
+    _create(context, "limit", spec, text, flags)
 
 
 @app.command("move")
+@with_flags
 def move(
     context: typer.Context,
     text: Search = "",
     *,
     queue: Annotated[str, typer.Option("--to", "--queue", metavar="QUEUE", help="The new queue.")],
     priority: Annotated[int | None, typer.Option(metavar="N", help="The new priority.")] = None,
-    lifetime: For = None,
-    reason: Reason = None,
-    all_: All = False,
-    only_preview: Preview = False,
-    yes: Yes = False,
+    flags: NewRule,
 ) -> None:
     """Move matching jobs to another queue before they start."""
-    _create(context, "move_queue", {"queue": queue, "priority": priority})
+    _create(context, "move_queue", {"queue": queue, "priority": priority}, text, flags)
 
 
 @app.command("set-priority")
+@with_flags
 def set_priority(
     context: typer.Context,
     text: Search = "",
@@ -130,29 +128,17 @@ def set_priority(
     priority: Annotated[
         int, typer.Option("--priority", "--to", metavar="N", help="1 (first) to 4.")
     ],
-    lifetime: For = None,
-    reason: Reason = None,
-    all_: All = False,
-    only_preview: Preview = False,
-    yes: Yes = False,
+    flags: NewRule,
 ) -> None:
     """Give matching jobs another priority before they start."""
-    _create(context, "set_priority", {"priority": priority})
+    _create(context, "set_priority", {"priority": priority}, text, flags)
 
 
 @app.command("cancel")
-def cancel(
-    context: typer.Context,
-    text: Search = "",
-    *,
-    lifetime: For = None,
-    reason: Reason = None,
-    all_: All = False,
-    only_preview: Preview = False,
-    yes: Yes = False,
-) -> None:
+@with_flags
+def cancel(context: typer.Context, text: Search = "", *, flags: NewRule) -> None:
     """Cancel matching jobs before they start. To stop a rule, use `awa rule end`."""
-    _create(context, "cancel", {"reason": reason})
+    _create(context, "cancel", {"reason": flags.reason}, text, flags)
 
 
 @app.command("list")
@@ -255,20 +241,18 @@ def end(
     run(context, work, ClientBase, Scope.TOGETHER)
 
 
-def _create(context: typer.Context, action: str, spec: dict[str, Any]) -> None:
-    """Preview a rule, ask, and create it, with the options that all actions share."""
-    given = context.params
-    found = search.parse(given["text"], now=datetime.now(UTC))
+def _create(
+    context: typer.Context, action: str, spec: dict[str, Any], text: str, flags: NewRule
+) -> None:
+    """Preview a rule, ask, and create it."""
+    found = search.parse(text, now=datetime.now(UTC))
     rule = Rule.parse(action, spec, found.filter)
-    options = {
-        "reason": check_reason(given["reason"]),
-        "expires_at": given["lifetime"],
-        "allow_all": given["all_"],
-    }
-    read_expiry(given["lifetime"])
-    if not given["only_preview"]:
-        rule.check_scope(allow_all=given["all_"])
-        if not given["yes"] and not Output(as_json=options_of(context).as_json).can_ask:
+    options: dict[str, Any] = {"expires_at": flags.lifetime, "allow_all": flags.all_}
+    options["reason"] = check_reason(flags.reason)
+    read_expiry(flags.lifetime)
+    if not flags.only_preview:
+        rule.check_scope(allow_all=flags.all_)
+        if not flags.yes and not Output(as_json=options_of(context).as_json).can_ask:
             raise NotConfirmed(
                 "confirmation is required, but this is not a terminal",
                 hint="check the jobs with --preview, then add --yes",
@@ -276,11 +260,11 @@ def _create(context: typer.Context, action: str, spec: dict[str, Any]) -> None:
 
     async def work(session: Session[ClientBase]) -> None:
         session.if_interrupted = "Interrupted. No rule was created."
-        if given["only_preview"] or not given["yes"]:
+        if flags.only_preview or not flags.yes:
             _show_preview(
                 session.out, await service.preview(_of(session), action, spec, rule.filter)
             )
-            if given["only_preview"]:
+            if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
         session.if_interrupted = "Interrupted. The rule may be in force: see awa rule list."

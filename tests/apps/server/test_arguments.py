@@ -103,7 +103,7 @@ async def test_huge_numbers_and_countless_fields_are_invalid(api: httpx.AsyncCli
 
 async def test_large_arguments_are_left_out(api: httpx.AsyncClient, world: World) -> None:
     args = {"text": "x" * 2_000_000}
-    await dead_letters.set_enabled(world.conn, "email", True)
+    await dead_letters.enable(world.conn, "email", True)
     await world.enqueue(queue="email", args_json=json.dumps(args), max_attempts=1)
     await world.finish(await world.claim(queue="email"), "failed")
     (job,) = await world.enqueue(kind="large", args_json=json.dumps(args))
@@ -135,7 +135,7 @@ async def test_python_reads_huge_arguments_only_on_request(
     client: AsyncClient, world: World
 ) -> None:
     args = {"text": "x" * 17_000_000}
-    await dead_letters.set_enabled(world.conn, "default", True)
+    await dead_letters.enable(world.conn, "default", True)
     job = await client.insert(args, kind="a")
     await world.finish(await world.claim(), "failed")
     assert "_awa_omitted" in list((await client.get_job(job.id)).args)

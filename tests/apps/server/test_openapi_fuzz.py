@@ -96,7 +96,7 @@ async def create_data(url: str) -> dict[str, list[str]]:
     """Create waiting and dead jobs, a callback, a schedule and an operation."""
     async with await psycopg.AsyncConnection.connect(url, autocommit=True) as conn:
         world = await World.on(conn)
-        await dead_letters.set_enabled(conn, "email", True)
+        await dead_letters.enable(conn, "email", True)
         (dead,) = await world.enqueue(queue="email", max_attempts=1)
         await world.finish(await world.claim(queue="email"), "failed")
         waiting, callback = await world.waiting()

@@ -84,12 +84,10 @@ async def test_retry_of_a_callback_fails_the_job_after_its_last_attempt(world: W
 async def test_job_failed_by_a_callback_becomes_a_dead_letter_if_its_queue_keeps_them(
     world: World, response: Resolution, why: str
 ) -> None:
-    await dead_letters.set_enabled(world.conn, "default", True)
+    await dead_letters.enable(world.conn, "default", True)
     job_id, callback = await world.waiting(max_attempts=1)
     await world.respond(callback, response, error={"error": "no money"})
-    (letter,) = await dead_letters.read_page(
-        world.conn, dead_letters.DeadLetterFilter(), max_rows=5
-    )
+    (letter,), _ = await dead_letters.page(world.conn, dead_letters.DeadLetterFilter())
     assert (letter["id"], letter["reason"], letter["error"]) == (job_id, why, "no money")
 
 

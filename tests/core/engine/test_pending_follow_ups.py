@@ -110,7 +110,7 @@ async def test_rolled_back_rescue_records_no_follow_up(world: World) -> None:
 
 
 async def test_recorded_follow_up_does_not_depend_on_later_changes_of_the_job(world: World) -> None:
-    await dead_letters.set_enabled(world.conn, "default", True)
+    await dead_letters.enable(world.conn, "default", True)
     tried_again, purged = await dying(world), await dying(world)
     await world.rescue(stale_after_s=GONE_S)
     before = await recorded(world)

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from psycopg import AsyncConnection
 
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, NotFound
 from awa.queues import service as queues
 from tests.conftest import Connect
 from tests.fixtures.engine import World
@@ -78,7 +78,8 @@ async def test_second_pause_keeps_the_actor_and_time_of_the_first(world: World) 
 
 
 async def test_resuming_an_active_queue_reports_that_nothing_changed(world: World) -> None:
-    assert await queues.resume(world.conn, "unknown") is None
+    with pytest.raises(NotFound):
+        await queues.resume(world.conn, "unknown")
 
 
 @pytest.mark.parametrize("shards", [0, 65])

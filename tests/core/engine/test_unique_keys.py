@@ -274,7 +274,7 @@ async def test_retry_releases_a_key_that_only_ended_jobs_hold(world: World) -> N
 
 async def dead_letter(world: World, **opts: Any) -> int:
     """Add a unique job that has failed and become a dead letter."""
-    await dead_letters.set_enabled(world.conn, "default", True)
+    await dead_letters.enable(world.conn, "default", True)
     job = await world.enqueue_unique(**opts)
     await ended("failed")(world, job)
     return job

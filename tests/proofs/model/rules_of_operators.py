@@ -1,12 +1,14 @@
 """Actions of operators and of the leader."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 
 import hypothesis.strategies as st
 from hypothesis.stateful import rule
 
 from awa.core.engine import duties
+from awa.core.errors import NotFound
 from awa.queues import service as queues
 from tests.conftest import STORAGE
 from tests.proofs.model.keys import Moving
@@ -247,7 +249,8 @@ class OperatorRules(CallbackRules):
                 self.run(queues.pause(self.operator.conn, queue))
                 self.model.paused.add(queue)
             case "pause" | "resume":
-                self.run(queues.resume(self.operator.conn, queue))
+                with suppress(NotFound):  # it was never paused
+                    self.run(queues.resume(self.operator.conn, queue))
                 self.model.paused.discard(queue)
             case "shards":
                 self.run(self.operator.force_shards(queue, amount // 2 + 1))

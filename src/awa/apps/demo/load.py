@@ -196,7 +196,7 @@ async def seed(conn: Connection, secret: str) -> int:
         else:
             job.options["run_at"] = now + timedelta(minutes=5 * (number - WAITING_JOBS + 1))
     async with conn.transaction():
-        await dead_letters.set_enabled(conn, WORKED_QUEUE, enabled=True)
+        await dead_letters.enable(conn, WORKED_QUEUE, enabled=True)
         await enqueue_many(conn, worked)
         await enqueue_many(conn, waiting)
     return len(worked) + len(waiting)

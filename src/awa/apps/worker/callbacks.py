@@ -29,7 +29,7 @@ from awa.core.callback import (
 from awa.core.db.errors import is_lost_connection, is_transient
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Row
-from awa.core.errors import AwaError, Conflict, NotFound
+from awa.core.errors import AwaError, Conflict
 from awa.core.settings import Settings
 from awa.core.waiting import Backoff, wait
 
@@ -134,8 +134,6 @@ class CallbackClient:
 
 async def _seen(conn: Any, attempt: Attempt, callback_id: UUID) -> Row:
     seen = await callbacks.read_response(conn, callback_id)
-    if seen is None:
-        raise NotFound(f"there is no callback {callback_id}")
     if (seen["lane_seq"], seen["claim_no"]) != (attempt.row.lane_seq, attempt.row.claim_no):
         raise Conflict(
             f"callback {callback_id} belongs to another attempt",

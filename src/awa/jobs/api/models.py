@@ -11,12 +11,10 @@ from datetime import datetime
 from functools import reduce
 from operator import or_
 from typing import Annotated, Any, Final, Self, get_args, get_origin
-from uuid import UUID
 
 from fastapi import Query, Request
 from pydantic import (
     BaseModel,
-    ConfigDict,
     Field,
     StrictBool,
     StrictInt,
@@ -32,7 +30,8 @@ from awa.core.options import JobOptions, UniqueOpts, options_of
 from awa.core.query.filter import ATTEMPT_MAX, JobFilter, Moment
 from awa.core.query.search import SEARCH_MAX_CHARS, parse
 from awa.core.states import JobState
-from awa.toolkit.http.openapi import _BOUND, COUNT, JOB, shown
+from awa.jobs import read
+from awa.toolkit.http.openapi import COUNT, JOB, fields_of, shown
 
 ENQUEUE_MAX_JOBS = 1_000
 
@@ -45,7 +44,7 @@ _NEW: dict[str, Any] = {
 }
 
 
-def _fields_of(definition: type) -> type[BaseModel]:
+def _options_of(definition: type) -> type[BaseModel]:
     """Return a model with a field for each option. `check_options` checks their values."""
     fields: dict[str, Any] = {
         name: (_json_type(hint) | None, Field(default=None, description=option.help))
@@ -76,7 +75,7 @@ _JSON_TYPES: Final[dict[Any, Any]] = {
 }
 
 
-class NewUnique(_fields_of(UniqueOpts)):  # type: ignore[misc]
+class NewUnique(_options_of(UniqueOpts)):  # type: ignore[misc]
     """Which jobs are duplicates, and what happens to them."""
 
     model_config = shown({"by_args": ["order"], "on_conflict": "ignore"}, {"key": "invoice-7"})
@@ -85,7 +84,7 @@ class NewUnique(_fields_of(UniqueOpts)):  # type: ignore[misc]
 _JSON_TYPES[UniqueOpts] = NewUnique
 
 
-class NewJob(_fields_of(JobOptions)):  # type: ignore[misc]
+class NewJob(_options_of(JobOptions)):  # type: ignore[misc]
     """A job to insert."""
 
     model_config = shown(_NEW)
@@ -120,31 +119,12 @@ class JobChange(BaseModel):
     run_at: Moment | None = Field(default=None, description="with a UTC offset")
 
 
-class ShownJob(BaseModel):
+class ShownJob(fields_of(read.JobColumns)):  # type: ignore[misc]
     """A job with hidden secrets."""
 
-    model_config = ConfigDict(extra="allow", json_schema_extra={"examples": [JOB]})
+    model_config = shown(JOB, extra="allow")
 
-    id: int
-    kind: str
-    queue: str
     state: JobState
-    priority: int
-    attempt: int
-    max_attempts: int
-    args: Any
-    tags: list[str]
-    metadata: dict[str, Any]
-    errors: list[Any]
-    run_at: datetime
-    created_at: datetime
-    ready_at: datetime | None
-    attempted_at: datetime | None
-    finalized_at: datetime | None
-    deadline_at: datetime | None
-    runtime_id: UUID | None
-    enqueue_shard: int | None
-    progress: Any
 
 
 class JobPage(BaseModel):
@@ -185,32 +165,12 @@ _DETAIL: dict[str, Any] = {
 }
 
 
-class JobDetail(ShownJob):
+class JobDetail(fields_of(read.JobDetail, ["job"]), ShownJob):  # type: ignore[misc]
     """A job with its history."""
 
-    model_config = ConfigDict(extra="allow", json_schema_extra={"examples": [_DETAIL]})
+    model_config = shown(_DETAIL, extra="allow")
 
     result: Any = Field(None, description="what the handler returned; null once it has expired")
-    masked: bool = Field(
-        description="whether some values of the arguments, the metadata or the result are hidden"
-    )
-    events: list[dict[str, Any]] = Field(description="the job's history, oldest first")
-    operations: list[dict[str, Any]] = Field(description="batch operations that included the job")
-    runtime: dict[str, Any] | None = Field(
-        description="the runtime that runs the job or ran it last"
-    )
-    callbacks: list[dict[str, Any]] = Field(description="the job's callbacks, newest first")
-    unique: dict[str, Any] | None = Field(
-        description="how the unique key is formed, and which job holds it; null if the job isn't "
-        "unique"
-    )
-    concurrency: dict[str, Any] | None = Field(
-        description="the concurrency key, its limit, the number of admitted jobs, and whether "
-        "this job is admitted"
-    )
-    actions: dict[str, str | None] = Field(
-        description="cancel, retry, set_priority, move: null where possible, else why not"
-    )
 
 
 class EnqueuedJobs(BaseModel):
@@ -228,7 +188,9 @@ class Counted(BaseModel):
 
     jobs: int
     exact: bool
-    bound: str = Field(description=_BOUND)
+    bound: str = Field(
+        description="exact, at_least (counting stopped there) or about (an estimate)"
+    )
 
 
 FILTER_MAX_CHARS: Final = 8 * 1024

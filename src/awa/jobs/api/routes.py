@@ -197,7 +197,7 @@ async def get_job(
         )
     async with reading(request) as conn:
         found = await jobs.detail(conn, job_number(id), mask=_mask(request), reveal=reveal)
-    return _versioned(request, {**found.pop("job"), **found})
+    return _versioned(request, found["job"] | {k: v for k, v in found.items() if k != "job"})
 
 
 @router.post(

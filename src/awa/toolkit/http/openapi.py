@@ -1,20 +1,47 @@
 """Complete the OpenAPI description: errors, authentication and examples."""
 
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Collection, Iterator
+from types import UnionType
+from typing import (
+    Annotated,
+    Any,
+    Literal,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
 
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict, Field, StrictStr, create_model
 
+from awa.core.rows import Result
 from awa.toolkit.http.errors import all_routes
 from awa.toolkit.http.sessions import COOKIE
 
 
-def shown(*examples: dict[str, Any]) -> ConfigDict:
-    """Return the configuration of a strict model with these examples."""
-    return ConfigDict(extra="forbid", json_schema_extra={"examples": list(examples)})
+def shown(*examples: dict[str, Any], extra: Literal["allow", "forbid"] = "forbid") -> ConfigDict:
+    """Return the configuration of a model with these examples."""
+    return ConfigDict(extra=extra, json_schema_extra={"examples": list(examples)})
+
+
+def fields_of(row: type, without: Collection[str] = ()) -> type[BaseModel]:
+    """Return a base class with the fields of a row type. Rows inside it become objects."""
+    fields: dict[str, Any] = {}
+    for name, hint in get_type_hints(row, include_extras=True).items():
+        plain, text = get_args(hint) if get_origin(hint) is Annotated else (hint, None)
+        if name not in without and name not in Result.__optional_keys__:
+            fields[name] = (_as_objects(plain), Field(description=text))
+    return create_model(row.__name__, **fields)
+
+
+def _as_objects(hint: Any) -> Any:
+    if (origin := get_origin(hint)) in (list, UnionType):
+        return (list if origin is list else Union)[*map(_as_objects, get_args(hint))]  # type: ignore[index]
+    return dict[str, Any] if is_typeddict(hint) else hint
 
 
 JOB: dict[str, Any] = {
@@ -40,7 +67,6 @@ JOB: dict[str, Any] = {
     "progress": None,
 }
 COUNT: dict[str, Any] = {"jobs": 47000, "exact": True, "bound": "exact"}
-_BOUND = "exact, at_least (counting stopped there) or about (an estimate)"
 
 
 class ReasonBody(BaseModel):

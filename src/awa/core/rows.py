@@ -1,0 +1,36 @@
+"""Fields that the rows of several features share. All rows are plain dicts at run time.
+
+The text of an `Annotated` field is its description in the HTTP API.
+"""
+
+from datetime import datetime
+from typing import Any, TypedDict
+
+
+class Result(TypedDict, total=False):
+    """Fields that a row has only if there are remarks, or in a fleet."""
+
+    warnings: list[str]
+    database: str
+    databases: dict[str, Any]
+    unreachable: dict[str, str]
+
+
+class StoredJob(Result):
+    """The columns that a job has in every state."""
+
+    id: int
+    kind: str
+    queue: str
+    state: str
+    priority: int
+    attempt: int
+    max_attempts: int
+    args: Any
+    tags: list[str]
+    metadata: dict[str, Any]
+    errors: list[Any]
+    run_at: datetime
+    created_at: datetime
+    attempted_at: datetime | None
+    finalized_at: datetime | None
