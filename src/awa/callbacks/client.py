@@ -8,7 +8,9 @@ from uuid import UUID
 
 from awa.callbacks import service
 from awa.core.callback import Action
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database
 
 
 class CallbackMethods(ClientBase):
@@ -64,11 +66,13 @@ class CallbackMethods(ClientBase):
             callback_id, Action.HEARTBEAT, timeout_seconds=timeout_seconds, by=by
         )
 
+    @in_each_database(merge.first)
     async def get_callback(self, callback_id: UUID | str) -> dict[str, Any]:
         """Return a callback and the state of its job. Raises NotFound."""
         async with self.connection() as conn:
             return await service.get(conn, callback_id)
 
+    @in_each_database(merge.first)
     async def _respond(
         self, callback_id: UUID | str, action: Action, **respond: Any
     ) -> dict[str, Any]:

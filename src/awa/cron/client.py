@@ -12,10 +12,13 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions
+from awa.core.paging import BY_NAME
 from awa.cron import service
 from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import Missed, Schedule, make_schedule
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database
 
 _LEFT_OUT: Any = object()
 
@@ -79,6 +82,7 @@ class CronMethods(ClientBase):
         rows, _next = await self.cron_jobs_page(retired=retired, limit=limit, cursor=cursor)
         return rows
 
+    @in_each_database(merge.page(BY_NAME, "name", rows=merge.rows_by("name")))
     async def cron_jobs_page(
         self, *, retired: bool = False, limit: int = 50, cursor: str | None = None
     ) -> tuple[list[dict[str, Any]], str | None]:
@@ -86,21 +90,25 @@ class CronMethods(ClientBase):
         async with self.connection() as conn:
             return await service.page(conn, retired=retired, limit=limit, cursor=cursor)
 
+    @in_each_database(merge.row)
     async def get_cron_job(self, name: str) -> dict[str, Any]:
         """Return a schedule. Raises NotFound."""
         async with self.connection() as conn:
             return await service.get(conn, await self._stored_name(conn, name))
 
+    @in_each_database(merge.row)
     async def pause_cron_job(self, name: str, paused_by: str | None = None) -> dict[str, Any]:
         """Pause a schedule. Raises NotFound."""
         async with self.connection() as conn:
             return await service.pause(conn, await self._stored_name(conn, name), paused_by)
 
+    @in_each_database(merge.row)
     async def resume_cron_job(self, name: str) -> dict[str, Any]:
         """Resume a schedule from its next due time. Raises NotFound."""
         async with self.connection() as conn:
             return await service.resume(conn, await self._stored_name(conn, name))
 
+    @in_each_database(merge.first)
     async def trigger_cron_job(self, name: str) -> Job[Any]:
         """Enqueue a schedule's job now, even while it is paused.
 

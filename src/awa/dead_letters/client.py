@@ -8,9 +8,12 @@ from typing import Any
 from awa import batch
 from awa.core.db.reading import PYTHON_FACTOR, omitting_large
 from awa.core.job import Job
+from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query import remarks
 from awa.dead_letters import service
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database, in_job_database
 
 _ALL_HINT = "pass a filter, or allow_all=True"
 
@@ -18,6 +21,7 @@ _ALL_HINT = "pass a filter, or allow_all=True"
 class DeadLetterMethods(ClientBase):
     """The client's methods for dead letters."""
 
+    @in_each_database(merge.row)
     async def set_dlq(self, queue: str, enabled: bool) -> dict[str, Any]:
         """Set whether failed jobs of a queue become dead letters from now on.
 
@@ -52,11 +56,11 @@ class DeadLetterMethods(ClientBase):
             limit=limit,
             cursor=cursor,
         )
-        if (queue or kind) and not (rows or cursor):
-            async with self.connection() as conn:
-                await remarks.log_unknown(conn, queue, kind)
+        if not (rows or cursor):
+            await remarks.log_unknown(self._databases, queue, kind)
         return rows
 
+    @in_each_database(merge.page(BY_TIME_AND_JOB, "dlq_at", "id", descending=True))
     async def dlq_page(
         self,
         *,
@@ -73,11 +77,13 @@ class DeadLetterMethods(ClientBase):
         async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
             return await service.page(conn, chosen, limit=limit, cursor=cursor)
 
+    @in_each_database(merge.rows_by("queue"))
     async def dlq_depth(self) -> list[dict[str, Any]]:
         """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
         async with self.connection() as conn:
             return await service.depth(conn)
 
+    @in_job_database()
     async def retry_from_dlq(
         self,
         job_id: int,
@@ -95,6 +101,7 @@ class DeadLetterMethods(ClientBase):
                 conn, job_id, queue=queue, priority=priority, run_at=run_at
             )
 
+    @in_each_database(merge.total)
     async def retry_all_from_dlq(
         self,
         *,
@@ -128,6 +135,7 @@ class DeadLetterMethods(ClientBase):
                 kept += await service.kept_by(conn, done)
         return done.changed
 
+    @in_each_database(merge.total)
     async def purge_dlq(
         self,
         *,

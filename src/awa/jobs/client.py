@@ -25,7 +25,9 @@ from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.task import Tasks
 from awa.jobs import change, placeholders
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database, in_home_database, in_job_database
 
 A = TypeVar("A")
 
@@ -124,6 +126,7 @@ class JobMethods(ClientBase):
             finally:
                 transaction._connection = None
 
+    @in_job_database()
     async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
         """Return the job with this id. Raises NotFound.
 
@@ -133,6 +136,7 @@ class JobMethods(ClientBase):
         async with self.connection() as conn, omitting_large(conn, factor):
             return await engine.get_job(conn, job_id)
 
+    @in_each_database(merge.jobs)
     async def list_jobs(
         self,
         *,
@@ -157,6 +161,7 @@ class JobMethods(ClientBase):
             results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
         return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
 
+    @in_job_database()
     async def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
         """Cancel a waiting or running job. Raises NotFound, and Conflict if it has ended.
 
@@ -166,6 +171,7 @@ class JobMethods(ClientBase):
         async with self.connection() as conn:
             return await change.cancel_job(conn, job_id, reason=reason)
 
+    @in_home_database()
     async def cancel_by_unique_key(
         self,
         args: object = None,
@@ -180,7 +186,8 @@ class JobMethods(ClientBase):
         """Cancel the job that holds a unique key, given by `args` and options as for the insert, or
         by `key`.
 
-        Raises NotFound if there is none, and Conflict if it has ended.
+        Raises NotFound if there is none, and Conflict if it has ended. A fleet finds only jobs that
+        were inserted without its `key` or `database`.
         """
         options: JobOptions = {
             "kind": kind,
@@ -192,6 +199,7 @@ class JobMethods(ClientBase):
         async with self.connection() as conn:
             return await change.cancel_by_unique_key(conn, wanted, reason=reason)
 
+    @in_job_database()
     async def retry(self, job_id: int) -> Job[Any]:
         """Run a failed, cancelled, retryable or scheduled job now.
 
@@ -200,16 +208,19 @@ class JobMethods(ClientBase):
         async with self.connection() as conn:
             return await change.retry_job(conn, job_id)
 
+    @in_job_database()
     async def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
         """Change the priority of a waiting job, 1 (first) to 4. Raises NotFound, Conflict."""
         async with self.connection() as conn:
             return await change.set_job_priority(conn, job_id, priority)
 
+    @in_job_database()
     async def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
         """Change when a waiting job is due. Raises NotFound, Conflict, UniqueConflict."""
         async with self.connection() as conn:
             return await change.reschedule_job(conn, job_id, run_at)
 
+    @in_job_database()
     async def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
         """Move a waiting job to another queue. Raises NotFound, Conflict, UniqueConflict."""
         async with self.connection() as conn:

@@ -9,12 +9,15 @@ from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.queues import service
 from awa.queues.service import Limit, queue_limits
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import in_each_database
 
 
 class QueueMethods(ClientBase):
     """The client's methods for queues."""
 
+    @in_each_database(merge.row)
     async def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> dict[str, Any]:
@@ -22,11 +25,13 @@ class QueueMethods(ClientBase):
         async with self.connection() as conn:
             return remarks.logged(await service.pause(conn, queue, paused_by, reason))
 
+    @in_each_database(merge.row)
     async def resume_queue(self, queue: str) -> dict[str, Any]:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
         async with self.connection() as conn:
             return await service.resume(conn, queue)
 
+    @in_each_database(merge.total)
     async def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
         """Cancel all waiting jobs of a queue. Returns how many. Running jobs finish.
 
@@ -37,6 +42,7 @@ class QueueMethods(ClientBase):
         remarks.log(done.warnings)
         return done.changed
 
+    @in_each_database(merge.row)
     async def set_enqueue_shards(self, queue: str, shards: int) -> dict[str, Any]:
         """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
         lane.
@@ -47,6 +53,7 @@ class QueueMethods(ClientBase):
         async with self.connection() as conn:
             return remarks.logged(await service.set_enqueue_shards(conn, queue, shards))
 
+    @in_each_database(merge.row)
     async def set_queue_limits(
         self,
         queue: str,
@@ -65,6 +72,7 @@ class QueueMethods(ClientBase):
         async with self.connection() as conn:
             return remarks.logged(await service.set_limits(conn, queue, changes))
 
+    @in_each_database(merge.rows_by("queue"))
     async def queue_stats(self, queue: str | None = None) -> list[dict[str, Any]]:
         """Return each queue with its jobs by state, its pause, and the age of the oldest waiting
         job in seconds.

@@ -276,7 +276,7 @@ def _create(
 
 
 def _of(session: Session[ClientBase]) -> Databases:
-    return session.databases or {"": session.client.connection}
+    return session.databases or session.client._databases
 
 
 def _limits(max_running: int | None, rate: str | None) -> dict[str, Any]:

@@ -8,7 +8,6 @@ from typing import Any
 from uuid import UUID
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.fleet.gather import Databases
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.rules import service
@@ -18,10 +17,6 @@ from awa.toolkit.client import ClientBase
 
 class RuleMethods(ClientBase):
     """The client's methods for rules."""
-
-    @property
-    def _rule_databases(self) -> Databases:
-        return {"": self.connection}
 
     async def preview_rule(
         self,
@@ -34,7 +29,7 @@ class RuleMethods(ClientBase):
 
         Raises ValidationError and TooSlow.
         """
-        return await service.preview(self._rule_databases, action, spec, filter)
+        return await service.preview(self._databases, action, spec, filter)
 
     async def create_rule(
         self,
@@ -53,7 +48,7 @@ class RuleMethods(ClientBase):
         24 hours. Raises ValidationError, and Conflict if 50 rules are active.
         """
         created = await service.create(
-            self._rule_databases,
+            self._databases,
             action,
             spec,
             filter,
@@ -67,13 +62,13 @@ class RuleMethods(ClientBase):
         """Return a rule with the numbers of jobs that it has `affected` and has `held` now, and its
         `events`. Raises NotFound.
         """
-        return await service.get(self._rule_databases, rule_id)
+        return await service.get(self._databases, rule_id)
 
     async def list_rules(
         self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[dict[str, Any]]:
         """Return the rules in force, newest first. `ended` includes the others."""
-        rows, _ = await service.page(self._rule_databases, ended=ended, limit=limit)
+        rows, _ = await service.page(self._databases, ended=ended, limit=limit)
         return rows
 
     async def rule_jobs_page(
@@ -82,7 +77,7 @@ class RuleMethods(ClientBase):
         """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
         the next page (None: the last page). Raises NotFound.
         """
-        return await service.jobs_page(self._rule_databases, rule_id, limit=limit, cursor=cursor)
+        return await service.jobs_page(self._databases, rule_id, limit=limit, cursor=cursor)
 
     async def change_rule(
         self,
@@ -97,7 +92,7 @@ class RuleMethods(ClientBase):
         Raises NotFound, ValidationError, and Conflict if the rule has ended.
         """
         changed = await service.change(
-            self._rule_databases, rule_id, spec=spec, expires_at=expires_at, reason=reason
+            self._databases, rule_id, spec=spec, expires_at=expires_at, reason=reason
         )
         return remarks.logged(changed)
 
@@ -114,7 +109,7 @@ class RuleMethods(ClientBase):
         Raises NotFound and ValidationError.
         """
         ended = await service.end(
-            self._rule_databases,
+            self._databases,
             rule_id,
             spread_seconds=spread_seconds,
             reason=reason,

@@ -1,8 +1,8 @@
 """Create, change and end rules, for every interface.
 
 Each function takes the databases, not a connection, because a rule must be committed before the
-workers can confirm it. A single database is a set of one, with the name "". In a fleet, a rule has
-the same id in each database, and results add `databases`, `missing` and `unreachable`.
+workers can confirm it. In a fleet, a rule has the same id in each database, and results add
+`databases`, `missing` and `unreachable`.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -18,7 +18,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
 from awa.core.errors import Conflict, NotFound, invalid_field
-from awa.core.fleet.gather import Databases, Gathered, gather
+from awa.core.fleet.gather import SOLE, Databases, Gathered, gather
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query import remarks
 from awa.core.query.secrets import refuse_hidden_fields
@@ -26,6 +26,7 @@ from awa.core.query.sql import compile_filter
 from awa.core.settings import Settings
 from awa.rules import read
 from awa.rules.actions import Expiry, Rule, describe, parse_spec, read_expiry
+from awa.toolkit import merge
 
 T = TypeVar("T")
 Page = tuple[list[Row], str | None]
@@ -45,11 +46,7 @@ async def preview(databases: Databases, action: str, spec: Any, filter: Any, **l
     moves = action in ("move_queue", "set_priority")
     # Every kind that changes the waiting jobs counts them alike.
     like = (action, rule.filter, rule.spec.to_json()) if moves else _any_kind(rule)
-    if "" in databases:
-        async with databases[""]() as conn:
-            seen = await batch.preview_operation(conn, *like, **limits)
-    else:
-        seen = await batch.preview_operation(databases, *like, **limits)
+    seen = await batch.preview_operation(databases, *like, **limits)
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
@@ -101,8 +98,8 @@ async def create(
         "filter": Jsonb(rule.filter.to_json()),
         "actor": None if actor is None else check_actor(actor),
         "reason": check_reason(reason),
-        "created_at": None if "" in databases else datetime.now(UTC),
-        "databases": None if "" in databases else list(databases),
+        "created_at": None if SOLE in databases else datetime.now(UTC),
+        "databases": None if SOLE in databases else list(databases),
     }
 
     async def store(conn: Connection) -> int:
@@ -135,8 +132,7 @@ async def get(databases: Databases, rule_id: UUID | str) -> Row:
     found = await _each(databases, one)
     for row in _merged(found):
         return row
-    if found.errors:
-        found.check_all()
+    found.check_all()
     raise _no_rule(rule_id)
 
 
@@ -168,11 +164,7 @@ async def jobs_page(
     after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
     params = {"id": as_uuid(rule_id), "after": after, "limit": rows}
     found = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
-    jobs = [
-        row | {"database": name} if name else row
-        for name, part in found.results.items()
-        for row in part
-    ]
+    jobs = merge.labelled(found.results)
     if not jobs:
         await get(databases, rule_id)
     return BY_JOB.page(sorted(jobs, key=lambda row: row["job_id"]), limit, lambda r: r["job_id"])
@@ -193,7 +185,7 @@ async def change(
     Conflict if the rule has ended.
     """
     rule = await get(databases, rule_id)
-    parts = rule.get("databases", {"": rule}).values()
+    parts = rule.get("databases", {SOLE: rule}).values()
     if any(part["state"] != "active" for part in parts):
         raise Conflict(f"rule {rule['id']} has ended", hint="create a new one")
     if spec is not None and rule["action"] != "limit":
@@ -241,7 +233,7 @@ async def end(
     await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
     await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
     row = await get(reached, rule_id) | _gaps(ended)
-    gaps = [f"The rule is still in force in {name}: {why}." for name, why in _failures(ended)]
+    gaps = [f"The rule is still in force in {name}: {why}." for name, why in ended.reasons.items()]
     if row["action"] not in ("hold", "limit") and row["swept_at"] is None:
         gaps.append(
             "The rule hadn't gone through the whole backlog. Use a batch operation for the rest."
@@ -276,7 +268,7 @@ async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int])
     unconfirmed = [one for part in found.results.values() for one in part]
     gaps = [
         f"The rule isn't up to date in {name}: {why}. Later, run: awa rule change {rule_id}"
-        for name, why in _failures(stored) + _failures(found)
+        for name, why in (stored.reasons | found.reasons).items()
     ]
     return (
         await get(reached, rule_id)
@@ -316,9 +308,6 @@ async def _each(
     databases: Databases, work: Callable[[Connection], Awaitable[T]], *, any_: bool = False
 ) -> Gathered[T]:
     """Do the work in each database. With `any_`, an error is raised only if all have failed."""
-    if "" in databases:
-        async with databases[""]() as conn:
-            return Gathered({"": await work(conn)}, {})
     found = await gather(databases, lambda _, conn: work(conn))
     return found if any_ and found.results else found.check()
 
@@ -327,29 +316,21 @@ def _only(databases: Databases, names: Iterable[str]) -> Databases:
     return {name: databases[name] for name in names}
 
 
-def _failures(found: Gathered[Any]) -> list[tuple[str, str]]:
-    prefix = "database {}: ".format
-    return [(name, e.message.removeprefix(prefix(name))) for name, e in found.errors.items()]
-
-
 def _gaps(found: Gathered[Any]) -> Row:
     return {"unreachable": {n: e.message for n, e in found.errors.items()}} if found.errors else {}
 
 
 def _merged(found: Gathered[list[Row]]) -> list[Row]:
     """Return each rule once, newest first. In a fleet, add up the parts."""
-    parts: dict[UUID, dict[str, Row]] = {}
-    for name, rows in found.results.items():
-        for row in rows:
-            parts.setdefault(row["id"], {})[name] = row
+    parts = merge.parts_by("id", found.results)
     rules = [_whole(one, found.unreachable) for one in parts.values()]
     return sorted(rules, key=lambda row: (row["created_at"], row["id"]), reverse=True)
 
 
 def _whole(parts: dict[str, Row], unreachable: dict[str, str]) -> Row:
     expected = {name: True for part in parts.values() for name in part.pop("in_databases") or ()}
-    if "" in parts:
-        return parts[""]
+    if SOLE in parts:
+        return parts[SOLE]
     # A rule is active as long as one part is.
     first = min(parts.values(), key=lambda part: part["state"] != "active")
     swept = [part["swept_at"] for part in parts.values()]
