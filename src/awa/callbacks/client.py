@@ -7,6 +7,7 @@ from typing import Any
 from uuid import UUID
 
 from awa.callbacks import service
+from awa.callbacks.service import Callback, CallbackResult
 from awa.core.callback import Action
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
@@ -17,20 +18,20 @@ class CallbackMethods(ClientBase):
     """The client's methods for callbacks.
 
     Responses return a mapping with callback_id, action, outcome (applied, recorded while the
-    attempt still runs, or extended), job_id, job_state and expires_at. They raise NotFound, and
+    attempt still runs, or extended), job_id, state and expires_at. They raise NotFound, and
     Conflict if there was a response before, if the callback has expired, or if the job no longer
     waits.
     """
 
     async def complete_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         """Complete the waiting job. Its metadata keeps the payload, which can be any JSON value."""
         return await self._respond(callback_id, Action.COMPLETE, payload=payload, by=by)
 
     async def fail_external(
         self, callback_id: UUID | str, error: str | Mapping[str, Any], *, by: str | None = None
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         """Fail the waiting job permanently. `error` is a text, or a mapping with `error` and
         more.
         """
@@ -42,13 +43,13 @@ class CallbackMethods(ClientBase):
         error: str | Mapping[str, Any] | None = None,
         *,
         by: str | None = None,
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         """Retry the waiting job after a backoff. Without attempts left, it fails."""
         return await self._respond(callback_id, Action.RETRY, error=error, by=by)
 
     async def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         """Run the waiting job's handler again at once, with the payload in `job.callback_result`.
         This doesn't count as an attempt.
         """
@@ -60,14 +61,14 @@ class CallbackMethods(ClientBase):
         timeout_seconds: float | None = None,
         *,
         by: str | None = None,
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         """Restart the timeout, with the same duration by default."""
         return await self._respond(
             callback_id, Action.HEARTBEAT, timeout_seconds=timeout_seconds, by=by
         )
 
     @in_each_database(merge.first)
-    async def get_callback(self, callback_id: UUID | str) -> dict[str, Any]:
+    async def get_callback(self, callback_id: UUID | str) -> Callback:
         """Return a callback and the state of its job. Raises NotFound."""
         async with self.connection() as conn:
             return await service.get(conn, callback_id)
@@ -75,6 +76,6 @@ class CallbackMethods(ClientBase):
     @in_each_database(merge.first)
     async def _respond(
         self, callback_id: UUID | str, action: Action, **respond: Any
-    ) -> dict[str, Any]:
+    ) -> CallbackResult:
         async with self.connection() as conn:
             return await service.respond(conn, callback_id, action, **respond)

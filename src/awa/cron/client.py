@@ -16,6 +16,7 @@ from awa.core.paging import BY_NAME
 from awa.cron import service
 from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import Missed, Schedule, make_schedule
+from awa.cron.service import CronJob
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
@@ -77,7 +78,7 @@ class CronMethods(ClientBase):
 
     async def list_cron_jobs(
         self, *, retired: bool = False, limit: int = 50, cursor: str | None = None
-    ) -> list[dict[str, Any]]:
+    ) -> list[CronJob]:
         """Return schedules by name. `retired` includes those that no program declares any more."""
         rows, _next = await self.cron_jobs_page(retired=retired, limit=limit, cursor=cursor)
         return rows
@@ -85,25 +86,25 @@ class CronMethods(ClientBase):
     @in_each_database(merge.page(BY_NAME, "name", rows=merge.rows_by("name")))
     async def cron_jobs_page(
         self, *, retired: bool = False, limit: int = 50, cursor: str | None = None
-    ) -> tuple[list[dict[str, Any]], str | None]:
+    ) -> tuple[list[CronJob], str | None]:
         """As `list_cron_jobs`, with the cursor of the next page (None: the last page)."""
         async with self.connection() as conn:
             return await service.page(conn, retired=retired, limit=limit, cursor=cursor)
 
     @in_each_database(merge.row)
-    async def get_cron_job(self, name: str) -> dict[str, Any]:
+    async def get_cron_job(self, name: str) -> CronJob:
         """Return a schedule. Raises NotFound."""
         async with self.connection() as conn:
             return await service.get(conn, await self._stored_name(conn, name))
 
     @in_each_database(merge.row)
-    async def pause_cron_job(self, name: str, paused_by: str | None = None) -> dict[str, Any]:
+    async def pause_cron_job(self, name: str, paused_by: str | None = None) -> CronJob:
         """Pause a schedule. Raises NotFound."""
         async with self.connection() as conn:
             return await service.pause(conn, await self._stored_name(conn, name), paused_by)
 
     @in_each_database(merge.row)
-    async def resume_cron_job(self, name: str) -> dict[str, Any]:
+    async def resume_cron_job(self, name: str) -> CronJob:
         """Resume a schedule from its next due time. Raises NotFound."""
         async with self.connection() as conn:
             return await service.resume(conn, await self._stored_name(conn, name))

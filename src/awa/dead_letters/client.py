@@ -11,6 +11,7 @@ from awa.core.job import Job
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query import remarks
 from awa.dead_letters import service
+from awa.dead_letters.service import DeadLetter, DeadLetterFilter, Depth, DlqSetting
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database, in_job_database
@@ -22,7 +23,7 @@ class DeadLetterMethods(ClientBase):
     """The client's methods for dead letters."""
 
     @in_each_database(merge.row)
-    async def set_dlq(self, queue: str, enabled: bool) -> dict[str, Any]:
+    async def set_dlq(self, queue: str, enabled: bool) -> DlqSetting:
         """Set whether failed jobs of a queue become dead letters from now on.
 
         The default is off.
@@ -40,7 +41,7 @@ class DeadLetterMethods(ClientBase):
         before: datetime | None = None,
         limit: int = 50,
         cursor: str | None = None,
-    ) -> list[dict[str, Any]]:
+    ) -> list[DeadLetter]:
         """Return dead letters, newest first: the columns of the job, `dlq_at`, `reason` and the
         last `error`.
 
@@ -71,14 +72,14 @@ class DeadLetterMethods(ClientBase):
         before: datetime | None = None,
         limit: int = 50,
         cursor: str | None = None,
-    ) -> tuple[list[dict[str, Any]], str | None]:
+    ) -> tuple[list[DeadLetter], str | None]:
         """As `list_dlq`, with the cursor of the next page (None: the last page)."""
-        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
         async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
             return await service.page(conn, chosen, limit=limit, cursor=cursor)
 
     @in_each_database(merge.rows_by("queue"))
-    async def dlq_depth(self) -> list[dict[str, Any]]:
+    async def dlq_depth(self) -> list[Depth]:
         """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
         async with self.connection() as conn:
             return await service.depth(conn)
@@ -122,7 +123,7 @@ class DeadLetterMethods(ClientBase):
         The ids of those that stay because another job has their unique key are added to the list
         `kept`.
         """
-        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
         chosen.check_scope("retry", allow_all=allow_all, hint=_ALL_HINT)
         await self.open()
         bulk = batch.Bulk(self.pool, self.settings)
@@ -149,7 +150,7 @@ class DeadLetterMethods(ClientBase):
         """Delete all matching dead letters in a batch operation. Returns how many. `allow_all` is
         required without a filter.
         """
-        chosen = service.DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
         chosen.check_scope("purge", allow_all=allow_all, hint=_ALL_HINT)
         await self.open()
         done = await service.purge_all(batch.Bulk(self.pool, self.settings), chosen)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from time import perf_counter
-from typing import Final, NotRequired, TypedDict
+from typing import Final, NotRequired
 
 from awa.core.db import migrate
 from awa.core.errors import AwaError
+from awa.core.rows import Result
 from awa.monitoring import diagnosis
 from awa.toolkit.client import ClientBase
 
@@ -16,7 +17,7 @@ ELECTION_MAX_S: Final = 3.0
 ELECTION_POLL_S: Final = 0.2
 
 
-class Health(TypedDict):
+class Health(Result):
     """The result of a health check. Facts that couldn't be read are missing."""
 
     healthy: bool

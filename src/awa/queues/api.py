@@ -6,7 +6,7 @@ from fastapi import APIRouter, Body, Request, Response
 from pydantic import BaseModel, Field, StrictInt
 
 from awa import batch
-from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
 from awa.core.options import UNCHANGED
 from awa.queues import fleet, read, service
 from awa.queues.service import QueueSettings, queue_limits
@@ -173,6 +173,7 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
     """Set the limits of a queue for all workers together. Null removes a limit. Running jobs
     finish.
     """
+    check_queue(queue)
     given = {name: getattr(body, name) for name in body.model_fields_set}
     changes = queue_limits(
         given.get("max_running", UNCHANGED),

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from awa import batch
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.queues import service
-from awa.queues.service import Limit, queue_limits
+from awa.queues.service import Limit, QueueSettings, QueueStats, queue_limits
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
@@ -20,13 +18,13 @@ class QueueMethods(ClientBase):
     @in_each_database(merge.row)
     async def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
-    ) -> dict[str, Any]:
+    ) -> QueueSettings:
         """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
         async with self.connection() as conn:
             return remarks.logged(await service.pause(conn, queue, paused_by, reason))
 
     @in_each_database(merge.row)
-    async def resume_queue(self, queue: str) -> dict[str, Any]:
+    async def resume_queue(self, queue: str) -> QueueSettings:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
         async with self.connection() as conn:
             return await service.resume(conn, queue)
@@ -43,7 +41,7 @@ class QueueMethods(ClientBase):
         return done.changed
 
     @in_each_database(merge.row)
-    async def set_enqueue_shards(self, queue: str, shards: int) -> dict[str, Any]:
+    async def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings:
         """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
         lane.
 
@@ -61,7 +59,7 @@ class QueueMethods(ClientBase):
         max_running: Limit = UNCHANGED,
         rate_limit: Limit = UNCHANGED,
         rate_period_seconds: float | None = None,
-    ) -> dict[str, Any]:
+    ) -> QueueSettings:
         """Limit for all workers together how many jobs of a queue run at once, and how many start
         within a period (1 second).
 
@@ -73,7 +71,7 @@ class QueueMethods(ClientBase):
             return remarks.logged(await service.set_limits(conn, queue, changes))
 
     @in_each_database(merge.rows_by("queue"))
-    async def queue_stats(self, queue: str | None = None) -> list[dict[str, Any]]:
+    async def queue_stats(self, queue: str | None = None) -> list[QueueStats]:
         """Return each queue with its jobs by state, its pause, and the age of the oldest waiting
         job in seconds.
         """

@@ -110,12 +110,12 @@ def fit(rows: Sequence[Row], whole: Count) -> None:
     if whole.bound == "at_least":
         return
     room = whole.jobs - (whole.jobs % 10 ** max(0, len(str(whole.jobs)) - 3) if whole.exact else 0)
-    room -= sum(row.get("population", row["jobs"]) for row in rows if row["exact"])
+    sizes = [(row, int(row["population" if "population" in row else "jobs"])) for row in rows]
+    room = max(0, room - sum(size for row, size in sizes if row["exact"]))
     estimated = [row for row in rows if not row["exact"]]
-    population = sum(row.get("population", row["jobs"]) for row in estimated)
-    if population > max(room, 0):
+    if (population := sum(size for row, size in sizes if not row["exact"])) > room:
         for row in estimated:
-            row["jobs"] = row["jobs"] * max(room, 0) // population
+            row["jobs"] = row["jobs"] * room // population
 
 
 def count_of(rows: Iterable[Row]) -> Count:

@@ -40,7 +40,7 @@ def fields_of(row: type, without: Collection[str] = ()) -> type[BaseModel]:
 
 def _as_objects(hint: Any) -> Any:
     if (origin := get_origin(hint)) in (list, UnionType):
-        return (list if origin is list else Union)[*map(_as_objects, get_args(hint))]  # type: ignore[index]
+        return (list if origin is list else Union)[*map(_as_objects, get_args(hint))]
     return dict[str, Any] if is_typeddict(hint) else hint
 
 
