@@ -89,8 +89,8 @@ async def test_outdated_catalog_of_a_removed_node_does_not_block_a_key(
             await sql(fleet[name], CITUS.format(group))
             holder = outdated_group if name == "removed" else 1
             await sql(fleet[name], f"UPDATE pg_dist_placement SET groupid = {holder}")
-        assert await fleet._placement._uses_citus()
-        fleet._placement._groups = {"removed": 3, "us": 2, "eu": 1}  # it responded first
+        assert await fleet._members.placement._uses_citus()
+        fleet._members.placement._groups = {"removed": 3, "us": 2, "eu": 1}  # it responded first
         if outdated_group == 9:
             with pytest.raises(awa.Conflict, match="groupid 9"):
                 await fleet.database_for(1)

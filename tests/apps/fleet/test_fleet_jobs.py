@@ -221,7 +221,7 @@ async def test_administration_adds_up_and_reports_an_outage(fleet: awa.Fleet, li
 async def test_silent_database_is_reported_after_the_time_limit(
     fleet: awa.Fleet, line: Line
 ) -> None:
-    databases: Any = {**fleet._connections, "us": gather.TimedBorrow(fleet["us"].connection, 0.1)}
+    databases: Any = {**fleet._databases, "us": gather.TimedBorrow(fleet["us"].connection, 0.1)}
     line.silence()
     for _ in range(3):  # with a connection from the pool, and then without one
         found = await gather.gather(databases, lambda _, conn: conn.execute("SELECT"))
@@ -262,7 +262,7 @@ async def test_database_outside_the_citus_cluster_does_not_decide(
     key = next(key for key in "123456789" if rendezvous(fleet.databases, key) == "eu")
     line.silence()
     placing = asyncio.create_task(fleet.database_for(key))
-    await until(lambda: fleet._placement._groups)
+    await until(lambda: fleet._members.placement._groups)
     line.repair()
     if was_a_node:
         assert await placing == "us"

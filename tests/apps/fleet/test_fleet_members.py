@@ -102,7 +102,7 @@ async def test_wait_that_begins_during_an_outage_continues(
 ) -> None:
     job = await fleet.insert(Mail(), database="us")
     await fleet.cancel(job.id)
-    fleet._numbers.clear()  # as in a program that hasn't migrated
+    fleet._members.numbers.clear()  # as in a program that hasn't migrated
     caplog.set_level("DEBUG", "awa")
     line.cut()
     waiting = asyncio.create_task(fleet.wait_job(job))
@@ -116,7 +116,7 @@ async def test_silent_database_does_not_delay_finding_a_job_of_another(
 ) -> None:
     monkeypatch.setattr(members, "OTHERS_WAIT_S", 0.0)
     job = await fleet.insert(Mail(), database="eu")
-    fleet._numbers.clear()
+    fleet._members.numbers.clear()
     line.silence()
     assert await asyncio.wait_for(fleet.database_of(job), 10) == "eu"
 

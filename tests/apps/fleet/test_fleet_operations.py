@@ -74,7 +74,7 @@ async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
         with pytest.raises(awa.DatabaseError, match="database us"):
             await fleet.submit_missing_parts(operation["id"])
         line.repair()
-        seen = await service.preview_missing(fleet._connections, operation["id"])
+        seen = await service.preview_missing(fleet._databases, operation["id"])
         assert seen["total_matched"] == 3
         assert (await fleet.submit_missing_parts(operation["id"]))["missing"] == []
         await fleet["us"].start()
@@ -137,7 +137,7 @@ async def test_plan_leaves_out_a_database_that_was_not_previewed(
         with pytest.raises(awa.Conflict, match=state):
             await fleet.submit_missing_parts(operation["id"])
         with pytest.raises(awa.Conflict, match=state):
-            await service.preview_missing(fleet._connections, operation["id"])
+            await service.preview_missing(fleet._databases, operation["id"])
 
 
 async def test_repeated_request_completes_an_interrupted_submission(
@@ -177,9 +177,7 @@ async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
     await fleet.wait_batch_operation(late["id"])
     line.repair()
     await fleet["us"].start()
-    assert (
-        "only 4 " in (await service.preview_missing(fleet._connections, late["id"]))["warnings"][0]
-    )
+    assert "only 4 " in (await service.preview_missing(fleet._databases, late["id"]))["warnings"][0]
     assert await changed(await fleet.submit_missing_parts(late["id"])) == {"eu": 10, "us": 4}
     assert await changed(await fleet.set_priority(3, MAIL, max_jobs=8)) == {"eu": 2, "us": 6}
     assert await changed(await fleet.set_priority(4, MAIL, max_jobs=1)) == {"us": 1}

@@ -164,8 +164,8 @@ async def test_every_job_is_accounted_for_while_citus_moves_a_tenant() -> None:
         assert at[await fleet.database_for("acme")] == of_schema
         with pytest.raises(awa.ValidationError, match="integer"):
             await fleet.database_for("unknown")
-        assert await citus_nodes_outside(fleet._connections) == []
-        assert len(await citus_nodes_outside({"a": fleet._connections["a"]})) == 2
+        assert await citus_nodes_outside(fleet._databases) == []
+        assert len(await citus_nodes_outside({"a": fleet._databases["a"]})) == 2
         source = await fleet.database_for(0)
         target = "b" if source == "c" else "c"
         move = MOVE.format(at[source], at[target])

@@ -145,7 +145,7 @@ async def test_gauge_of_one_database_is_not_overwritten_by_another(
     fleet: awa.Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def pruned_in(name: str, *, pinned: bool) -> float | None:
-        contexts[name].run(metrics.pruned, "young", pinned=pinned)
+        contexts[name].run(metrics.RING_PINNED.set_combined, int(pinned), max)
         return awa.metrics_registry.get_sample_value("awa_ring_pinned")
 
     def remember(*_: object) -> None:

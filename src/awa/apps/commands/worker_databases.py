@@ -1,6 +1,5 @@
 """Select the databases that `awa worker run` and `awa maintenance run` serve."""
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -8,7 +7,6 @@ from functools import partial
 from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.fleet.members import first_successes
-from awa.apps.worker.services import end_tasks
 from awa.core.db.migrate import wait_for_migration
 from awa.core.errors import NoDatabase, ValidationError
 from awa.core.fleet.config import configured_databases
@@ -40,7 +38,7 @@ def select_databases(client: AsyncClient, options: Options) -> AsyncClient:
                 hint="select one of its databases with --database NAME",
             )
         if options.member is not None:
-            client._served = {options.member: client[options.member]}
+            client._members.served = {options.member: client[options.member]}
         return client
     urls = find_fleet(options)
     own = client._database or (client._settings and client._settings.database_url)
@@ -59,12 +57,8 @@ async def wait_for_schema(client: AsyncClient) -> None:
     if not isinstance(client, Fleet):
         await wait_for_migration(client.connection)
         return
-    waits = {
-        name: asyncio.create_task(wait_for_migration(partial(responsive, borrow)))
-        for name, borrow in client._connections.items()
-        if name in client._served
-    }
-    try:
-        await first_successes(waits)
-    finally:
-        await end_tasks(list(waits.values()), 0.0)
+    members = client._members
+    await first_successes(
+        members.served,
+        lambda name: wait_for_migration(partial(responsive, members.databases[name])),
+    )

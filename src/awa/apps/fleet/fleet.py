@@ -1,28 +1,85 @@
-"""`Fleet`: several databases behind the methods of one client (docs/adr/0046-fleet.md)."""
+"""`Fleet`: several databases behind the methods of one client (docs/adr/0046-fleet.md).
+
+This class has only what differs from a client: its databases, and where new jobs go. The methods of
+the features work in a fleet by themselves, see `awa.toolkit.fleet`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from functools import cached_property
-from typing import Any, Self
+from typing import Any, Self, TypeVar, Unpack
+from uuid import UUID
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.fleet.administration import FleetAdministration
-from awa.apps.fleet.jobs import FleetJobs
+from awa.apps.fleet.member import Member
+from awa.apps.fleet.members import FleetMembers
 from awa.apps.fleet.node import FleetNode
-from awa.apps.fleet.operations import FleetOperations
-from awa.batch.fleet.totals import values
+from awa.batch import service as operations
+from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
-from awa.core.fleet import nodes
-from awa.core.fleet.config import choose
+from awa.core.db.pool import Pool
+from awa.core.errors import NoDatabase, ValidationError, invalid_field
+from awa.core.fleet import config, nodes
+from awa.core.fleet.gather import Databases, without_name
+from awa.core.fleet.placement import Key, key_moved
+from awa.core.job import Job
+from awa.core.options import JobOptions, check_options
+from awa.core.prepare import prepare, prepare_alike, prepare_many
+from awa.core.settings import Settings
+from awa.jobs.client import JobMethods, Transaction
+from awa.toolkit.merge import values
+
+A = TypeVar("A")
 
 
-class Fleet(FleetJobs, FleetOperations, FleetAdministration):
+class Fleet(AsyncClient):
     """Several databases as one system: `Fleet({"eu": "postgresql://…", "us": "postgresql://…"})`.
 
     Results contain totals, the result of each of the `databases`, and the errors of the
     `unreachable` ones. `fleet["eu"]` is the client of one database.
     """
+
+    _places_jobs = True
+    _test_database: str | None = None
+
+    def __init__(
+        self,
+        databases: Mapping[str, str] | None = None,
+        *,
+        placement: Callable[[Any], str] | None = None,
+        citus_table: str | None = None,
+        settings: Settings | None = None,
+        pool_max_size: int | None = None,
+        listen_urls: Mapping[str, str] | None = None,
+        listen: bool = True,
+        prepare: bool = False,
+        app: str = APP_DEFAULT,
+    ) -> None:
+        """`databases` are URLs by name. The default is AWA_DATABASES or the context file.
+
+        `placement(key)` returns the name of a key's database, instead of Citus or the hash.
+        `citus_table` is the table that is distributed by the key, if not all are co-located. The
+        other options are those of `AsyncClient`, and apply to each database.
+        """
+        self._options: dict[str, Any] = {
+            "pool_max_size": pool_max_size,
+            "listen": listen,
+            "prepare": prepare,
+            "app": app,
+        }
+        super().__init__(settings=settings, **self._options)
+        if not isinstance(databases, Mapping | None):
+            raise invalid_field("databases", 'expected URLs by name: {"eu": "postgresql://…"}')
+        if placement is not None and (citus_table is not None or not callable(placement)):
+            raise invalid_field("placement", "expected a function of the key, without citus_table")
+        self._urls = None
+        if databases is not None:
+            self._urls = config.check_databases(databases.items(), "databases")
+        self._listen_urls = listen_urls or {}
+        self._rule, self._citus_table = placement, citus_table
+        self._schedule_databases: dict[str, str | None] = {}
 
     @classmethod
     def of(cls, client: AsyncClient, databases: Mapping[str, str]) -> Self:
@@ -40,32 +97,136 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
             client._test_copy = fleet  # its function tasks have no other database
         return fleet
 
+    @property
+    def databases(self) -> Mapping[str, AsyncClient]:
+        """The client of each database, by name. Raises NoDatabase if none is configured."""
+        return self._members.clients
+
+    def __getitem__(self, name: str) -> AsyncClient:
+        return self._members[name]
+
+    @cached_property
+    def pool(self) -> Pool:
+        """Only the databases have pools, except in a fleet of one."""
+        if len(self.databases) == 1:
+            return next(iter(self.databases.values())).pool
+        raise ValidationError(
+            "this needs a single database, not a fleet",
+            hint=f"use the client of one, such as fleet[{next(iter(self.databases))!r}]",
+        )
+
+    async def open(self) -> None:
+        """Connect now instead of at the first call. Raises DatabaseError if all are down."""
+        await self._members.open()
+
+    async def close(self) -> None:
+        """Shut down the worker, then close the pools."""
+        await super().close()
+        if self._closed and "_members" in vars(self):
+            await self._members.close()
+
     async def migrate(self, *, storage: Storage | None = None) -> list[str]:
         """Migrate one database after the other, then give new ones their node numbers.
 
         Returns the names of applied migrations. The first error ends the call, which can be
         repeated. Raises Conflict if two databases have the same number.
         """
-        self._numbers.clear()  # they may be wrong if this fails
-        self._names.clear()
-        found = await nodes.migrate_all(self._connections, storage)
-        self._numbers.update({name: one["node"] for name, one in found.items()})
-        return list(dict.fromkeys(name for one in found.values() for name in one["applied"]))
+        return await self._members.migrate(storage)
+
+    async def insert(
+        self,
+        args: A,
+        *,
+        key: Key | None = None,
+        database: str | None = None,
+        **options: Unpack[JobOptions],
+    ) -> Job[A]:
+        """Insert a job into the database of `key`, or into the named one.
+
+        Without either, any reachable database gets it. But jobs with a unique, ordering or
+        concurrency key then all go to one database, because these keys hold per database.
+        """
+        if (member := await self._members.chosen(key, database)) is not None:
+            return await member.insert(args, **options)
+        used = prepare(args, check_options(options), self.tasks).options
+        return await self._members.anywhere(used, lambda member: member.insert(args, **options))
+
+    async def insert_many(
+        self,
+        jobs: Sequence[Any],
+        *,
+        key: Key | None = None,
+        database: str | None = None,
+        **options: Unpack[JobOptions],
+    ) -> list[Job[Any]]:
+        """Insert several jobs into one database, all or none. It is chosen as for `insert`."""
+        if (member := await self._members.chosen(key, database)) is not None:
+            return await member.insert_many(jobs, **options)
+        jobs, checked = list(jobs), check_options(options)
+        alike = prepare_alike(jobs, checked, self.tasks)
+        each = [] if alike else prepare_many(jobs, checked, self.tasks)
+        used = alike[0] if alike else {name for job in each for name in job.options}
+        return await self._members.anywhere(used, lambda one: one.insert_many(jobs, **options))
+
+    @asynccontextmanager
+    async def transaction(
+        self, key: Key | None = None, *, database: str | None = None
+    ) -> AsyncIterator[Transaction]:
+        """Open a transaction on the database that holds the key's rows, or on the named one.
+
+        Raises KeyMoved and rolls back if Citus has moved the rows before the block ends.
+        """
+        members = self._members
+        if key is None or database is not None:
+            if (member := await members.chosen(key, database)) is None:
+                raise invalid_field("key", "is required", hint='call transaction(key="tenant-42")')
+            async with member.transaction() as transaction:
+                yield transaction
+            return
+        place = await members.placement.confirmed(key)
+        async with (await members.confirmed(place.database)).transaction() as transaction:
+            yield transaction
+            if not await members.placement.holds(transaction.connection, key, place):
+                raise key_moved(key)
+
+    async def database_for(self, key: Key) -> str:
+        """Return the name of the database that holds the key's rows."""
+        return (await self._members.placement.confirmed(key)).database
+
+    async def database_of(self, job: Job[Any] | int) -> str:
+        """Return the name of a job's database.
+
+        An id from before the database joined the fleet is searched for. That raises NotFound, and
+        Conflict if several databases have the id.
+        """
+        return await self._members.database_of(job)
+
+    async def submit_missing_parts(
+        self, operation_id: UUID | str, *, plan_token: str | None = None
+    ) -> dict[str, Any]:
+        """Submit an operation to the databases that it lists as `missing`, and return it.
+
+        Raises Conflict if it was paused, cancelled or undone, and DatabaseError if they are down.
+        """
+        limits = self.settings.plan_limits
+        return await operations.submit_missing(
+            self._databases, operation_id, plan_token=plan_token, plan_limits=limits
+        )
 
     def periodic(self, name: str, *args: Any, database: str | None = None, **options: Any) -> None:
         """Declare a schedule. Each database enqueues a job, unless `database` names one."""
         if database is not None and self._urls is not None:
-            choose(self._urls, database)
+            config.choose(self._urls, database)
         super().periodic(name, *args, **options)
         self._schedule_databases[name] = database
 
     async def health_check(self) -> dict[str, Any]:
         """Return whether jobs can run in all `databases`, and the `problems` of each."""
-        found = await self._each(_health)
+        found = await self._members.each(_health)
         down = {n: {"healthy": False, "problems": [str(why)]} for n, why in found.errors.items()}
         each: dict[str, Any] = dict.fromkeys(self.databases) | down | found.results
         problems = [
-            f"{name}: {problem.removeprefix(f'database {name}: ')}"
+            f"{name}: {without_name(problem, name)}"
             for name, seen in each.items()
             for problem in seen["problems"]
         ] + nodes.problems({name: seen for name, seen in each.items() if "node" in seen}, each)
@@ -85,8 +246,38 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
         }
 
     @cached_property
-    def _schedule_databases(self) -> dict[str, str | None]:
-        return {}
+    def _members(self) -> FleetMembers:  # type: ignore[override]
+        urls = self._urls = self._urls or config.configured_databases()
+        if urls is None:
+            raise NoDatabase(
+                "the fleet has no databases",
+                hint='set AWA_DATABASES="eu=postgresql://… us=postgresql://…", or pass them: '
+                'Fleet({"eu": "postgresql://…"})',
+            )
+        for name in self._listen_urls:
+            config.choose(urls, name)
+        clients = {name: self._member(name, url) for name, url in urls.items()}
+        timeout_s = self.settings.fleet_timeout_s
+        members = FleetMembers(clients, timeout_s, self._citus_table, self._rule)
+        members.stand_in = self._test_database
+        return members
+
+    @property
+    def _served(self) -> Mapping[str, AsyncClient]:
+        return self._members.served
+
+    @property
+    def _databases(self) -> Databases:
+        return self._members.databases
+
+    def _member(self, name: str, url: str) -> Member:
+        listen_url = self._listen_urls.get(name)
+        member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
+        member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
+        member._closed = self._closed
+        if len(self._urls or ()) > 1:
+            member.probe_after_s = self.settings.fleet_timeout_s
+        return member
 
     def _make_node(
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
@@ -95,7 +286,24 @@ class Fleet(FleetJobs, FleetOperations, FleetAdministration):
             only = self._schedule_databases.get(name)
             for member in self.databases.values() if only is None else [self[only]]:
                 member.schedules[name] = schedule
-        return FleetNode(self, list(queues), roles, max_workers)
+        return FleetNode(self, self._members, list(queues), roles, max_workers)
+
+    def _is_other_loop(self) -> bool:
+        return next(iter(self.databases.values()))._is_other_loop()
+
+    def _reset(self) -> None:
+        super()._reset()
+        for member in self.databases.values():
+            member._reset()
+
+    def _twin(self) -> JobMethods:
+        return Fleet(
+            self._urls,
+            placement=self._rule,
+            citus_table=self._citus_table,
+            settings=self.settings,
+            **self._options,
+        )
 
 
 async def _health(member: AsyncClient) -> dict[str, Any]:

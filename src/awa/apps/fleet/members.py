@@ -1,293 +1,197 @@
-"""The clients of a fleet's databases, and the base class of `Fleet`."""
+"""The databases of a fleet: their clients, and which of them holds a key or a job."""
 
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from functools import cached_property
+import random
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from time import monotonic
 from typing import Any, Final, TypeVar
 
-from psycopg.conninfo import conninfo_to_dict, make_conninfo
-
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.services import end_tasks
-from awa.core.checks import APP_DEFAULT
-from awa.core.db.errors import is_lost_connection
-from awa.core.db.pool import Pool, connect_like, connection, make_pool
+from awa.core.db.catalog import Storage
+from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection
-from awa.core.db.silence import ServerWatch
-from awa.core.errors import AwaError, NoDatabase, ValidationError, invalid_field
+from awa.core.engine.change import check_job_id
+from awa.core.errors import DatabaseError, SchemaNotMigrated, invalid_field
 from awa.core.fleet import config, nodes
 from awa.core.fleet.gather import (
-    Databases,
     Gathered,
     TimedBorrow,
     for_each,
+    gather,
     named_errors,
-    no_response,
     responsive,
     with_name,
 )
-from awa.core.fleet.placement import Placement, rendezvous
+from awa.core.fleet.placement import Key, Placement, check_key, rendezvous
+from awa.core.job import Job
 from awa.core.logs import Log
-from awa.core.settings import Settings
+from awa.core.prepare import DEPENDENT
 
 T = TypeVar("T")
 
 # How long opening or starting waits for the other databases after the first one is ready.
 OTHERS_WAIT_S: Final = 1.0
+# How long jobs without a key avoid a database that didn't respond.
+AVOID_S: Final = 30.0
+# read_only_sql_transaction and insufficient_privilege
+_REFUSALS: Final = frozenset({"25006", "42501"})
+_RELATED: Final = DEPENDENT | {"ordering_key"}
 
 log = Log("awa.fleet")
 
 
-class Member(AsyncClient):
-    """The client of one database. It reports an outage at once, with the database's name."""
-
-    name: str
-    probe_after_s: float | None = None  # when a waiting statement checks that the server responds
-
-    @cached_property
-    def pool(self) -> Pool:
-        """The connection pool."""
-        timeout = {"connect_timeout": math.ceil(self.settings.fleet_timeout_s)}
-        return make_pool(
-            make_conninfo("", **timeout | conninfo_to_dict(self._url)),
-            max_size=self._pool_max_size or self.settings.pool_max_size,
-            timeout_s=self.settings.pool_timeout_s,
-            prepare=self._prepare,
-            fail_fast=True,
-        )
-
-    async def open(self) -> None:
-        """Connect now. Unlike a plain client's pool, this one stays usable after a failure."""
-        if self._is_other_loop():
-            return
-        timeout_s = self.settings.fleet_timeout_s
-        with named_errors(self.name):
-            try:
-                async with asyncio.timeout(timeout_s), self._opening:
-                    if not self._opened and not self._closed:
-                        await (await connect_like(self.pool)).close()
-                        await self.pool.open()
-                        self._opened = True
-                        async with connection(self.pool):
-                            pass
-            except TimeoutError:
-                raise no_response(timeout_s) from None
-        await super().open()
-
-    def connection(self) -> AbstractAsyncContextManager[Connection]:
-        """Borrow a connection of the pool in autocommit mode."""
-        if self.probe_after_s is None:  # a fleet of one
-            return self._borrow() if self._opened else self._open_and_borrow()
-        return self._watched(self.probe_after_s)
-
-    @asynccontextmanager
-    async def _watched(self, probe_after_s: float) -> AsyncIterator[Connection]:
-        if not self._opened:
-            await self.open()
-        watch = None
-        try:
-            async with self._borrow() as conn:
-                watch = ServerWatch(conn, str(self.pool.conninfo), probe_after_s)
-                try:
-                    yield conn
-                finally:
-                    watch.stop()
-        except AwaError as error:
-            if is_lost_connection(error):
-                if watch is not None and watch.has_given_up:
-                    error.message = "no response; the last statement may still take effect"
-                with_name(self.name, error)
-            raise
-
-
-class Listed(list[T]):
-    """Rows of several databases. `unreachable` has the errors of those whose rows are missing."""
-
-    def __init__(self, rows: Iterable[T], unreachable: dict[str, str]) -> None:
-        super().__init__(rows)
-        self.unreachable = unreachable
-
-
-class FleetBase(AsyncClient):
-    """The databases of a fleet. They share its tasks, hooks and settings."""
-
-    _test_database: str | None = None  # stands in for every name
+class FleetMembers:
+    """The `clients` of a fleet by name, and what the fleet has learnt about their databases."""
 
     def __init__(
         self,
-        databases: Mapping[str, str] | None = None,
-        *,
-        placement: Callable[[Any], str] | None = None,
-        citus_table: str | None = None,
-        settings: Settings | None = None,
-        pool_max_size: int | None = None,
-        listen_urls: Mapping[str, str] | None = None,
-        listen: bool = True,
-        prepare: bool = False,
-        app: str = APP_DEFAULT,
+        clients: Mapping[str, AsyncClient],
+        timeout_s: float,
+        citus_table: str | None,
+        rule: Callable[[Any], str] | None,
     ) -> None:
-        """`databases` are URLs by name. The default is AWA_DATABASES or the context file.
-
-        `placement(key)` returns the name of a key's database, instead of Citus or the hash.
-        `citus_table` is the table that is distributed by the key, if not all are co-located. The
-        other options are those of `AsyncClient`, and apply to each database.
-        """
-        self._options: dict[str, Any] = {
-            "pool_max_size": pool_max_size,
-            "listen": listen,
-            "prepare": prepare,
-            "app": app,
-        }
-        super().__init__(settings=settings, **self._options)
-        if not isinstance(databases, Mapping | None):
-            raise invalid_field("databases", 'expected URLs by name: {"eu": "postgresql://…"}')
-        if placement is not None and (citus_table is not None or not callable(placement)):
-            raise invalid_field("placement", "expected a function of the key, without citus_table")
-        self._urls = None
-        if databases is not None:
-            self._urls = config.check_databases(databases.items(), "databases")
-        self._listen_urls = listen_urls or {}
-        self._rule, self._citus_table = placement, citus_table
-
-    @cached_property
-    def databases(self) -> Mapping[str, AsyncClient]:
-        """The client of each database, by name. Raises NoDatabase if none is configured."""
-        urls = self._urls = self._urls or config.configured_databases()
-        if urls is None:
-            raise NoDatabase(
-                "the fleet has no databases",
-                hint='set AWA_DATABASES="eu=postgresql://… us=postgresql://…", or pass them: '
-                'Fleet({"eu": "postgresql://…"})',
-            )
-        for name in self._listen_urls:
-            config.choose(urls, name)
-        return {name: self._member(name, url) for name, url in urls.items()}
+        self.clients = clients
+        self.served = clients  # whose jobs this process runs; `--database` limits them to one
+        self.databases = {n: TimedBorrow(one.connection, timeout_s) for n, one in clients.items()}
+        self.placement = Placement(self.databases, citus_table, rule)
+        self.stand_in: str | None = None  # the database that tests get for every name
+        self.numbers: dict[str, int | None] = {}
+        self._names: dict[int, str] = {}
+        self._confirmed: set[str] = set()
+        self._avoided_until_s = dict.fromkeys(clients, 0.0)
 
     def __getitem__(self, name: str) -> AsyncClient:
-        return config.choose(self.databases, self._test_database or name)
-
-    @cached_property
-    def pool(self) -> Pool:
-        """Only the databases have pools, except in a fleet of one."""
-        if len(self.databases) == 1:
-            return next(iter(self.databases.values())).pool
-        raise ValidationError(
-            "this needs a single database, not a fleet",
-            hint=f"use the client of one, such as fleet[{next(iter(self.databases))!r}]",
-        )
+        return config.choose(self.clients, self.stand_in or name)
 
     async def open(self) -> None:
-        """Connect now instead of at the first call. Raises DatabaseError if all are down."""
-        attempts = {name: asyncio.create_task(one.open()) for name, one in self.databases.items()}
-        try:
-            _warn_about(await first_successes(attempts))
-        finally:
-            await end_tasks(list(attempts.values()), 0.0)
+        """Connect to the databases that respond soon. Raises an error if none does."""
+        _warn_about(await first_successes(self.clients, lambda name: self.clients[name].open()))
 
     async def close(self) -> None:
-        """Shut down the worker, then close the pools."""
-        await super().close()
-        if self._closed and "databases" in vars(self):
-            await self._placement.close()
-            await asyncio.gather(*(member.close() for member in self.databases.values()))
+        """Close the pools."""
+        await self.placement.close()
+        await asyncio.gather(*(client.close() for client in self.clients.values()))
 
-    def _is_other_loop(self) -> bool:
-        return next(iter(self.databases.values()))._is_other_loop()
+    async def migrate(self, storage: Storage | None) -> list[str]:
+        """Migrate all databases, and return the names of the applied migrations."""
+        self.numbers.clear()  # they may be wrong if this fails
+        self._names.clear()
+        found = await nodes.migrate_all(self.databases, storage)
+        self.numbers.update({name: one["node"] for name, one in found.items()})
+        return list(dict.fromkeys(name for one in found.values() for name in one["applied"]))
 
-    def _reset(self) -> None:
-        super()._reset()
-        vars(self).pop("_placement", None)
-        for member in self.databases.values():
-            member._reset()
-
-    def _member(self, name: str, url: str) -> Member:
-        listen_url = self._listen_urls.get(name)
-        member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
-        member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
-        member._closed = self._closed
-        if len(self._urls or ()) > 1:
-            member.probe_after_s = self.settings.fleet_timeout_s
-        return member
-
-    @cached_property
-    def _connections(self) -> Databases:
-        limit_s = self.settings.fleet_timeout_s
-        return {name: TimedBorrow(one.connection, limit_s) for name, one in self.databases.items()}
-
-    @cached_property
-    def _served(self) -> Mapping[str, AsyncClient]:
-        """The databases whose jobs this process runs. `--database` limits them to one."""
-        return self.databases
-
-    @cached_property
-    def _placement(self) -> Placement:
-        return Placement(self._connections, self._citus_table, self._rule)
-
-    @cached_property
-    def _names(self) -> dict[int, str]:
-        return {}
-
-    async def _names_by_node(self) -> dict[int, str]:
-        """Return the names that `migrate` has recorded. Each database knows all of them."""
-        if not self._names:
-            for own in (await self._ask(nodes.members)).values():
-                self._names.update({n: name for n, name in own.items() if name in self.databases})
-        return self._names
-
-    async def _home(self) -> AsyncClient:
-        """Return the client for jobs that have no key to place them, but depend on each other."""
-        names = await self._names_by_node() if len(self.databases) > 1 else {}
-        return self.databases[names[min(names)] if names else rendezvous(self.databases, "")]
-
-    async def _ask(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
-        """Read from the databases that respond soon. Raises an error if none responds."""
-
-        async def one(name: str) -> T:
-            async with responsive(self._connections[name]) as conn:
-                return await read(conn)
-
-        attempts = {name: asyncio.create_task(one(name)) for name in self.databases}
-        try:
-            return (await first_successes(attempts)).results
-        finally:
-            await end_tasks(list(attempts.values()), 0.0)
-
-    async def _responding(self, name: str) -> AsyncClient:
-        """Return the client of a database after it has responded."""
-        member = self[name]
-        if len(self.databases) > 1:
-            with named_errors(name):
-                async with responsive(self._connections[name]):
-                    pass
-        return member
-
-    async def _each(self, call: Callable[[AsyncClient], Awaitable[T]]) -> Gathered[T]:
+    async def each(self, call: Callable[[AsyncClient], Awaitable[T]]) -> Gathered[T]:
         """Call all clients at once, and log which databases are unreachable."""
 
         async def one(name: str) -> T:
             return await call(await self._responding(name))
 
-        found = await for_each(self.databases, one)
-        _warn_about(found)
-        return found
+        return _warn_about(await for_each(self.clients, one))
+
+    async def of_job(
+        self, job: Job[Any] | int, database: str | None, *, waits: bool
+    ) -> AsyncClient:
+        """Return the client of a job. Unless the caller `waits`, its database must respond."""
+        name = await self.database_of(job) if database is None else database
+        return self[name] if waits else await self._responding(name)
+
+    async def database_of(self, job: Job[Any] | int) -> str:
+        """Return the name of a job's database, by the node number in its id if possible."""
+        if len(self.clients) == 1:
+            return next(iter(self.clients))
+        node = nodes.node_of(job.id if isinstance(job, Job) else check_job_id(job))
+        if node is not None and node not in self.numbers.values():
+            self.numbers.update(await self._read_soon(nodes.node_number))
+        owners = [name for name, number in self.numbers.items() if number == node]
+        if node is not None and len(owners) == 1:
+            return owners[0]
+        if node is not None and not owners and node in await self._names_by_node():
+            return self._names[node]  # it may be down
+        return await nodes.locate(self.databases, job)
+
+    async def home(self) -> AsyncClient:
+        """Return the client for jobs that have no key to place them, but depend on each other."""
+        names = await self._names_by_node() if len(self.clients) > 1 else {}
+        return self.clients[names[min(names)] if names else rendezvous(self.clients, "")]
+
+    async def chosen(self, key: Key | None, database: str | None) -> AsyncClient | None:
+        """Return the client of a key or a name, or None if any of several databases will do."""
+        if database is not None:
+            if key is not None:
+                raise invalid_field("database", "can't be combined with key")
+            return await self.confirmed(database)
+        if key is not None:
+            if not self.placement.is_trivial:
+                return await self.confirmed((await self.placement.confirmed(key)).database)
+            check_key(key)
+        return next(iter(self.clients.values())) if len(self.clients) == 1 else None
+
+    async def confirmed(self, name: str) -> AsyncClient:
+        """Return the client of a database. The first call checks that its URL isn't another's."""
+        client = self[name]
+        if name not in self._confirmed and len(self.clients) > 1:
+            async with client.connection() as conn:
+                joined_as = await nodes.own_name(conn)
+            if (error := nodes.swapped(name, joined_as, self.clients)) is not None:
+                raise error
+            self._confirmed.add(name)
+        return client
+
+    async def anywhere(
+        self, options: Iterable[str], insert: Callable[[AsyncClient], Awaitable[T]]
+    ) -> T:
+        """Insert jobs that have these options and no key into a database that accepts them."""
+        if not _RELATED.isdisjoint(options):
+            return await insert(await self.home())
+        avoided, now_s = self._avoided_until_s, monotonic()
+        *names, last = sorted(avoided, key=lambda name: (avoided[name] > now_s, random.random()))
+        for name in names:
+            client = None
+            try:
+                client = await self._responding(name)
+                return await insert(client)
+            except (DatabaseError, SchemaNotMigrated) as error:
+                refused = isinstance(error, SchemaNotMigrated) or sqlstate(error) in _REFUSALS
+                if client is not None and not refused:
+                    raise  # the jobs may have been stored
+                avoided[name] = monotonic() + AVOID_S
+                log.warning("jobs without a key avoid %s", with_name(name, error).message)
+        return await insert(await self._responding(last))
+
+    async def _names_by_node(self) -> dict[int, str]:
+        """Return the names that `migrate` has recorded. Each database knows all of them."""
+        if not self._names:
+            for own in (await self._read_soon(nodes.members)).values():
+                self._names.update({n: name for n, name in own.items() if name in self.clients})
+        return self._names
+
+    async def _read_soon(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
+        """Read from the databases that respond soon. Raises an error if none does."""
+        found = await gather(
+            self.databases, lambda _, conn: read(conn), others_wait_s=OTHERS_WAIT_S
+        )
+        return found.check().results
+
+    async def _responding(self, name: str) -> AsyncClient:
+        """Return the client of a database after it has responded."""
+        client = self[name]
+        if len(self.clients) > 1:
+            with named_errors(name):
+                async with responsive(self.databases[name]):
+                    pass
+        return client
 
 
-def _warn_about(found: Gathered[Any]) -> None:
+async def first_successes(
+    names: Collection[str], work: Callable[[str], Awaitable[T]]
+) -> Gathered[T]:
+    """Wait for one database to succeed, and briefly for the others. Raises an error if all fail."""
+    return (await for_each(names, work, others_wait_s=OTHERS_WAIT_S)).check()
+
+
+def _warn_about(found: Gathered[T]) -> Gathered[T]:
     for message in found.unreachable.values() if found.results else ():
         log.warning("continuing without %s", message)
-
-
-async def first_successes(attempts: Mapping[str, asyncio.Task[T]]) -> Gathered[T]:
-    """Wait for one attempt to succeed, and briefly for the others. Raises an error if all fail."""
-    running = set(attempts.values())
-    while running:
-        done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-        if running and any(attempt.exception() is None for attempt in done):
-            await asyncio.wait(running, timeout=OTHERS_WAIT_S)
-            break
-    ended = [name for name, attempt in attempts.items() if attempt.done()]
-    return (await for_each(ended, attempts.__getitem__)).check()
+    return found

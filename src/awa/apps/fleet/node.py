@@ -8,13 +8,12 @@ from functools import partial
 from time import monotonic
 from typing import Any, Final
 
-from awa.apps.fleet.jobs import FleetJobs
-from awa.apps.fleet.members import first_successes, log
+from awa.apps.client.client import AsyncClient
+from awa.apps.fleet.members import FleetMembers, first_successes, log
 from awa.apps.fleet.sharing import MemberWorker, Shared
 from awa.apps.node import Node
 from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.runtime import FINAL_REPORT_S, Worker
-from awa.apps.worker.services import end_tasks
 from awa.apps.worker.status import WorkerStatus
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
@@ -23,7 +22,7 @@ from awa.core.errors import AwaError
 from awa.core.fleet import nodes
 from awa.core.fleet.gather import TimedBorrow, responsive
 from awa.core.metrics import MEMBER_GAUGES
-from awa.core.waiting import Backoff
+from awa.core.waiting import Backoff, end_tasks
 
 RETRY_FIRST_S: Final = 0.2
 RETRY_LONGEST_S: Final = 3.0
@@ -34,14 +33,15 @@ class FleetNode:
 
     def __init__(
         self,
-        fleet: FleetJobs,
+        fleet: AsyncClient,
+        members: FleetMembers,
         queues: list[Any],
         roles: frozenset[str] | None,
         max_workers: int | None,
     ) -> None:
         """Raises ValidationError for invalid queues or roles."""
-        self._fleet = fleet
-        self._shared = Shared(fleet.tasks, fleet.settings, len(fleet._served), max_workers)
+        self._fleet, self._members = fleet, members
+        self._shared = Shared(fleet.tasks, fleet.settings, len(members.served), max_workers)
         self._new_node = partial(
             Node,
             queues=queues,
@@ -49,9 +49,9 @@ class FleetNode:
             max_workers=max_workers,
             new_worker=partial(MemberWorker, self._shared),
         )
-        self._nodes = {name: self._new_node(member) for name, member in fleet._served.items()}
+        self._nodes = {name: self._new_node(member) for name, member in members.served.items()}
         self._numbers: dict[str, int | None] = {}
-        self._outages = {name: Outage(name) for name in fleet.databases}
+        self._outages = {name: Outage(name) for name in members.clients}
         self._gauges: dict[str, dict[str, float]] = {}
         self._joining: list[asyncio.Task[None]] = []
         self.processes = self._shared.processes
@@ -62,7 +62,7 @@ class FleetNode:
         attempts = {name: asyncio.create_task(self._start(name)) for name in self._nodes}
         self._joining += attempts.values()
         try:
-            await first_successes(attempts)
+            await first_successes(attempts, lambda name: asyncio.shield(attempts[name]))
         except BaseException:
             await self.shutdown(0.0)
             raise
@@ -119,10 +119,10 @@ class FleetNode:
     async def _start(self, name: str) -> None:
         MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit both
         MEMBER_GAUGES.set((name, self._gauges))
-        async with responsive(self._fleet._connections[name]) as conn:
+        async with responsive(self._members.databases[name]) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)
-        self._fleet._numbers[name] = number  # also a duplicate, which makes job ids ambiguous
+        self._members.numbers[name] = number  # also a duplicate, which makes job ids ambiguous
         if (error := nodes.duplicate(self._numbers | {name: number})) is not None:
             raise error
         self._numbers[name] = number
@@ -131,7 +131,7 @@ class FleetNode:
             await node.start()
         except BaseException:
             await node.worker.pool.close(0.0)
-            self._nodes[name] = self._new_node(self._fleet[name])  # a worker starts only once
+            self._nodes[name] = self._new_node(self._members[name])  # a worker starts only once
             self._nodes[name].worker.lifetime = node.worker.lifetime
             raise
         self.workers = self.workers | {name: node.worker}  # other threads iterate over it

@@ -124,8 +124,9 @@ def context_file() -> Path | None:
 
 def _is_planted(folder: Path) -> bool:
     """Return whether any user could have created it, to send our jobs to their own database."""
-    owner = folder.lstat().st_uid
-    return owner != 0 and owner != os.geteuid() and bool(folder.parent.stat().st_mode & S_IWOTH)
+    # Windows has no user ids.
+    is_foreign = hasattr(os, "geteuid") and folder.lstat().st_uid not in (0, os.geteuid())
+    return is_foreign and bool(folder.parent.stat().st_mode & S_IWOTH)
 
 
 def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[str, str]:

@@ -57,6 +57,11 @@ class Gathered(Generic[T]):
         """The messages of all errors, without the names of their databases."""
         return {name: without_name(error.message, name) for name, error in self.errors.items()}
 
+    def ignoring(self, ignore: Errors) -> "Gathered[T]":
+        """Leave out these errors, unless no database had another outcome."""
+        errors = {name: why for name, why in self.errors.items() if not isinstance(why, ignore)}
+        return Gathered(self.results, errors) if self.results or errors else self
+
     def check(self, ignore: Errors = (), hint: str | None = None) -> "Gathered[T]":
         """Return the results that there are, or raise an error. The rules apply in this order:
 
@@ -67,14 +72,13 @@ class Gathered(Generic[T]):
 
         A caller that can't report a missing database, as in a sum, uses `check_all` as well.
         """
-        errors = {name: why for name, why in self.errors.items() if not isinstance(why, ignore)}
-        if self.errors and not errors and not self.results:
+        checked = self.ignoring(ignore)
+        if checked.errors and all(isinstance(why, ignore) for why in checked.errors.values()):
             name, message = max(self.reasons.items(), key=lambda pair: len(pair[1]))
             raise _reworded(self.errors[name], message)  # the longest may suggest a name
-        for error in errors.values():
+        for error in checked.errors.values():
             if not isinstance(error, UNREACHABLE):
                 raise error
-        checked = Gathered(self.results, errors)
         return checked if self.results else checked.check_all(hint)
 
     def check_all(self, hint: str | None = None) -> Self:

@@ -14,13 +14,14 @@ from awa.core.db import run
 from awa.core.db.errors import is_unstorable
 from awa.core.db.run import Connection, Row
 from awa.core.db.spare import for_this_loop
-from awa.core.errors import AwaError, Conflict, invalid_field
+from awa.core.errors import AwaError, Conflict, DatabaseError, invalid_field
 from awa.core.fleet.config import choose
 from awa.core.fleet.gather import Databases, Gathered, gather
 
 Key: TypeAlias = str | int | UUID
 
 CACHE_MAX_KEYS: Final = 100_000
+PLACE_MAX_ATTEMPTS: Final = 3
 # After the first database has responded, the others have this long to report Citus.
 DETECT_WAIT_S: Final = 1.0
 # Those that haven't responded are asked again at this interval, while keys are placed.
@@ -46,6 +47,15 @@ class CitusNode(NamedTuple):
 
     group: int
     cluster: frozenset[int]
+
+
+def key_moved(key: Key) -> KeyMoved:
+    """Return the error for a key whose rows are no longer in the chosen database."""
+    return KeyMoved(
+        f"Citus has moved the rows of key {str(key)!r} to another node; nothing was committed",
+        hint="retry the whole transaction",
+        details={"retryable": True},
+    )
 
 
 def check_key(key: object) -> str:
@@ -114,12 +124,31 @@ class Placement:
         self._databases = databases
         self._table = citus_table
         self._rule = rule
+        self.is_trivial = len(databases) == 1 and citus_table is None and rule is None
         self._places: OrderedDict[str, Place] = OrderedDict()
         self._groups: dict[str, int | None] = {}  # None without Citus
         self._probes: dict[asyncio.AbstractEventLoop, dict[str, asyncio.Task[Gathered[None]]]] = {}
         self._nodes: dict[str, CitusNode] = {}
         self._has_waited = False
         self._ask_again_s: float | None = None  # set while a database hasn't responded
+
+    async def confirmed(self, key: Key) -> Place:
+        """Return the place of a key. A Citus node confirms that it still has the shard."""
+        failed = None
+        for _ in range(PLACE_MAX_ATTEMPTS):
+            place = await self.of(key)
+            if place.shard is None:
+                return place
+            if failed is not None and failed[0] == place:
+                raise failed[1]
+            try:
+                async with self._databases[place.database]() as conn:
+                    if await self.holds(conn, key, place):
+                        return place
+            except DatabaseError as error:  # the node may have been drained and removed
+                self.forget(key)
+                failed = place, error
+        raise key_moved(key)
 
     async def of(self, key: Key) -> Place:
         """Return the last known place of a key."""
@@ -163,7 +192,7 @@ class Placement:
         await asyncio.gather(*probes, return_exceptions=True)
 
     async def _uses_citus(self) -> bool:
-        if len(self._databases) == 1 and self._table is None:
+        if self.is_trivial:
             return False
         await self._probe(until=lambda: bool(self._groups if self._table is None else self._nodes))
         if not self._has_waited:

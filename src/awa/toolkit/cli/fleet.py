@@ -6,7 +6,7 @@ from typing import Any, Final
 from rich.console import RenderableType
 
 from awa.core.errors import AwaError, NotFound
-from awa.core.fleet.gather import without_name
+from awa.core.fleet.gather import Gathered, without_name
 from awa.toolkit.cli.errors import ErrorReport, ReportedError, describe
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.fleet import for_database
@@ -84,13 +84,14 @@ class FleetOutput(Output):
 def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None:
     """Raise one error for all databases in which a command failed.
 
-    An object doesn't have to exist in every database.
+    The rule is that of `Gathered.check`. The output is written already, so the error says which
+    databases it covers.
     """
     done = [name for name in names if name not in errors]
-    failed = {name: error for name, error in errors.items() if not isinstance(error, NotFound)}
-    if done and not failed:
+    failed = Gathered(dict.fromkeys(done), dict(errors)).ignoring(NotFound).errors
+    if not failed:
         return
-    reports = {name: describe(error) for name, error in (failed or errors).items()}
+    reports = {name: describe(error) for name, error in failed.items()}
     name, first = next(iter(reports.items()))
     if len(reports) == len(names) and all(one == first for one in reports.values()):
         raise ReportedError(first)

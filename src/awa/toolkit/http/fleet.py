@@ -15,7 +15,7 @@ from fastapi import Request
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import SOLE, Databases, gather
 from awa.core.fleet.nodes import locate
 from awa.core.logs import Log
 from awa.toolkit.fleet import Locate, Target
@@ -37,7 +37,7 @@ def reading_all(request: Request, *, search: bool = False) -> AbstractAsyncConte
     """As `reading`, but yield the databases if the request is about a fleet."""
     if not served(request).members:
         return reading(request, search=search)
-    return nullcontext(readers(request, search=search))
+    return nullcontext(reading_each(request, search=search))
 
 
 def changing_all(request: Request, *, urgent: bool = False) -> AbstractAsyncContextManager[Target]:
@@ -48,9 +48,15 @@ def changing_all(request: Request, *, urgent: bool = False) -> AbstractAsyncCont
     return nullcontext(databases_of(served(request), begin, unreachable(request)))
 
 
-def readers(request: Request, *, search: bool = False) -> Databases:
-    """Return the fleet's databases with read-only transactions."""
+def reading_each(request: Request, *, search: bool = False) -> Databases:
+    """Return the request's databases, for work that takes several read-only transactions."""
     begin = partial(reading, request, search=search)
+    return databases_of(served(request), begin, unreachable(request))
+
+
+def stopping_each(request: Request) -> Databases:
+    """As `reading_each`, for urgent changes."""
+    begin = partial(changing, request, urgent=True)
     return databases_of(served(request), begin, unreachable(request))
 
 
@@ -68,7 +74,7 @@ def with_gaps(request: Request, document: dict[str, Any]) -> dict[str, Any]:
 async def select_database(request: Request, find: Locate) -> None:
     """Continue a request to a fleet in the database that holds its object."""
     if served(request).members:
-        request.state.awa_database = await find(readers(request))
+        request.state.awa_database = await find(reading_each(request))
 
 
 async def select_job(request: Request, job_id: int) -> None:
@@ -78,7 +84,9 @@ async def select_job(request: Request, job_id: int) -> None:
 
 
 def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -> Databases:
-    """Return the members with this kind of transaction. Failures are added to `left_out`."""
+    """Return the databases with this kind of transaction. Failures are added to `left_out`."""
+    if not fleet.members:
+        return {SOLE: partial(begin, fleet)}
 
     @asynccontextmanager
     async def transaction(name: str, member: ServerContext) -> AsyncIterator[Connection]:
@@ -123,16 +131,4 @@ def _public(error: AwaError) -> str:
     return OUTDATED if isinstance(error, SchemaNotMigrated) else UNAVAILABLE
 
 
-def reading_each(request: Request, *, search: bool = False) -> Databases:
-    """As `reading_all`, for work that takes several transactions. One database has the name ""."""
-    if served(request).members:
-        return readers(request, search=search)
-    return {"": partial(reading, request, search=search)}
-
-
-def stopping_each(request: Request) -> Databases:
-    """As `reading_each`, for urgent changes."""
-    begin = partial(changing, request, urgent=True)
-    if served(request).members:
-        return databases_of(served(request), begin, unreachable(request))
-    return {"": begin}
+readers = reading_each

@@ -196,11 +196,7 @@ def _cache_key(digest: bytes) -> tuple[str, bytes]:
 
 async def _write(request: Request, work: Callable[[Connection], Awaitable[object]]) -> None:
     try:
-        if site(request).members:
-            await each(databases_of(site(request), partial(changing, request), {}), work)
-        else:
-            async with changing(request) as conn:
-                await work(conn)
+        await each(databases_of(site(request), partial(changing, request), {}), work)
     except DatabaseError as error:
         if sqlstate(error) not in _CANNOT_WRITE:
             raise
