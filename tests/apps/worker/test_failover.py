@@ -4,20 +4,27 @@ import asyncio
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qs, urlsplit
 
 import psycopg
 import pytest
 
 import awa
+from awa.core.db import run as statements
+from awa.core.db.pool import connect
+from awa.core.engine import standbys
 from awa.embedded.account import choose_account
 from awa.embedded.binaries import PostgresBinaries
 from awa.embedded.postgres import Server
 from awa.embedded.relocate import reachable_binaries
 from awa.embedded.temporary import temporary_server
+from awa.monitoring import diagnosis
 from tests.embedded.helpers import QUICK, run
+from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
 
+IS_RETIRED = "SELECT FROM awa.ring_slots WHERE retired_txid IS NOT NULL"
 HAS_FEEDBACK = "SELECT 1 FROM pg_replication_slots WHERE xmin IS NOT NULL"
 
 
@@ -154,3 +161,55 @@ async def test_dump_on_a_standby_with_a_replication_slot_prevents_the_prune(
                 await asyncio.sleep(0.05)
         retired = leader.execute("SELECT pg_current_xact_id(), now()").fetchone()
         assert leader.execute("SELECT awa.is_pinned(%s, %s)", retired).fetchone() == (True,)
+
+
+@pytest.mark.lanes
+@pytest.mark.slow
+@pytest.mark.parametrize("slot", ["standby", ""])
+async def test_no_table_is_locked_while_a_standby_holds_an_old_snapshot(
+    servers: tuple[Server, Server], slot: str, monkeypatch: pytest.MonkeyPatch, caplog
+) -> None:
+    async def until_the_snapshot_differs_from(known: str | None) -> str:
+        async with asyncio.timeout(60):
+            while (found := await oldest()) in {known, None}:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+        return found
+
+    async def oldest() -> str | None:
+        return await statements.value(leader, "engine/standby_snapshot", {"of_ring": True})
+
+    async def is_reported() -> bool:
+        return "standby_snapshot" in {one.code for one in await diagnosis.examine(leader)}
+
+    primary, standby = servers
+    run(primary, "SELECT pg_create_physical_replication_slot('standby')")
+    for setting in (f"primary_slot_name = '{slot}'", "wal_receiver_status_interval = 1"):
+        run(standby, f"ALTER SYSTEM SET {setting}")
+    run(standby, "SELECT pg_reload_conf()")
+    async with awa.AsyncClient(primary.url()) as client:
+        await client.migrate()
+        await client.insert(Order(1))
+    later = datetime.now(UTC) + timedelta(days=400)
+    prune, expire = duty("prune"), duty("result-retention")
+    async with await connect(primary.url()) as leader, await connect(standby.url()) as dump:
+        assert await duty("rotation")(leader, now=later) == 1
+        await leader.execute("UPDATE awa.result_slots SET state = 'closed' WHERE slot = 3")
+        async with dump.transaction():
+            await dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            await dump.execute("SELECT FROM awa.jobs")
+            run(standby, "ALTER SYSTEM SET hot_standby_feedback = on")
+            run(standby, "SELECT pg_reload_conf()")
+            held = await until_the_snapshot_differs_from(None)
+            for old_s in (3600, 0):  # a new leader doesn't know the age at first
+                assert not await is_reported()
+                monkeypatch.setattr(standbys, "OLD_SNAPSHOT_S", old_s)
+                assert [await one(leader, now=later) for one in (prune, expire) * 2] == [0] * 4
+            assert not await (await leader.execute(IS_RETIRED)).fetchall()
+            assert await is_reported()
+            assert caplog.text.count("the duty prune frees no space") == 1
+            assert awa.metrics_registry.get_sample_value("awa_ring_pinned") == 1
+        monkeypatch.setattr(standbys, "OLD_SNAPSHOT_S", 3600)
+        await until_the_snapshot_differs_from(held)
+        assert [await one(leader, now=later) for one in (prune, expire)] == [1, 1]
+        assert await (await leader.execute(IS_RETIRED)).fetchall()
+        assert not await is_reported()

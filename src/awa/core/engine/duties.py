@@ -16,6 +16,7 @@ from awa.core.engine import metrics, results, statistics_duty, stranded
 from awa.core.engine.clock import DatabaseClock
 from awa.core.engine.leases import ONCE, Duty
 from awa.core.engine.limited import admit_waiting
+from awa.core.engine.standbys import UnlessStandbyReads
 from awa.core.logs import Log
 from awa.core.settings import Settings
 
@@ -45,6 +46,8 @@ def duties(settings: Settings) -> list[Duty]:
     stale_s = settings.runtime_stale_s
     stranded_s = min(stale_s / 2, stranded.INTERVAL_MAX_S)
     slot_s = slot_age_s(completed_s, SLOTS)
+    pruning = UnlessStandbyReads("prune", partial(prune, completed_s), of_ring=True)
+    expiring = UnlessStandbyReads("result-retention", partial(results.expire, keep_s=results_s))
     return [
         Duty("promotion", 0.2, PROMOTE_MAX_JOBS, promote_due),
         Duty("admission", 0.5, ADMIT_MAX_KEYS, Admission()),
@@ -56,14 +59,8 @@ def duties(settings: Settings) -> list[Duty]:
         Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
         Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         Duty("rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)),
-        Duty(
-            "prune",
-            max(0.5, min(60, slot_s / 4)),
-            1,
-            partial(prune, completed_s),
-            PRUNE_STATEMENT_MAX_MS,
-        ),
-        Duty("result-retention", 30.0, 1, partial(results.expire, keep_s=results_s)),
+        Duty("prune", max(0.5, min(60, slot_s / 4)), 1, pruning, PRUNE_STATEMENT_MAX_MS),
+        Duty("result-retention", 30.0, 1, expiring),
         Duty("job-retention", 60.0, DELETE_MAX_JOBS, partial(delete_jobs, failed_s, completed_s)),
         Duty(
             "follow-up-retention",
