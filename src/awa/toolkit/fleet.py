@@ -114,7 +114,9 @@ def holder_of(read: Callable[[Connection], Awaitable[object]]) -> Locate:
     """Locate an object with a unique id. `read` raises NotFound in the other databases."""
 
     async def locate(databases: Databases) -> str:
-        return next(iter(await each(databases, read, NotFound)))
+        found = await gather(databases, lambda _, conn: read(conn))
+        # Once the object is found, a busy database elsewhere doesn't matter.
+        return next(iter(found.results or found.check(NotFound).results))
 
     return locate
 

@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 import awa
+from awa.core.errors import TooMany
 from awa.core.fleet.gather import SOLE, Gathered, for_each, gather
 from awa.toolkit import merge
-from awa.toolkit.fleet import in_each_database
+from awa.toolkit.fleet import holder_of, in_each_database
 
 # These need a single database, and a fleet refuses them.
 SINGLE = {"connection", "pool", "connect_listener"}
@@ -109,3 +110,11 @@ async def test_single_database_raises_its_own_error() -> None:
     with pytest.raises(awa.DatabaseError, match=r"^why$") as raised:
         await gather(single, work)
     assert raised.value.details is None
+
+
+async def test_object_is_found_although_another_database_is_busy(fleet: awa.Fleet) -> None:
+    def busy() -> Any:
+        raise TooMany("too many requests")
+
+    locate = holder_of(lambda conn: conn.execute("SELECT"))
+    assert await locate({"eu": busy, "us": fleet["us"].connection}) == "us"

@@ -10,7 +10,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.change import check_job_id, get_job
 from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated
 from awa.core.fleet.config import FLEET_MAX_DATABASES
-from awa.core.fleet.gather import Databases, gather, named_errors, responsive
+from awa.core.fleet.gather import Databases, gather, named_errors, responsive, without_name
 from awa.core.job import Job
 
 NODE_SHIFT_BITS: Final = 48
@@ -71,7 +71,7 @@ async def migrate_all(
                 applied[name] = await migrate.migrate(conn, storage)
                 numbers[name] = await node_number(conn)
         except AwaError as error:
-            error.message = f"database {name}: {error.message.removeprefix(f'database {name}: ')}"
+            error.message = f"database {name}: {without_name(error.message, name)}"
             error.details = {**(error.details or {}), "database": name, "migrated": list(numbers)}
             raise
         if on_migrated is not None:
