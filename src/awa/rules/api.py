@@ -3,12 +3,13 @@
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request, Response
-from pydantic import AliasChoices, BaseModel, ConfigDict, Field, StrictBool, StrictStr
+from pydantic import AliasChoices, BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.query.filter import JobFilter
 from awa.rules import service
 from awa.rules.actions import ACTIONS
+from awa.rules.read import StoredRule
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served, with_etag
 from awa.toolkit.http.fleet import reading_each, stopping_each, with_gaps
@@ -49,7 +50,7 @@ _EXPIRY = 'a time with a UTC offset, a duration such as "2h", or "never"'
 class RulePreviewRequest(BaseModel):
     """The action and the filter of a rule."""
 
-    model_config = shown(_REQUEST) | ConfigDict(extra="forbid")
+    model_config = shown(_REQUEST)
 
     action: StrictStr = Field(json_schema_extra={"enum": list(ACTIONS)})
     spec: dict[str, Any] = Field(default_factory=dict, max_length=FIELDS_MAX_COUNT)
@@ -75,7 +76,7 @@ class RuleRequest(RulePreviewRequest):
 class RuleChange(BaseModel):
     """The new values of a rule. Those that are left out stay."""
 
-    model_config = shown({"expires_at": "48h"}) | ConfigDict(extra="forbid")
+    model_config = shown({"expires_at": "48h"})
 
     spec: dict[str, Any] | None = Field(
         default=None, max_length=FIELDS_MAX_COUNT, description="only for a limit"
@@ -92,7 +93,7 @@ class RuleChange(BaseModel):
     | example(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}),
 )
 @needs(Right.PREVIEW)
-async def preview_rule(request: Request, body: RulePreviewRequest) -> dict[str, Any]:
+async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
     """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     return await service.preview(reading_each(request, search=True), body.action, body.spec, wanted)
@@ -106,7 +107,7 @@ async def preview_rule(request: Request, body: RulePreviewRequest) -> dict[str, 
     responses=problems(409, 413, 415) | {201: example(_RULE | {"unconfirmed": []})[200]},
 )
 @needs(Right.CHANGE)
-async def create_rule(request: Request, body: RuleRequest) -> dict[str, Any]:
+async def create_rule(request: Request, body: RuleRequest) -> StoredRule:
     """Create a rule. After the response, no matching job starts against it, except on the workers
     in `unconfirmed`. Returns 409 if 50 rules are active.
     """
@@ -165,7 +166,7 @@ async def list_rule_jobs(
     responses=problems(404, 409, 413, 415) | _ONE,
 )
 @needs(Right.CHANGE)
-async def change_rule(request: Request, id: OperationId, body: RuleChange) -> dict[str, Any]:
+async def change_rule(request: Request, id: OperationId, body: RuleChange) -> StoredRule:
     """Change an active rule. Returns 409 if it has ended."""
     return await service.change(
         stopping_each(request), id, actor=actor_of(request).name, **body.model_dump()
@@ -183,7 +184,7 @@ async def end_rule(
         float | None, Query(description="release the held jobs evenly over this period")
     ] = None,
     reason: str | None = None,
-) -> dict[str, Any]:
+) -> StoredRule:
     """End a rule, and release the jobs that it holds. The rule stays on record."""
     return await service.end(
         stopping_each(request),

@@ -1,7 +1,6 @@
 """`awa rule …`: create, list, show, change and end rules."""
 
 import shlex
-from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
@@ -20,6 +19,7 @@ from awa.core.rates import read_rate
 from awa.core.times import DURATION_EXAMPLES, duration
 from awa.rules import service
 from awa.rules.actions import Rule, read_expiry
+from awa.rules.read import StoredRule
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
@@ -155,7 +155,7 @@ def list_rules(
 
     async def work(session: Session[ClientBase]) -> None:
         rows, more = await service.page(_of(session), ended=ended, limit=limit, cursor=cursor)
-        shown = rows if session.out.as_json else [row | {"until": _until(row)} for row in rows]
+        shown = rows if session.out.as_json else [{**row, "until": _until(row)} for row in rows]
         empty = "No rules." if ended else "No rule is in force. To see ended ones, add --all."
         session.out.page(shown, _COLUMNS, empty=empty, more=more)
 
@@ -286,7 +286,7 @@ def _limits(max_running: int | None, rate: str | None) -> dict[str, Any]:
     return spec
 
 
-def _show_preview(out: Output, seen: Mapping[str, Any]) -> None:
+def _show_preview(out: Output, seen: service.RulePreview) -> None:
     if out.as_json:
         out.json(seen)
         return
@@ -301,7 +301,7 @@ def _show_preview(out: Output, seen: Mapping[str, Any]) -> None:
     out.warn(seen["warnings"])
 
 
-def _report(session: Session[ClientBase], row: dict[str, Any], words: str, then: str = "") -> None:
+def _report(session: Session[ClientBase], row: StoredRule, words: str, then: str = "") -> None:
     """Write the result of a change, which fails for the databases that it didn't reach."""
     session.out.result(row, words)
     if then:
@@ -309,17 +309,17 @@ def _report(session: Session[ClientBase], row: dict[str, Any], words: str, then:
     session.errors = {name: DatabaseError(why) for name, why in row.get("unreachable", {}).items()}
 
 
-def _expiry(row: Mapping[str, Any]) -> str:
+def _expiry(row: StoredRule) -> str:
     return f"until {_until(row)}" if row["expires_at"] else "until you end it"
 
 
-def _until(row: Mapping[str, Any]) -> str:
+def _until(row: StoredRule) -> str:
     if row["state"] != "active":
-        return str(row["state"])
+        return row["state"]
     return short_time(row["expires_at"]) if row["expires_at"] else "never"
 
 
-def _aftermath(row: Mapping[str, Any]) -> str:
+def _aftermath(row: StoredRule) -> str:
     if row["released_by"]:
         return f"Releasing {quantity(row['held'])} until {short_time(row['released_by'])}."
     if row["held"]:
@@ -330,7 +330,7 @@ def _aftermath(row: Mapping[str, Any]) -> str:
     return f"It changed {quantity(row['affected'])}. To undo that: {undo}"
 
 
-def _facts(row: Mapping[str, Any]) -> dict[str, Any]:
+def _facts(row: StoredRule) -> dict[str, Any]:
     is_active = row["state"] == "active"
     facts = {
         "rule": str(row["id"]),

@@ -12,6 +12,8 @@ from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.rules import service
 from awa.rules.actions import Expiry
+from awa.rules.read import StoredRule
+from awa.rules.service import RuleJob, RulePreview
 from awa.toolkit.client import ClientBase
 
 
@@ -23,7 +25,7 @@ class RuleMethods(ClientBase):
         action: str,
         spec: Mapping[str, Any] | None,
         filter: JobFilter | Mapping[str, Any] | None = None,
-    ) -> dict[str, Any]:
+    ) -> RulePreview:
         """Return the waiting jobs that a rule would apply to now (`total_matched`, `sample`,
         `breakdown`), and the number of matching jobs that are `running` and would continue.
 
@@ -40,7 +42,7 @@ class RuleMethods(ClientBase):
         reason: str | None = None,
         expires_at: Expiry = None,
         allow_all: bool = False,
-    ) -> dict[str, Any]:
+    ) -> StoredRule:
         """Create a rule with the action hold, limit, move_queue, set_priority or cancel.
 
         When the call returns, no matching job starts against the rule, except on the workers that
@@ -58,7 +60,7 @@ class RuleMethods(ClientBase):
         )
         return remarks.logged(created)
 
-    async def get_rule(self, rule_id: UUID | str) -> dict[str, Any]:
+    async def get_rule(self, rule_id: UUID | str) -> StoredRule:
         """Return a rule with the numbers of jobs that it has `affected` and has `held` now, and its
         `events`. Raises NotFound.
         """
@@ -66,14 +68,14 @@ class RuleMethods(ClientBase):
 
     async def list_rules(
         self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
-    ) -> list[dict[str, Any]]:
+    ) -> list[StoredRule]:
         """Return the rules in force, newest first. `ended` includes the others."""
         rows, _ = await service.page(self._databases, ended=ended, limit=limit)
         return rows
 
     async def rule_jobs_page(
         self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
-    ) -> tuple[list[dict[str, Any]], str | None]:
+    ) -> tuple[list[RuleJob], str | None]:
         """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
         the next page (None: the last page). Raises NotFound.
         """
@@ -86,7 +88,7 @@ class RuleMethods(ClientBase):
         spec: Mapping[str, Any] | None = None,
         expires_at: Expiry = None,
         reason: str | None = None,
-    ) -> dict[str, Any]:
+    ) -> StoredRule:
         """Change the expiry of an active rule, or replace the spec of a limit.
 
         Raises NotFound, ValidationError, and Conflict if the rule has ended.
@@ -102,7 +104,7 @@ class RuleMethods(ClientBase):
         *,
         spread_seconds: float | timedelta | None = None,
         reason: str | None = None,
-    ) -> dict[str, Any]:
+    ) -> StoredRule:
         """End a rule. The jobs that it holds run again, optionally spread over a period.
 
         Jobs that it has changed stay changed; `undo_batch_operation(rule_id)` then restores them.

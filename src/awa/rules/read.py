@@ -1,7 +1,7 @@
 """Read the rules of one database, with the numbers of their jobs."""
 
 from datetime import datetime
-from typing import Final
+from typing import Any, Final, NotRequired
 from uuid import UUID
 
 from awa.core.db import run
@@ -9,6 +9,7 @@ from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.metrics import Gauge
 from awa.core.query.secrets import mask_filters
+from awa.core.rows import Result
 from awa.rules.actions import ACTIONS, describe
 
 # Pages that refresh themselves stop counting here.
@@ -18,7 +19,47 @@ _active = Gauge("awa_rules_active", "Active rules", ["action"], across="database
 _held = Gauge("awa_rules_held_jobs", "Jobs that rules hold, up to 100,000", across="database")
 
 
-def described(rows: list[Row]) -> list[Row]:
+class RuleRow(Result):
+    """The action and the filter of a rule, and who created it."""
+
+    id: UUID
+    action: str
+    spec: dict[str, Any]
+    filter: dict[str, Any]
+    description: str
+    reason: str | None
+    created_by: str
+    created_at: datetime
+    expires_at: datetime | None
+
+
+class StoredRule(RuleRow):
+    """A rule with its state and the numbers of its jobs. Lists leave out its `events`."""
+
+    state: str
+    swept_at: datetime | None
+    ended_at: datetime | None
+    ended_by: str | None
+    ended_reason: str | None
+    released_by: datetime | None
+    affected: int
+    held: int
+    unevaluated: int
+    conflicts: int
+    events: NotRequired[list[Row]]
+    unconfirmed: NotRequired[list[Row]]
+    missing: NotRequired[list[str]]
+
+
+class ActiveRule(RuleRow):
+    """A rule in force, or the hold of the batch operation with that id."""
+
+    is_operation: bool
+    held: int
+    held_is_exact: bool
+
+
+def described(rows: list[Row]) -> list[Any]:
     """Hide the secrets in the filters of rules, and add their `description`."""
     return [row | {"description": describe(row)} for row in mask_filters(rows)]
 
@@ -43,7 +84,7 @@ async def rules(
     return described(await run.rows(conn, "rules/list", params))
 
 
-def active_query(queue: str | None = None, kind: str | None = None) -> Query[list[Row]]:
+def active_query(queue: str | None = None, kind: str | None = None) -> Query[list[ActiveRule]]:
     """Return the query for the active rules that may apply to a queue or a kind, oldest first."""
     params = {"queue": queue, "kind": kind, "counted_max": COUNTED_MAX_JOBS}
     return Query("rules/in_force", params, described)
@@ -51,7 +92,7 @@ def active_query(queue: str | None = None, kind: str | None = None) -> Query[lis
 
 async def in_force(
     conn: Connection, *, queue: str | None = None, kind: str | None = None
-) -> list[Row]:
+) -> list[ActiveRule]:
     """Return the active rules that may apply to a queue or a kind, oldest first."""
     return await run_query(conn, active_query(queue, kind))
 
@@ -65,7 +106,7 @@ async def holding(conn: Connection, job_id: int) -> Row | None:
     return found[0] if found else None
 
 
-def in_words(rule: Row) -> str:
+def in_words(rule: ActiveRule | Row) -> str:
     """Return a result of `in_force` or `holding` as a line for the terminal."""
     if rule["is_operation"]:
         return f"The batch operation {rule['id']}"

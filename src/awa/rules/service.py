@@ -7,7 +7,7 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 from uuid import UUID, uuid4
 
 from psycopg.types.json import Jsonb
@@ -23,13 +23,14 @@ from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query import remarks
 from awa.core.query.secrets import refuse_hidden_fields
 from awa.core.query.sql import compile_filter
+from awa.core.rows import Result
 from awa.core.settings import Settings
 from awa.rules import read
 from awa.rules.actions import Expiry, Rule, describe, parse_spec, read_expiry
+from awa.rules.read import StoredRule
 from awa.toolkit import merge
 
 T = TypeVar("T")
-Page = tuple[list[Row], str | None]
 
 COUNTS: Final = ("affected", "held", "unevaluated", "conflicts")
 SPREAD_MAX_S: Final = 366 * 86_400
@@ -38,39 +39,57 @@ RELEASE_AT_ONCE_JOBS: Final = 5_000
 _PREVIEWED: Final = ("total_matched", "noop", "sample", "breakdown", "unreachable")
 
 
-async def preview(databases: Databases, action: str, spec: Any, filter: Any, **limits: Any) -> Row:
-    """Count and sample the waiting jobs that a rule would apply to now, and count the `running`
-    ones, which continue. Raises ValidationError and TooSlow.
-    """
+class RulePreview(Result):
+    """The waiting jobs that a rule would apply to now, and the number of running ones."""
+
+    action: str
+    spec: dict[str, Any]
+    filter: dict[str, Any]
+    description: str
+    total_matched: int
+    noop: int
+    running: int
+    sample: list[Row]
+    breakdown: dict[str, dict[str, int]]
+    requires_allow_all: bool
+
+
+class RuleJob(Result):
+    """A job that a rule has affected or couldn't evaluate."""
+
+    job_id: int
+    at: datetime
+    outcome: str
+    problem: str | None
+    before: dict[str, Any] | None
+
+
+async def preview(
+    databases: Databases, action: str, spec: Any, filter: Any, **limits: Any
+) -> RulePreview:
+    """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
     moves = action in ("move_queue", "set_priority")
     # Every kind that changes the waiting jobs counts them alike.
-    like = (action, rule.filter, rule.spec.to_json()) if moves else _any_kind(rule)
-    seen = await batch.preview_operation(databases, *like, **limits)
+    kind, like = (action, rule.spec.to_json()) if moves else ("set_priority", {"priority": 1})
+    seen = await batch.preview_operation(databases, kind, rule.filter, like, **limits)
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
     row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
-    return (
-        row
-        | {name: seen[name] for name in _PREVIEWED if name in seen}
-        | {
-            "description": describe(row),
-            "noop": seen["noop"] if moves else 0,
-            "running": sum(rows[0]["jobs"] for rows in found.results.values()),
-            "requires_allow_all": rule.filter.is_empty(),
-            "warnings": _for_rule(rule, seen["warnings"]) + await _warnings(databases, rule),
-        }
-    )
+    row |= {name: seen[name] for name in _PREVIEWED if name in seen} | {
+        "description": describe(row),
+        "noop": seen["noop"] if moves else 0,
+        "running": sum(rows[0]["jobs"] for rows in found.results.values()),
+        "requires_allow_all": rule.filter.is_empty(),
+        "warnings": _for_rule(rule, seen["warnings"]) + await _warnings(databases, rule),
+    }
+    return cast("RulePreview", row)
 
 
 def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
     """Leave out what an operation does with large arguments. A rule has its own warning."""
     return [text for text in warnings if text not in rule.filter.warnings()]
-
-
-def _any_kind(rule: Rule) -> tuple[str, Any, Row]:
-    return "set_priority", rule.filter, {"priority": 1}
 
 
 async def create(
@@ -83,7 +102,7 @@ async def create(
     reason: str | None = None,
     expires_at: Expiry = None,
     allow_all: bool = False,
-) -> Row:
+) -> StoredRule:
     """Create a rule, and return it when no job can start against it.
 
     `unconfirmed` lists the workers that didn't confirm in time. Raises ValidationError, and
@@ -121,7 +140,7 @@ async def create(
     return row
 
 
-async def get(databases: Databases, rule_id: UUID | str) -> Row:
+async def get(databases: Databases, rule_id: UUID | str) -> StoredRule:
     """Return a rule with the numbers of its jobs and its `events`. Raises NotFound."""
     wanted = as_uuid(rule_id)
 
@@ -142,7 +161,7 @@ async def page(
     ended: bool = False,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> Page:
+) -> tuple[list[StoredRule], str | None]:
     """Return rules, newest first, and the next cursor. Without `ended`, only those that are active
     or still spread their jobs.
     """
@@ -159,12 +178,12 @@ async def jobs_page(
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> Page:
+) -> tuple[list[RuleJob], str | None]:
     """Return the jobs that a rule has affected or couldn't evaluate, by id. Raises NotFound."""
     after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
     params = {"id": as_uuid(rule_id), "after": after, "limit": rows}
     found = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
-    jobs = merge.labelled(found.results)
+    jobs = cast("list[RuleJob]", merge.labelled(found.results))
     if not jobs:
         await get(databases, rule_id)
     return BY_JOB.page(sorted(jobs, key=lambda row: row["job_id"]), limit, lambda r: r["job_id"])
@@ -178,7 +197,7 @@ async def change(
     expires_at: Expiry = None,
     actor: str | None = None,
     reason: str | None = None,
-) -> Row:
+) -> StoredRule:
     """Change the expiry of an active rule, or the numbers of a limit. None leaves a value as it is.
 
     In a fleet, databases that are `missing` get the rule. Raises NotFound, ValidationError, and
@@ -214,7 +233,7 @@ async def end(
     actor: str | None = None,
     reason: str | None = None,
     settings: Settings | None = None,
-) -> Row:
+) -> StoredRule:
     """End a rule, and release the jobs that it holds: at once, or evenly over `spread_seconds`.
 
     Ending it again changes only the spread. Raises NotFound and ValidationError.
@@ -232,7 +251,7 @@ async def end(
     # Later transactions, so that the rule has ended even if these are interrupted.
     await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
     await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
-    row = await get(reached, rule_id) | _gaps(ended)
+    row: StoredRule = {**await get(reached, rule_id), **_gaps(ended)}
     gaps = [f"The rule is still in force in {name}: {why}." for name, why in ended.reasons.items()]
     if row["action"] not in ("hold", "limit") and row["swept_at"] is None:
         gaps.append(
@@ -261,7 +280,7 @@ def _spread_s(given: float | timedelta | None) -> float | None:
     return seconds
 
 
-async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int]) -> Row:
+async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int]) -> StoredRule:
     """Wait for the workers of the databases that have stored a rule, and return it."""
     reached = _only(databases, stored.results)
     found = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
@@ -270,14 +289,11 @@ async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int])
         f"The rule isn't up to date in {name}: {why}. Later, run: awa rule change {rule_id}"
         for name, why in (stored.reasons | found.reasons).items()
     ]
-    return (
-        await get(reached, rule_id)
-        | _gaps(stored)
-        | {"unconfirmed": unconfirmed, "warnings": gaps + unconfirmed_warning(unconfirmed)}
-    )
+    row: StoredRule = {**await get(reached, rule_id), **_gaps(stored), "unconfirmed": unconfirmed}
+    return row | {"warnings": gaps + unconfirmed_warning(unconfirmed)}
 
 
-async def _complete(databases: Databases, rule: Row) -> None:
+async def _complete(databases: Databases, rule: StoredRule) -> None:
     """Copy a rule to the databases of a fleet that lack it."""
     missing = _only(databases, set(rule.get("missing", ())) - set(rule.get("unreachable", ())))
     if missing:
@@ -316,14 +332,14 @@ def _only(databases: Databases, names: Iterable[str]) -> Databases:
     return {name: databases[name] for name in names}
 
 
-def _gaps(found: Gathered[Any]) -> Row:
+def _gaps(found: Gathered[Any]) -> Result:
     return {"unreachable": {n: e.message for n, e in found.errors.items()}} if found.errors else {}
 
 
-def _merged(found: Gathered[list[Row]]) -> list[Row]:
+def _merged(found: Gathered[list[Row]]) -> list[StoredRule]:
     """Return each rule once, newest first. In a fleet, add up the parts."""
     parts = merge.parts_by("id", found.results)
-    rules = [_whole(one, found.unreachable) for one in parts.values()]
+    rules = [cast("StoredRule", _whole(one, found.unreachable)) for one in parts.values()]
     return sorted(rules, key=lambda row: (row["created_at"], row["id"]), reverse=True)
 
 
