@@ -27,4 +27,4 @@ def test_command_reschedules_a_job(awa: Awa) -> None:
     awa("enqueue", "--kind", "k")
     job = str(awa("--json", "job", "list").document["items"][0]["id"])
     assert awa("--json", "job", "reschedule", job, LATER).document["state"] == "scheduled"
-    assert awa("job", "reschedule", job, "tomorrow").code == 2
+    assert awa("job", "reschedule", job, "soon").code == 2

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 import signal
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, Final, Literal, Self
 
 from awa.core.states import JobState
 
+BRIEF_MAX_CHARS: Final = 120
 UNIT_S: Final = {
     "ms": 0.001,
     "s": 1.0,
@@ -278,6 +281,26 @@ def bounded(count: Count | int | None) -> str:
         return "~0"
     before, after = {"exact": ("", ""), "at_least": ("", "+"), "about": ("~", "")}[count.bound]
     return f"{before}{number(count.rounded)}{after}"
+
+
+def brief(value: Any) -> str:
+    """Return arguments in one short line: `order_id=17 bucket="old"`."""
+    if not isinstance(value, dict):
+        text = _short_json(value)
+    elif "_awa_omitted" in value:
+        text = "(too large to show)"
+    else:
+        pairs = islice(value.items(), BRIEF_MAX_CHARS // 4)
+        text = " ".join(f"{name}={_short_json(one)}" for name, one in pairs)
+    return _cut(" ".join(text[: 2 * BRIEF_MAX_CHARS].splitlines()), BRIEF_MAX_CHARS)
+
+
+def _short_json(value: Any) -> str:
+    return _cut(json.dumps(value, ensure_ascii=False, default=str), BRIEF_MAX_CHARS // 2)
+
+
+def _cut(text: str, max_chars: int) -> str:
+    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
 
 
 def with_login(actor: str, login: str | None) -> str:

@@ -5,7 +5,7 @@ reads `03.30` as 3 o'clock and 0.3 seconds.
 """
 
 import re
-from datetime import UTC, date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final
 
 from awa.core.formatting import UNIT_S
@@ -20,6 +20,12 @@ _CLOCK: Final = r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|\d{6}(?:[.,]\d+)?|\
 _ZONE: Final = r"\s*(?P<zone>Z|UTC|GMT|[+-]\d\d(?::?[0-5]\d){0,2})?"
 _TIME: Final = re.compile(rf"{_DATE}(?:(?:[T_/,@]|,?\s+){_CLOCK})?{_ZONE}", re.ASCII)
 _TIME_OF_DAY: Final = re.compile(_CLOCK + _ZONE, re.ASCII)
+_DAYS: Final = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
+_DAY_AND_TIME: Final = re.compile(
+    rf"(?:(?P<day>{'|'.join(_DAYS)}|\d{{4}}-\d\d-\d\d)(?: (?:AT )?|$))?"
+    rf"(?P<clock>\d?\d:\d\d(?::\d\d)?)?{_ZONE}",
+    re.ASCII,
+)
 # Near misses whose meaning is clear enough to suggest, but not to assume.
 _CORRECTIONS: Final = (
     (r"^(\d{4})[/.](\d\d)[/.](\d\d)", r"\1-\2-\3"),
@@ -86,6 +92,38 @@ def time_of_day(text: str, now: datetime, *, past: bool) -> datetime | None:
     return today - timedelta(days=1) if past and today > now else today
 
 
+def typed_time(value: object, now: datetime, zone: tzinfo | None, *, past: bool) -> datetime:
+    """Read a time in the short forms of an operator, or as `read_time` does.
+
+    A duration counts from now, and `09:00` is the nearest such time: backwards with `past`,
+    otherwise forwards. `tomorrow 09:00`, `today` and `yesterday` name the day. Without an offset,
+    these and dates are in `zone`; None is the zone of this machine. Raises InvalidTime.
+    """
+    text = " ".join(value.split()) if isinstance(value, str) else ""
+    length = duration(text.removesuffix(" ago") if past else text.removeprefix("in "))
+    if (length := value if isinstance(value, timedelta) else length) is not None:
+        return (now - length if past else now + length).astimezone(zone)
+    if text.lower() == "now":
+        return now.astimezone(zone)
+    found = _DAY_AND_TIME.fullmatch(_plain(text))
+    if not (found and (found["day"] or found["clock"])):
+        return read_time(value)
+    try:
+        clock = _clock(found["clock"] or "00", found["zone"])
+        today = now.astimezone(clock.tzinfo or zone).date()
+        if found["day"] in _DAYS:
+            days = [today + timedelta(_DAYS[found["day"]])]
+        elif found["day"]:
+            days = [date.fromisoformat(found["day"])]
+        else:
+            days = [today, today + timedelta(-1 if past else 1)]
+        moments = [datetime.combine(day, clock, clock.tzinfo or zone) for day in days]
+        moments = [moment if moment.tzinfo else moment.astimezone() for moment in moments]
+    except (ValueError, OverflowError) as error:
+        raise InvalidTime(f"{text[:TEXT_MAX_CHARS]!r} is not a time: {error}") from None
+    return moments[0] if (moments[0] <= now) == past else moments[-1]
+
+
 def _plain(text: str) -> str:
     """Undo what keyboards and word processors vary: case, kinds of spaces, and the minus sign."""
     return " ".join(text.split()).upper().replace("\N{MINUS SIGN}", "-")
@@ -141,6 +179,15 @@ _PART: Final = re.compile(
     + r")(?![a-z])\s*",
     re.ASCII | re.IGNORECASE,
 )
+
+
+def typed_seconds(text: str) -> float | None:
+    """Read a duration or a number of seconds, which may be negative. None if it is neither."""
+    size = text.strip().removeprefix("-")
+    length = duration(size) if size[-1:].isalpha() else duration(f"{size}s")
+    if length is None:
+        return None
+    return -length.total_seconds() if size != text.strip() else length.total_seconds()
 
 
 def duration(text: str) -> timedelta | None:

@@ -81,6 +81,10 @@ BEGIN
     SELECT * INTO schedule FROM awa.cron_jobs c WHERE c.name = p_name FOR UPDATE;
     IF NOT FOUND THEN RETURN; END IF;
     SELECT e.job_id, e.outcome INTO job_id, outcome FROM awa.enqueue_scheduled(schedule, NULL) e;
+    PERFORM awa.add_event('schedule.triggered', p_name,
+                          ARRAY[coalesce(schedule.options ->> 'queue', 'default')],
+                          jsonb_build_object('job_id', job_id), NULL, NULL)
+      WHERE outcome <> 'conflict';
     IF outcome IN ('inserted', 'replaced') THEN
         UPDATE awa.cron_jobs c
            SET fired_at = clock_timestamp(), fired_count = c.fired_count + 1,

@@ -84,6 +84,10 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "leader": runtimes.leader_query(),
         "statistics": statistics.freshness(),
         "recent": statistics.sums("queue", None, FAILURE_WINDOW_S),
+        "rates": statistics.sums("queue", None, statistics.NOW_S),
+        "limits": Query(
+            "monitoring/rate_limits", {}, lambda rows: {row["queue"]: row for row in rows}
+        ),
         "hold": Query("batch/present_hold", {}, first),
         "rules": rules.active_query(),
         "notice": Query("batch/failed_notice", {}, first),

@@ -7,7 +7,7 @@ from typing import Any
 from fastapi import APIRouter, Request, Response
 from markupsafe import Markup
 
-from awa import batch, rules
+from awa import batch, rules, timeline
 from awa.core import formatting
 from awa.core.engine import runtimes
 from awa.monitoring import diagnosis, kinds
@@ -17,8 +17,10 @@ from awa.toolkit.console import charts, failures
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import reading, served
+from awa.toolkit.http.fleet import reading_all
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -51,13 +53,14 @@ async def kind_page(request: Request, name: str) -> Response:
     async with reading(request, search=True) as conn:
         kind = await kinds.detail(conn, name)
         in_force = await rules.in_force(conn, kind=name)
+        marks = await timeline.marks(conn)
     series = charts.since_known(kind["series"], "completed_per_s")
     return render(
         request,
         "monitoring/kind.html",
         kind=kind,
         rules=in_force,
-        chart=failures.attempts_chart(series),
+        chart=failures.attempts_chart(series, marks),
         minutes=len(series),
         causes=await failures.recent_causes(request, kind=name),
         high_failure_share=diagnosis.FAILURE_SHARE,
@@ -70,13 +73,14 @@ async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
     seen = await read_overview(served(request))
     series = charts.since_known(seen["series"], "started_per_s")
+    marks = await _marks(request)
     if served(request).members:
         return render(
             request,
             "monitoring/fleet.html",
             seen=seen,
             states=formatting.STATES,
-            throughput=failures.attempts_chart(series),
+            throughput=failures.attempts_chart(series, marks),
             failed_attempts=failures.failed_attempts,
             minutes=len(series),
         )
@@ -90,13 +94,18 @@ async def overview_page(request: Request) -> Response:
         waiting=seen["totals"]["available"],
         fullest=max((row["available"].jobs for row in seen["backlog"]), default=0),
         sparks={name: _spark(series, name) for name in ("started", "completed", "failed")},
-        throughput=failures.attempts_chart(series),
+        throughput=failures.attempts_chart(series, marks),
         failing_per_s=failures.failed_attempts(seen["throughput"]),
         causes=await failures.recent_causes(request),
-        pickup=_pickup(series),
+        pickup=_pickup(series, marks),
         minutes=len(series),
         has_figures=any(minute["started_per_s"] is not None for minute in series),
     )
+
+
+async def _marks(request: Request) -> list[charts.Row]:
+    async with reading_all(request) as target:
+        return [event for part in (await each(target, timeline.marks)).values() for event in part]
 
 
 def _values(series: Sequence[charts.Row], column: str) -> list[float | None]:
@@ -116,7 +125,7 @@ def _spark(series: Sequence[charts.Row], name: str) -> Markup:
     )
 
 
-def _pickup(series: Sequence[charts.Row]) -> Markup:
+def _pickup(series: Sequence[charts.Row], marks: Sequence[charts.Row]) -> Markup:
     line = charts.Series("p95", _values(series, "pickup_p95_ms"), "c2")
     return charts.area(
         [minute["at"] for minute in series],
@@ -124,6 +133,7 @@ def _pickup(series: Sequence[charts.Row]) -> Markup:
         label=f"How long jobs waited until a worker claimed them: the 95th percentile, minute by "
         f"minute over the last {len(series)} minutes",
         format_value=formatting.milliseconds,
+        marks=marks,
     )
 
 

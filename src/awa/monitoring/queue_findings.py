@@ -1,5 +1,6 @@
 """Findings about queues and kinds: which jobs are delayed, and why."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from shlex import quote
@@ -70,7 +71,22 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
             command="awa queue stats {argument}",
         )
     if not (unserved or held or late or slow):
-        yield Finding("queues", Severity.OK, "All queues are keeping up")
+        yield Finding("queues", Severity.OK, _trends(facts, ready))
+
+
+def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
+    """Describe queues whose jobs haven't waited for long yet."""
+    by_trend: dict[str, list[str]] = defaultdict(list)
+    for name, one in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
+        waiting, rates = one.total.jobs - one.held.jobs, facts["rates"].get(name)
+        flow = queues.flow(waiting, rates, facts["statistics"], facts["limits"].get(name))
+        is_stalled = flow["trend"] == "steady" and not flow["started_per_s"]
+        by_trend["unknown" if is_stalled else flow["trend"]].append(name)
+    if growing := by_trend["growing"]:
+        return f"More jobs arrive than start in {some(growing)}"
+    if by_trend["unknown"] or by_trend["failing"]:
+        return f"No job has waited for more than {format_span(LONG_WAIT_S)}"
+    return "All queues are keeping up"
 
 
 def _about_slow_job(job: Row) -> str:

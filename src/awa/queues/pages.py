@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa import batch, rules
+from awa import batch, rules, timeline
 from awa.core import formatting
 from awa.core.checks import check_queue
 from awa.core.errors import ValidationError
@@ -115,6 +115,7 @@ async def _queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         in_force, shares = await rules.in_force(conn, queue=name), await makeup(conn, name)
+        marks = await timeline.marks(conn, name)
     series = charts.since_known(queue["series"], "completed_per_s")
     due = queue["depth"]["available"]
     # A new job passes those that wait for their concurrency key, and those that rules hold.
@@ -130,7 +131,7 @@ async def _queue_page(request: Request, name: str) -> Response:
         queue=queue,
         depth=queue["depth"],
         waiting=total(queue["depth"][state] for state in WAITING),
-        flow=failures.attempts_chart(series, arrivals=True),
+        flow=failures.attempts_chart(series, marks, arrivals=True),
         headline=batch.headline,
         minutes=len(series),
         causes=await failures.recent_causes(request, queue=name),

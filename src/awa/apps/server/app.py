@@ -33,6 +33,8 @@ from awa.queues import api as queues
 from awa.queues import pages as queues_pages
 from awa.rules import api as rules
 from awa.rules import pages as rules_pages
+from awa.timeline import api as timeline
+from awa.timeline import pages as timeline_pages
 from awa.toolkit.console import assets
 from awa.toolkit.console.pages import error_page, wants_page
 from awa.toolkit.http import errors, openapi
@@ -58,6 +60,7 @@ _API = (
     queues.router,
     dead_letters.router,
     cron.router,
+    timeline.router,
     reference.router,
 )
 _PAGES = (
@@ -74,6 +77,7 @@ _PAGES = (
     missing.router,
     pages.router,
     rules_pages.router,
+    timeline_pages.router,
 )
 # Included in every app. With `callbacks_only`, there is nothing else.
 _CALLBACKS_ONLY = (callbacks.response_router, monitoring.alive)

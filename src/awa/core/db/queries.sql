@@ -26,7 +26,7 @@ BEGIN
           JOIN pg_type y ON y.oid = a.atttypid
          WHERE n.relnamespace = 'awa'::regnamespace AND n.relkind = 'r'
            AND n.relname NOT IN ('ring', 'schema_migrations', 'schema_objects', 'activity_state',
-                                 'plan_secret', 'rule_sweep')
+                                 'plan_secret', 'rule_sweep', 'events')
          GROUP BY n.oid, n.relname
          -- Tables that others refer to come first, and shards are set before there are jobs.
          ORDER BY EXISTS (SELECT FROM pg_constraint c WHERE c.conrelid = n.oid AND c.contype = 'f'),
@@ -36,6 +36,9 @@ BEGIN
                        'SELECT %3$s FROM awa_canonical.%1$I',
                        t.name, t.columns, t.values);
     END LOOP;
+    -- The copies above have added events to the timeline.
+    DELETE FROM awa.events;
+    INSERT INTO awa.events OVERRIDING SYSTEM VALUE SELECT * FROM awa_canonical.events;
     ALTER TABLE awa.rules ENABLE TRIGGER USER;
     ALTER TABLE awa.batch_operations ENABLE TRIGGER begin_hold;
     FOR t IN

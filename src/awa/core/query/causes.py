@@ -1,19 +1,23 @@
 """The causes of failures: jobs grouped by the fingerprint of their last error."""
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain, zip_longest
 from typing import Final
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
+from awa.core.formatting import counted
+from awa.core.query.count import fit_to_totals
 from awa.core.query.filter import JobFilter
 from awa.core.query.sample import count_of
+from awa.core.query.variants import variants
 
 SAMPLE_JOBS: Final = 10_000
 ERRORS_MAX_ROWS: Final = 3_000
-# Causes with a failure this recent are listed before older ones, whatever their job counts.
+# A cause is ongoing if it has a failure this recent.
 ONGOING_S: Final = 15 * 60
 STATES: Final = ("retryable", "available", "failed", "dead")
 
@@ -21,8 +25,9 @@ STATES: Final = ("retryable", "available", "failed", "dead")
 async def causes(
     conn: Connection, *, queue: str | None = None, kind: str | None = None
 ) -> list[Row]:
-    """Return the causes of retryable, failed and dead jobs, ongoing and large ones first.
+    """Return the causes of retryable, failed and dead jobs, with their variants.
 
+    The largest ongoing causes take turns with the largest of all, so neither can hide the other.
     Raises TooSlow.
     """
     params = {
@@ -33,12 +38,37 @@ async def causes(
     }
     by_cause: dict[str, list[Row]] = defaultdict(list)
     async with bounded(conn, "grouping the failures", "try again in a moment"):
-        for row in await run.rows(conn, "query/causes", params):
-            by_cause[row["fingerprint"]].append(row)
-    found = map(_cause, by_cause.values())
-    return sorted(
-        found, key=lambda one: (not one["ongoing"], -one["jobs"].jobs, one["fingerprint"])
+        rows = await run.rows(conn, "query/causes", params)
+        await fit_to_totals(conn, rows, JobFilter(queue=queue))
+    for row in rows:
+        by_cause[row["fingerprint"]].append(row)
+    return ranked(map(_cause, by_cause.values()))
+
+
+def ranked(unordered: Iterable[Row]) -> list[Row]:
+    """Sort causes by size, with the ongoing ones at every second place or before."""
+    by_size = sorted(unordered, key=lambda one: (-one["jobs"].jobs, one["fingerprint"]))
+    ongoing = [one for one in by_size if one["ongoing"]]
+    turns = chain.from_iterable(zip_longest(ongoing, by_size))
+    return list({id(one): one for one in turns if one is not None}.values())
+
+
+async def merged_errors(conn: Connection, given: JobFilter) -> list[str]:
+    """Return a warning if the filter selects a cause that merges different errors."""
+    if given.error_fingerprint is None or given.error_contains is not None:
+        return []
+    try:
+        every = await causes(conn, queue=given.queue, kind=given.kind)
+    except TooSlow:
+        return ["This cause may merge different errors. Checking it took too long."]
+    merged = "; ".join(
+        f"“{variant['error']}” ({counted(variant['jobs'], 'job')})"
+        for cause in every
+        if cause["fingerprint"] == given.error_fingerprint
+        for variant in cause["variants"]
     )
+    advice = 'To select one of them, add error:"…" to the search.'
+    return [f"This cause merges different errors: {merged}. {advice}"] if merged else []
 
 
 async def example(conn: Connection, given: JobFilter, job_ids: Sequence[int]) -> str | None:
@@ -66,6 +96,9 @@ def _cause(rows: list[Row]) -> Row:
         "ongoing": any(row["quiet_s"] < ONGOING_S for row in dated),
         "jobs": count_of(rows),
         "states": {state: count for state, count in states.items() if count.jobs},
+        "variants": variants(
+            (pair for row in rows for group in row["messages"] for pair in group), count_of(rows)
+        ),
         "queues": _most_affected(rows, "queue"),
         "kinds": _most_affected(rows, "kind"),
     }

@@ -1,8 +1,8 @@
-"""`awa job …`: list, show and change single jobs. Use `awa batch-ops` to change many."""
+"""`awa job …`: list, show and change single jobs. Use `awa bulk` to change many."""
 
 from collections.abc import Sequence
 from dataclasses import asdict, is_dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Annotated, Any
 
@@ -15,18 +15,23 @@ from rich.text import Text
 from awa import rules
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
+from awa.core.formatting import brief
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
 from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
+from awa.jobs.cli import whereabouts
+from awa.jobs.cli.causes import list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
+from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, ValuesFrom, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
+from awa.toolkit.cli.search import SearchWords, complete_kind, complete_queue, read_search
 from awa.toolkit.cli.session import Scope, Session, run
-from awa.toolkit.cli.values import json_value, wrong
+from awa.toolkit.cli.values import future_time, json_value, wrong
 
 ARGS_SHOWN_LINES = 40
 
@@ -51,6 +56,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "attempts": f"{job.attempt}/{job.max_attempts}",
         "run_at": short_time(job.run_at),
         "tags": list(job.tags),
+        "args": brief(job_document(job)["args"]),
     }
 
 
@@ -113,19 +119,29 @@ _COLUMNS = (
     Column("attempts", "TRY", right=True),
     Column("run_at", "RUN AT"),
     Column("tags", "TAGS", elastic=True),
+    Column("args", "ARGUMENTS", elastic=True),
 )
 
 
 @app.command("list")
 def list_jobs(
     context: typer.Context,
+    words: SearchWords = None,
     *,
     state: Annotated[
         JobState | None, typer.Option(help="Only in this state.", case_sensitive=False)
     ] = None,
-    kind: Annotated[str | None, typer.Option(help="Only of this kind.")] = None,
-    queue: Annotated[str | None, typer.Option(help="Only in this queue.")] = None,
+    kind: Annotated[
+        str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
+    ] = None,
+    queue: Annotated[
+        str | None, typer.Option(help="Only in this queue.", autocompletion=complete_queue)
+    ] = None,
     tag: Annotated[str | None, typer.Option(help="Only with this tag.")] = None,
+    ids_from: IdsFrom = None,
+    values_from: ValuesFrom = None,
+    arg: Arg = None,
+    column: ListColumn = None,
     limit: Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)] = 20,
     before_id: Annotated[
         int | None,
@@ -134,10 +150,21 @@ def list_jobs(
 ) -> None:
     """List jobs, newest first."""
     refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
+    options = {"state": state, "kind": kind, "queue": queue, "tag": tag}
+    given = {name: one for name, one in options.items() if one is not None}
+    searched = read_search(words).given()
+    if twice := given.keys() & searched.keys():
+        raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
+    wanted = with_list(
+        context,
+        JobFilter.parse(searched | given),
+        ids_from=ids_from,
+        values_from=values_from,
+        arg=arg,
+        column=column,
+    )
 
     async def work(session: Session[JobMethods]) -> None:
-        given = {"state": state, "kind": kind, "queue": queue, "tag": tag}
-        wanted = JobFilter.parse({name: one for name, one in given.items() if one is not None})
         async with session.client.connection() as conn, omitting_large(conn):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             warnings = [] if jobs else await remarks.about(conn, wanted)
@@ -152,10 +179,15 @@ def _list(out: Output, jobs: Sequence[Job[Any]], limit: int, warnings: list[str]
         page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
         out.json(remarks.added(page, warnings))
         return
-    out.listing([job_line(job) for job in jobs], _COLUMNS, empty="No jobs found.")
+    lines = [job_line(job) for job in jobs]
+    columns = [column for column in _COLUMNS if any(line[column.key] for line in lines)]
+    out.listing(lines, columns, empty="No jobs found.")
     out.warn(warnings)
     if more is not None:
         out.more("--before-id", more)
+
+
+app.command("causes")(list_causes)
 
 
 @app.command("show")
@@ -164,6 +196,9 @@ def show(
     job_id: JobId,
     large_args: Annotated[
         bool, typer.Option("--large-args", help="Also read arguments above 256 KiB.")
+    ] = False,
+    stack: Annotated[
+        bool, typer.Option("--stack", help="Ask its worker at which line a running job is.")
     ] = False,
 ) -> None:
     """Show a job with all details."""
@@ -176,11 +211,15 @@ def show(
             job = await engine.get_job(conn, job_id)
             key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
             rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
+        async with session.client.connection() as conn:
+            place = await whereabouts.read(conn, job_id, with_stack=stack)
         where = {"database": session.out.database} if session.out.database else {}
         if session.out.as_json:
-            session.out.json({**where, **job_document(job), "unique": key, "result": job.result})
+            more = {"unique": key, "result": job.result, "whereabouts": place}
+            session.out.json({**where, **job_document(job), **more})
         else:
             session.out.show(job_page(job, key, **where))
+            whereabouts.show(session.out, job_id, job.state, place)
         if rule is not None and not session.out.as_json:
             does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
             session.out.warn([f"{rules.in_words(rule)} {does} this job."])
@@ -273,13 +312,14 @@ def move(
 def reschedule(
     context: typer.Context,
     job_id: JobId,
-    run_at: Annotated[str, typer.Argument(help="A time such as 2026-06-01T12:00:00Z.")],
+    run_at: Annotated[str, typer.Argument(help="Such as 'tomorrow 09:00' (local time) or 2h.")],
 ) -> None:
     """Change when a waiting job is due."""
+    moment = future_time(run_at, "run_at", datetime.now(UTC))
 
     async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.reschedule_job(job_id, run_at)
-        due = f"at {run_at}" if _state(job) != "available" else "now"
+        job = await session.client.reschedule_job(job_id, moment)
+        due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if _state(job) != "available" else "now"
         _changed(session.out, job, f"Job {job_id} is due {due}.")
 
     run(context, work, JobMethods)

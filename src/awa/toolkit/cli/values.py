@@ -10,7 +10,7 @@ from awa.core import json
 from awa.core.checks import ARGS_MAX_BYTES
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.files import STDIN, File, with_known_names
-from awa.core.times import InvalidTime, duration, read_time
+from awa.core.times import InvalidTime, duration, read_time, typed_time
 
 T = TypeVar("T")
 
@@ -86,6 +86,15 @@ _EXAMPLES = {"--filter": '{"queue": "default"}', "--spec": '{"priority": 1}'}
 def aware_time(text: str | None, option: str) -> datetime | None:
     """Return an ISO 8601 time, which must have a UTC offset."""
     return None if text is None else _time(text, option, dates=False)
+
+
+def future_time(text: str, option: str, now: datetime) -> datetime:
+    """Return a time such as `tomorrow 09:00` or `2h`, in the local zone unless it names one."""
+    try:
+        return typed_time(text, now, None, past=False)
+    except InvalidTime as error:
+        hint = f"{error.hint}, 'tomorrow 09:00', or a duration such as 2h"
+        raise wrong(option, f"{option}: {error.problem}", hint) from None
 
 
 def time_or_date(text: str, option: str) -> datetime:

@@ -5,6 +5,7 @@ each column shows its values on hover.
 """
 
 import math
+from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -16,6 +17,7 @@ from awa.core.formatting import number
 
 WIDTH: Final = 600
 HEIGHT: Final = 100
+MARK_MAX_EVENTS: Final = 10
 _STEPS: Final = (1, 1.2, 1.6, 2, 2.4, 3, 4, 5, 6, 8, 10)
 
 Values = Sequence[float | None]
@@ -60,9 +62,10 @@ def area(
     *,
     label: str,
     format_value: FormatValue = number,
+    marks: Sequence[Row] = (),
 ) -> Markup:
     """Draw lines with filled areas over time, a scale from zero, and the values of each column on
-    hover.
+    hover. `marks` are events of the timeline.
     """
     known = [value for one in series for value in one.values if value is not None]
     top = axis_top(max(known, default=0))
@@ -70,7 +73,7 @@ def area(
         Markup('<g class="{}">{}</g>').format(one.colour, _shape(one.values, top, HEIGHT))
         for one in series
     )
-    body = _grid() + lines + _columns(instants, series, format_value)
+    body = _grid() + lines + _columns(instants, series, format_value) + _marks(instants, marks)
     return _framed(
         body, label, [format_value(top), format_value(top / 2), format_value(0)], _times(instants)
     )
@@ -135,6 +138,22 @@ def _columns(
             '<rect class="slot" x="{}" y="0" width="{}" height="100"><title>{}</title></rect>'
         ).format(_n(index * step), _n(step), _tooltip(at, index, series, format_value))
         for index, at in enumerate(instants)
+    )
+
+
+def _marks(instants: Sequence[datetime], events: Sequence[Row]) -> Markup:
+    """Return a line in each column with events, which names them on hover."""
+    by_column: dict[int, list[str]] = {}
+    for event in sorted(events, key=lambda event: event["at"]):
+        if (column := bisect_right(instants, event["at"]) - 1) >= 0:
+            words = f"{event['at'].astimezone(UTC):%H:%M} {event['actor']}: {event['description']}"
+            by_column.setdefault(column, []).append(words)
+    return Markup("").join(
+        Markup(
+            '<g class="mark"><title>{0}</title><path d="M{1} 0V100"/><path class="pin" '
+            'd="M{1} 0h0"/></g>'
+        ).format("\n".join(lines[-MARK_MAX_EVENTS:]), _n((column + 0.5) * WIDTH / len(instants)))
+        for column, lines in by_column.items()
     )
 
 

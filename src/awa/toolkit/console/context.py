@@ -142,6 +142,7 @@ PAGES: Final = (
     ("kinds", "/kinds", "Kinds"),
     ("operations", "/operations", "Operations"),
     ("rules", "/rules", "Rules"),
+    ("timeline", "/timeline", "Timeline"),
     ("dead-letters", "/dead-letters", "Dead letters"),
     ("cron", "/cron", "Cron"),
     ("runtimes", "/runtimes", "Runtimes"),

@@ -53,7 +53,9 @@ def failed_attempts(rates: charts.Row) -> float | None:
     return None if failed is None else failed + rates["retried_per_s"]
 
 
-def attempts_chart(series: Sequence[charts.Row], *, arrivals: bool = False) -> Markup | None:
+def attempts_chart(
+    series: Sequence[charts.Row], marks: Sequence[charts.Row], *, arrivals: bool = False
+) -> Markup | None:
     """Draw completed jobs and failed attempts by minute. Returns None without data."""
     completed = [minute["completed_per_s"] for minute in series]
     if all(value is None for value in completed):
@@ -70,4 +72,5 @@ def attempts_chart(series: Sequence[charts.Row], *, arrivals: bool = False) -> M
         lines,
         label=f"{names} per second over the last {len(series)} minutes",
         format_value=formatting.rate,
+        marks=marks,
     )

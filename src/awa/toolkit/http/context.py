@@ -115,6 +115,7 @@ class ServerContext:
             "statement_ms": STATEMENT_MAX_MS,
             "lock_ms": LOCK_WAIT_MAX_MS,
             "idle_ms": IDLE_IN_TRANSACTION_MAX_MS,
+            "actor": actor.name if actor else "",
         }
         pool = await self.pool()
         is_admin = actor is not None and actor.role is Role.ADMIN

@@ -8,11 +8,12 @@ VALUES (%(digest)s, %(actor)s, %(role)s, %(api_token_hmac)s,
 
 
 -- name: bound
--- Sets the limits of a request's transaction, and whether it is read-only.
--- params: read_only (on, or null: as it is), statement_ms, lock_ms, idle_ms
+-- Sets the limits of a request's transaction, whether it is read-only, and who makes its changes.
+-- params: read_only (on, or null: as it is), statement_ms, lock_ms, idle_ms, actor
 SELECT set_config('transaction_read_only',
                   coalesce(%(read_only)s, current_setting('transaction_read_only')), true),
        set_config('statement_timeout', %(statement_ms)s::text, true),
+       set_config('awa.actor', %(actor)s::text, true),
        set_config('awa.omit_large', '1', true),
        set_config('lock_timeout', %(lock_ms)s::text, true),
        set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true)

@@ -31,7 +31,7 @@ DO $$
 DECLARE
     trail text;
 BEGIN
-    FOREACH trail IN ARRAY ARRAY['batch_operation_events', 'job_changes', 'rule_events'] LOOP
+    FOREACH trail IN ARRAY '{batch_operation_events,events,job_changes,rule_events}'::text[] LOOP
         EXECUTE format('
             CREATE OR REPLACE TRIGGER stamp BEFORE INSERT ON awa.%1$I
                 FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.stamp_entry();

@@ -1,0 +1,141 @@
+"""Derive an option of `awa bulk` from each field of a spec."""
+
+import inspect
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Annotated, Any, Final
+
+import typer
+
+from awa.batch.kinds import Kind
+from awa.core import json
+from awa.core.times import DURATION_EXAMPLES, typed_seconds
+from awa.toolkit.cli.search import complete_queue
+from awa.toolkit.cli.values import future_time, wrong
+
+_OTHER_NAMES: Final = {"queue": "--to", "run_at": "--at", "tags": "--tag"}
+# For each form of value: its type in Python, its name in the help, and how to write it. All
+# are lists, so that a second value is noticed.
+_FORMS: Final[dict[str, tuple[Any, str | None, str]]] = {
+    "boolean": (bool, None, ""),
+    "integer": (list[int] | None, "N", ""),
+    "string": (list[str] | None, "NAME", ""),
+    "duration": (list[str] | None, "DURATION", "Such as 10m or 1h30m."),
+    "time": (list[str] | None, "TIME", "Such as 'tomorrow 09:00', 18:00 or 2h, in local time."),
+    "array": (list[str] | None, "A,B", "Can be repeated."),
+    "names": (list[str] | None, "OLD=NEW", "Can be repeated."),
+    "object": (list[str] | None, "NAME=VALUE", "VALUE is JSON, or else text. Can be repeated."),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class SpecOption:
+    """An option that sets a field of the spec."""
+
+    field: str
+    form: str
+    title: str
+    required: bool
+
+    @property
+    def key(self) -> str:
+        """The name of the command's parameter."""
+        return f"spec_{self.field}"
+
+    @property
+    def names(self) -> list[str]:
+        """The option and its aliases."""
+        names = [f"--{name}" for name in (self.field.removesuffix("_seconds"), self.field)]
+        names.append(_OTHER_NAMES.get(self.field, names[0]))
+        return list(dict.fromkeys(name.replace("_", "-") for name in names))
+
+    def parameter(self) -> inspect.Parameter:
+        """Return the parameter for typer."""
+        type_, metavar, advice = _FORMS[self.form]
+        option = typer.Option(
+            *self.names,
+            metavar=metavar,
+            help=f"{self.title}. {advice}".strip(),
+            autocompletion=complete_queue if self.field == "queue" else None,
+            rich_help_panel="The change",
+        )
+        optional = False if type_ is bool else None
+        return inspect.Parameter(
+            self.key,
+            inspect.Parameter.KEYWORD_ONLY,
+            annotation=Annotated[type_, option],
+            default=inspect.Parameter.empty if self.required else optional,
+        )
+
+    def read(self, given: Any, now: datetime) -> Any:
+        """Return the value of the field. Raises ValidationError."""
+        name = self.names[0]
+        if self.form in {"integer", "string", "duration", "time"}:
+            if len(set(given)) > 1:
+                raise wrong(name, f"{name} is given {len(given)} times, but takes only one value")
+            given = given[0]
+        match self.form:
+            case "duration":
+                if (seconds := typed_seconds(given)) is None:
+                    hint = f"write {DURATION_EXAMPLES}"
+                    raise wrong(name, f"{name}: {given[:40]!r} is not a duration", hint)
+                return seconds
+            case "time":
+                return future_time(given, name, now)
+            case "array":
+                return [one.strip() for text in given for one in text.split(",") if one.strip()]
+            case "names" | "object":
+                return self._pairs(given)
+        return given
+
+    def _pairs(self, texts: list[str]) -> dict[str, Any]:
+        option, pairs = self.names[0], {}
+        for name, equals, value in (text.partition("=") for text in texts):
+            if not (name and equals):
+                raise wrong(option, f"{option} needs {_FORMS[self.form][1]}, with an equals sign")
+            if name in pairs:
+                raise wrong(option, f"{option} has two values for {name}")
+            pairs[name] = value if self.form == "names" else _json_or_text(value, option, name)
+        return pairs
+
+
+def options_of_kind(kind: type[Kind]) -> list[SpecOption]:
+    """Return an option for each field but `reason`, which the operation's reason fills."""
+    schema = kind.model_json_schema()
+    return [
+        SpecOption(
+            name, form := _form(name, one), _title(one, form), name in schema.get("required", ())
+        )
+        for name, one in schema["properties"].items()
+        if name != "reason"
+    ]
+
+
+def _form(name: str, schema: Mapping[str, Any]) -> str:
+    accepted = {**schema, **schema.get("anyOf", [{}])[0]}  # the types other than null
+    if name.endswith("_seconds"):
+        return "duration"
+    if name.endswith("_at"):
+        return "time"
+    if accepted.get("additionalProperties") == {"type": "string"}:
+        return "names"
+    return str(accepted["type"])
+
+
+def _title(schema: Mapping[str, Any], form: str) -> str:
+    title = str(schema["title"])
+    if form == "boolean":
+        return f"{title}: {schema['oneOf'][-1]['title'].lower()}" if "oneOf" in schema else title
+    return title.replace("Seconds", "Period").replace("Or seconds", "Or this much")
+
+
+def _json_or_text(text: str, option: str, name: str) -> Any:
+    try:
+        return json.loads_strictly(text)
+    except ValueError as error:
+        if text.lstrip().startswith(("{", "[", '"')):
+            raise wrong(
+                option, f"{option}: the value of {name} is not valid JSON: {error}"
+            ) from None
+        return text

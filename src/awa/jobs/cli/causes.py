@@ -1,0 +1,74 @@
+"""`awa job causes`: why jobs fail."""
+
+import shlex
+from typing import Annotated, Any
+
+import typer
+
+from awa.core.db.run import Row
+from awa.core.formatting import counted
+from awa.core.query import remarks
+from awa.core.query.causes import causes
+from awa.core.query.filter import JobFilter
+from awa.core.query.search_words import word
+from awa.toolkit.cli.output import Output, short_time
+from awa.toolkit.cli.search import complete_kind, complete_queue
+from awa.toolkit.cli.session import Session, run
+from awa.toolkit.client import ClientBase
+
+_STATES = {"available": "due for another attempt", "dead": "in dead letters"}
+
+
+def list_causes(
+    context: typer.Context,
+    *,
+    queue: Annotated[
+        str | None, typer.Option(help="Only in this queue.", autocompletion=complete_queue)
+    ] = None,
+    kind: Annotated[
+        str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
+    ] = None,
+    limit: Annotated[int, typer.Option(help="Maximum number of causes.", min=1)] = 10,
+) -> None:
+    """Group failed and retryable jobs by their last error."""
+    terms = {name: one for name, one in {"queue": queue, "kind": kind}.items() if one is not None}
+    wanted = JobFilter.parse(terms)
+
+    async def work(session: Session[ClientBase]) -> None:
+        out = session.out
+        async with session.client.connection() as conn:
+            every = await causes(conn, queue=queue, kind=kind)
+            warnings = [] if every else await remarks.about(conn, wanted)
+        if out.as_json:
+            out.json(remarks.added({"items": every[:limit]}, warnings))
+            return
+        for cause in every[:limit]:
+            _show(out, cause, terms)
+        if every[limit:]:
+            out.say(f"There are {len(every):,} causes. To see more, raise --limit.", style="dim")
+        elif not every:
+            out.say("No jobs are failing.")
+        out.warn(warnings)
+
+    run(context, work, ClientBase)
+
+
+def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
+    error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
+    out.say(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
+    states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
+    out.say(f"  {states}; {', '.join(cause['kinds'][:3])} in {', '.join(cause['queues'][:3])}")
+    if cause["last_at"]:
+        out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
+    search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
+    retry = "awa bulk " + ("retry-from-dlq" if list(cause["states"]) == ["dead"] else "retry")
+    if cause["variants"]:
+        out.say("  These errors differ, and may need different treatment:", style="yellow")
+    for variant in cause["variants"]:
+        out.say(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
+        if variant["contains"]:
+            narrowed = f"{search} {word('error', variant['contains'])}"
+            out.literally(f"    {retry} {shlex.quote(narrowed)}", style="dim")
+    if not cause["variants"]:
+        out.literally(f"  {retry} {shlex.quote(search)}", style="dim")
+    out.say("")

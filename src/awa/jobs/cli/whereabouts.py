@@ -1,0 +1,69 @@
+"""For `awa job show`: when a waiting job will start, and where a running one is."""
+
+import asyncio
+from time import monotonic
+from typing import Final
+
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.engine import change as engine
+from awa.core.formatting import counted, format_span
+from awa.jobs import whereabouts
+from awa.toolkit.cli.output import Output
+
+STACK_WAIT_S: Final = 10.0
+STACK_POLL_S: Final = 0.1
+
+
+async def read(conn: Connection, job_id: int, *, with_stack: bool) -> Row:
+    """Return the job's `worker`, its `wait` and its `stack`, each None if there is none."""
+    if with_stack:
+        await whereabouts.request_stack(conn, job_id)
+    job = await engine.read_job(conn, job_id)
+    if job is None:
+        raise engine.no_job(job_id)
+    workers = await run.rows(conn, "jobs/runtimes", {"ids": [job["runtime_id"]]})
+    stack, until_s = None, monotonic() + STACK_WAIT_S
+    while with_stack and monotonic() < until_s:
+        stack = await whereabouts.stack_of(conn, job)
+        if stack is None or stack["taken_at"]:
+            break
+        await asyncio.sleep(STACK_POLL_S)
+    wait = await whereabouts.wait_of(conn, job) if job["state"] == "available" else None
+    return {"worker": next(iter(workers), None), "wait": wait, "stack": stack}
+
+
+def show(out: Output, job_id: int, state: str, where: Row) -> None:
+    """Write the result of `read`."""
+    worker, wait, stack = where["worker"], where["wait"], where["stack"]
+    if worker:
+        runs = "runs" if state == "running" else "ran"
+        out.say(f"It {runs} on {worker['host']}, process {worker['pid']}.")
+    if wait:
+        out.say(_wait(wait))
+    if stack is None:
+        if state == "running":
+            out.say(f"To see its current line: awa job show {job_id} --stack", style="dim")
+    elif not stack["taken_at"]:
+        out.warn([f"The worker sent no stack within {STACK_WAIT_S:g} s. Run: awa doctor"])
+    elif not stack["frames"]:
+        out.say("The worker found no running handler. The job waits for a slot, or has just ended.")
+    else:
+        out.say("stack, most recent call last", style="bold")
+        for frame in stack["frames"]:
+            style = "dim" if frame["library"] else None
+            out.literally(f"  {frame['line']}\n    {frame['code']}", style=style)
+
+
+def _wait(wait: Row) -> str:
+    queue = wait["queue"]
+    if queue["paused"]:
+        return f"The queue {queue['queue']} is paused."
+    if not queue["workers"]:
+        return f"No worker serves the queue {queue['queue']}."
+    if wait["holders"]:
+        return f"Its concurrency key is held by the jobs {', '.join(map(str, wait['holders']))}."
+    ahead = f"Jobs ahead of it: {counted(wait['ahead'])}." if wait["ahead"] else "It is waiting."
+    if wait["starts_in_s"] is None:
+        return ahead
+    return f"{ahead} At the current rate, it starts in about {format_span(wait['starts_in_s'])}."

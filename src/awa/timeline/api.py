@@ -1,0 +1,61 @@
+"""The HTTP API of the timeline."""
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Depends, Query, Request, Response
+
+from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.timeline import service
+from awa.timeline.service import Wanted
+from awa.timeline.wording import ACTIONS, TYPES
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.context import with_etag
+from awa.toolkit.http.fleet import reading_each, with_gaps
+from awa.toolkit.http.openapi import AUTHORIZED, page_of
+from awa.toolkit.http.route import Cursor, GuardedRoute, Limit
+
+router = APIRouter(
+    prefix="/api/events", route_class=GuardedRoute, tags=["timeline"], responses=AUTHORIZED
+)
+
+_EVENT: dict[str, Any] = {
+    "id": 17,
+    "at": "2026-06-01T09:30:00Z",
+    "actor": "on-call",
+    "login": "awa",
+    "action": "queue.paused",
+    "subject": "email",
+    "description": "Paused the queue email",
+    "queues": ["email"],
+    "reason": "the provider is down",
+    "details": {},
+}
+_TIME = "a time with a UTC offset, or a duration before now such as 2h"
+
+
+async def conditions(
+    *,
+    since: Annotated[str | None, Query(description=_TIME)] = None,
+    until: Annotated[str | None, Query(description=_TIME)] = None,
+    actor: Annotated[str | None, Query(description="an actor or a database user")] = None,
+    queue: Annotated[str | None, Query(description="only events that name this queue")] = None,
+    action: Annotated[str | None, Query(json_schema_extra={"enum": [*TYPES, *ACTIONS]})] = None,
+    subject: Annotated[str | None, Query(description="the name or id of what changed")] = None,
+) -> Wanted:
+    """Return the conditions of the query."""
+    return Wanted.parse(since, until, actor=actor, queue=queue, action=action, subject=subject)
+
+
+Conditions = Annotated[Wanted, Depends(conditions)]
+
+
+@router.get(
+    "", summary="List", response_model=page_of("TimelinePage", _EVENT, "Events, newest first.")
+)
+@needs(Right.READ)
+async def list_events(
+    request: Request, wanted: Conditions, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
+) -> Response:
+    """List who changed what, when and why, newest first."""
+    items, more = await service.page(reading_each(request), wanted, limit=limit, cursor=cursor)
+    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))

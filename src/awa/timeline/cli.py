@@ -1,0 +1,83 @@
+"""`awa events`: who changed what, when and why."""
+
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+
+from awa.core.checks import PAGE_MAX_ROWS
+from awa.core.formatting import with_login
+from awa.timeline import service
+from awa.timeline.service import Event, Wanted
+from awa.timeline.wording import TYPES
+from awa.toolkit.cli.fleet import DATABASE_COLUMN
+from awa.toolkit.cli.output import Column, short_time
+from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.client import ClientBase
+
+_TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
+_COLUMNS: Final = (
+    Column("when", "WHEN"),
+    Column("who", "WHO", elastic=True, wrap=True),
+    Column("what", "WHAT", elastic=True, wrap=True),
+)
+
+
+def events(
+    context: typer.Context,
+    *,
+    since: Annotated[str | None, typer.Option(metavar="TIME", help=f"From {_TIMES}.")] = None,
+    until: Annotated[str | None, typer.Option(metavar="TIME", help="Before this time.")] = None,
+    actor: Annotated[str | None, typer.Option(metavar="NAME", help="Only by this actor.")] = None,
+    queue: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Only about this queue.")
+    ] = None,
+    action: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help=f"Only {', '.join(TYPES)}, or such as queue.paused."),
+    ] = None,
+    subject: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Only about this name or id.")
+    ] = None,
+    limit: Annotated[
+        int, typer.Option(metavar="N", help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)
+    ] = 50,
+    cursor: Annotated[str | None, typer.Option(help="The cursor of the previous page.")] = None,
+    output: Annotated[
+        Path | None,
+        typer.Option("--output", "-o", metavar="FILE", help="Export all: .csv or .ndjson."),
+    ] = None,
+) -> None:
+    """List who changed what, when and why, newest first."""
+    wanted = Wanted.parse(
+        since, until, actor=actor, queue=queue, action=action, subject=subject, zone=None
+    )
+
+    async def work(session: Session[ClientBase]) -> None:
+        out = session.out
+        databases = session.databases or {"": session.client.connection}
+        if output is not None:
+            return
+        rows, more = await service.page(databases, wanted, limit=limit, cursor=cursor)
+        bounds = (("From", wanted.since), ("Before", wanted.until))
+        for words, at in bounds:
+            if at is not None:
+                out.say(f"{words} {at.astimezone():%Y-%m-%d %H:%M:%S %Z}.", style="dim")
+        out.page(
+            rows if out.as_json else [_line(event) for event in rows],
+            (DATABASE_COLUMN, *_COLUMNS) if session.databases else _COLUMNS,
+            empty="No events found.",
+            more=more,
+        )
+
+    run(context, work, ClientBase, Scope.TOGETHER)
+
+
+def _line(event: Event) -> dict[str, Any]:
+    reason = f" (“{event['reason']}”)" if event["reason"] else ""
+    return {
+        "database": event.get("database"),
+        "when": short_time(event["at"]),
+        "who": with_login(event["actor"], event["login"]),
+        "what": event["description"] + reason,
+    }

@@ -1,0 +1,52 @@
+"""The console page of the timeline."""
+
+from typing import Final
+
+from fastapi import APIRouter, Request, Response
+
+from awa.core.errors import ValidationError
+from awa.timeline import service
+from awa.timeline.service import Event, Wanted
+from awa.timeline.wording import TYPES
+from awa.toolkit.console.pages import PageRoute
+from awa.toolkit.console.render import render
+from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.fleet import reading_each
+
+FIELDS: Final = ("since", "until", "actor", "queue", "action", "subject")
+
+router = APIRouter(route_class=PageRoute, include_in_schema=False)
+
+
+@router.get("/timeline")
+@needs(Right.READ)
+async def timeline(request: Request, cursor: str | None = None) -> Response:
+    """Show the events that match the form."""
+    texts = {name: request.query_params.get(name, "").strip() for name in FIELDS}
+    given = {name: text for name, text in texts.items() if text}
+    events: list[Event] = []
+    wanted, more, problems = Wanted(), None, {}
+    try:
+        wanted = Wanted.parse(**given)  # type: ignore[arg-type]
+    except ValidationError as error:
+        problems = {
+            one.field: "; ".join(filter(None, (one.message, error.hint))) for one in error.fields
+        }
+    else:
+        events, more = await service.page(
+            reading_each(request), wanted, limit=page_rows(request), cursor=cursor
+        )
+    return render(
+        request,
+        "timeline/timeline.html",
+        status=422 if problems else 200,
+        texts=texts,
+        given=given,
+        wanted=wanted,
+        problems=problems,
+        actions={name: name or "anything" for name in ("", *TYPES, texts["action"])},
+        events=events,
+        cursor=cursor,
+        next_cursor=more,
+    )

@@ -1,0 +1,150 @@
+"""Read the timeline, of one database or of a fleet."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta, tzinfo
+from typing import Any, Final, NotRequired, Self, cast
+
+from typing_extensions import TypedDict
+
+from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_actor, check_page, check_queue
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import invalid_field, suggestion
+from awa.core.fleet.gather import Databases, gather
+from awa.core.paging import BY_TIME_AND_JOB
+from awa.core.times import InvalidTime, typed_time
+from awa.timeline.wording import ACTIONS, TYPES, describe
+
+MARKS_MAX_COUNT: Final = 200
+MARKS_PERIOD: Final = timedelta(minutes=65)
+COLUMNS: Final = ("at", "actor", "login", "action", "subject", "description", "reason", "details")
+
+When = datetime | timedelta | str | None
+
+
+class Event(TypedDict):
+    """An entry of the timeline. `login` is the database user, and `database` is set in a fleet."""
+
+    id: int
+    at: datetime
+    actor: str
+    login: str
+    action: str
+    subject: str
+    description: str
+    queues: list[str] | None
+    reason: str | None
+    details: dict[str, Any]
+    database: NotRequired[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """The conditions that events must meet. None means any."""
+
+    since: datetime | None = None
+    until: datetime | None = None
+    actor: str | None = None
+    queue: str | None = None
+    action: str | None = None
+    subject: str | None = None
+
+    @classmethod
+    def parse(
+        cls,
+        since: When = None,
+        until: When = None,
+        *,
+        actor: str | None = None,
+        queue: str | None = None,
+        action: str | None = None,
+        subject: object = None,
+        zone: tzinfo | None = UTC,
+    ) -> Self:
+        """Check the conditions. A time of day is in `zone`; None is that of this machine."""
+        start, end = _time(since, "since", zone), _time(until, "until", zone)
+        if start and end and start >= end:
+            raise invalid_field("until", f"must be later than since, {start:%Y-%m-%d %H:%M:%S %Z}")
+        if action is not None and action not in (known := (*TYPES, *ACTIONS)):
+            raise invalid_field("action", f"unknown action {action!r}; {suggestion(action, known)}")
+        return cls(
+            start,
+            end,
+            None if actor is None else check_actor(actor),
+            None if queue is None else check_queue(queue),
+            action,
+            None if subject is None else check_queue(str(subject), field="subject"),
+        )
+
+
+def _time(given: When, field: str, zone: tzinfo | None) -> datetime | None:
+    try:
+        return None if given is None else typed_time(given, datetime.now(UTC), zone, past=True)
+    except InvalidTime as error:
+        raise invalid_field(field, error.problem, hint=error.hint) from None
+
+
+async def page(
+    databases: Databases,
+    wanted: Wanted,
+    *,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+    complete: bool = False,
+) -> tuple[list[Event], str | None]:
+    """Return events, newest first, and the cursor of the next page.
+
+    An unreachable database of a fleet is left out, or raises DatabaseError with `complete`.
+    """
+    before, max_rows = BY_TIME_AND_JOB.decode(cursor), check_page(limit) + 1
+    parts = await gather(databases, lambda _, conn: _read(conn, wanted, max_rows, before))
+    events: list[Event] = [
+        {**event, "database": name} if name else event
+        for name, part in (parts.check().check_all() if complete else parts.check()).results.items()
+        for event in part
+    ]
+    events.sort(key=_position, reverse=True)
+    return BY_TIME_AND_JOB.page(events, limit, _position)
+
+
+async def pages(databases: Databases, wanted: Wanted) -> AsyncIterator[list[Event]]:
+    """Yield all events, newest first. Each page is read in its own transaction."""
+    cursor = None
+    while True:
+        events, cursor = await page(
+            databases, wanted, limit=PAGE_MAX_ROWS, cursor=cursor, complete=True
+        )
+        yield events
+        if cursor is None:
+            return
+
+
+async def marks(conn: Connection, queue: str | None = None) -> list[Event]:
+    """Return the events that can explain a change in a chart: all but those of single jobs."""
+    wanted = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
+    return await _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True)
+
+
+async def _read(
+    conn: Connection,
+    wanted: Wanted,
+    max_rows: int,
+    before: tuple[datetime, int] | None = None,
+    *,
+    for_chart: bool = False,
+) -> list[Event]:
+    params: Row = {name: getattr(wanted, name) for name in Wanted.__slots__}
+    params["before_at"], params["before_id"] = before or (None, None)
+    with_jobs = not for_chart and (wanted.action or "job").startswith("job")
+    params |= {"max_rows": max_rows, "with_jobs": with_jobs, "with_any_queue": for_chart}
+    rows = await run.rows(conn, "timeline/list", params)
+    for row in rows:
+        row["description"] = describe(row["action"], row["subject"], row["details"])
+    return cast("list[Event]", rows)
+
+
+def _position(event: Event) -> tuple[datetime, int]:
+    return event["at"], event["id"]

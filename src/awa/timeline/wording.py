@@ -1,0 +1,121 @@
+"""Describe an event in a sentence."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from awa import batch
+from awa.core.errors import ValidationError
+from awa.core.formatting import format_span, limit_words, quantity
+from awa.core.query import search_text
+
+# A sentence follows the actor's name. `{}` is the subject, and `_details` may add to it.
+ACTIONS: Final = {
+    "queue.paused": "Paused the queue {}",
+    "queue.resumed": "Resumed the queue {}",
+    "queue.limited": "Changed the limits of the queue {}",
+    "queue.configured": "Configured the queue {}",
+    "operation.submitted": "Submitted the operation {}",
+    "operation.approval_requested": "Requested approval for the operation {}",
+    "operation.approved": "Approved the operation {}",
+    "operation.rejected": "Rejected the operation {}",
+    "operation.expired": "The request to approve the operation {} expired",
+    "operation.trial_passed": "The trial of the operation {} passed",
+    "operation.trial_failed": "The trial of the operation {} failed",
+    "operation.changed": "Changed the operation {}",
+    "operation.paused": "Paused the operation {}",
+    "operation.resumed": "Resumed the operation {}",
+    "operation.cancelling": "Requested that the operation {} stop",
+    "operation.cancelled": "Cancelled the operation {}",
+    "operation.completed": "Completed the operation {}",
+    "operation.failed": "The operation {} failed",
+    "operation.purged": "Deleted the record of the operation {}",
+    "operation.all_held": "Held all operations",
+    "operation.all_released": "Released all operations",
+    "policy.changed": "Changed the approval policy",
+    "rule.created": "Created the rule {}",
+    "rule.changed": "Changed the rule {}",
+    "rule.ended": "Ended the rule {}",
+    "rule.expired": "The rule {} expired",
+    "schedule.created": "Created the schedule {}",
+    "schedule.changed": "Changed the schedule {}",
+    "schedule.paused": "Paused the schedule {}",
+    "schedule.resumed": "Resumed the schedule {}",
+    "schedule.triggered": "Triggered the schedule {}",
+    "schedule.retired": "Retired the schedule {}",
+    "schedule.restored": "Restored the schedule {}",
+    "job.cancelled": "Cancelled the job {}",
+    "job.retried": "Retried the job {}",
+    "job.moved": "Moved the job {}",
+    "job.reprioritised": "Changed the priority of the job {}",
+    "job.rescheduled": "Rescheduled the job {}",
+    "job.edited": "Edited the arguments of the job {}",
+}
+TYPES: Final = tuple(dict.fromkeys(action.partition(".")[0] for action in ACTIONS))
+SHORT_ID_CHARS: Final = 8
+
+
+def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
+    """Return a sentence such as "Paused the queue email", also for an action of a newer release."""
+    if action.startswith(("operation.", "rule.")):
+        subject = subject[:SHORT_ID_CHARS]
+    if action not in ACTIONS:
+        return f"{action}: {subject}"
+    return ": ".join(filter(None, (ACTIONS[action].format(subject), _details(action, details))))
+
+
+def _details(action: str, details: Mapping[str, Any]) -> str:
+    match action.split("."):
+        case ["queue", "limited"]:
+            return f"it {limit_words(details)}"
+        case ["queue", "configured"] | ["policy", _]:
+            return _values({name: value for name, value in details.items() if name != "before"})
+        case ["operation", "changed"]:
+            changes = (details.get("changes") or {}).items()
+            return _values({name: pair[-1] for name, pair in changes if isinstance(pair, list)})
+        case ["operation", "completed" | "cancelled" | "failed"] if details.get("op_kind"):
+            return _outcome(details)
+        case ["operation" | "rule", _] if "filter" in details:
+            return _selection(details)
+        case ["schedule", "created" | "changed"] if details.get("every_s"):
+            return f"every {format_span(details['every_s'])}"
+        case ["schedule", "created" | "changed"]:
+            return f"{details['cron_expr']} ({details['timezone']})"
+        case ["job", "moved" | "reprioritised" | "rescheduled"]:
+            return str(details["change"]).partition(" ")[2]
+    return ""
+
+
+def _outcome(details: Mapping[str, Any]) -> str:
+    kind = batch.KINDS.get(details["op_kind"])
+    done = {"undo": "restored"}.get(details["op_kind"], kind.verb[2] if kind else "changed")
+    done = "changed" if done == "given" else done
+    others = [f"{details[name]:,} {name}" for name in ("skipped", "errored") if details.get(name)]
+    return ", ".join([f"{quantity(details.get('processed', 0))} {done}", *others])
+
+
+def _selection(details: Mapping[str, Any]) -> str:
+    """Return "cancel jobs of the kind x"."""
+    spec = dict(details["spec"])
+    if undone := spec.pop("operation_id", None):
+        return f"undo the operation {undone[:SHORT_ID_CHARS]}"
+    try:
+        phrases = list(search_text.phrases(details["filter"]))
+    except ValidationError:  # an operation that was submitted with SQL may have any filter
+        phrases = ["of an invalid filter"]
+    if more := details["more_conditions"]:
+        phrases.append(f"selected by {', '.join(more)}")
+    jobs = f"jobs {', '.join(phrases)}" if phrases else "all jobs"
+    name = details.get("op_kind") or details.get("rule_action")
+    return f"{name}{f' ({_values(spec)})' if spec else ''} on {jobs}"
+
+
+def _values(values: Mapping[str, Any]) -> str:
+    return ", ".join(f"{name} {_value(value)}" for name, value in values.items())
+
+
+def _value(value: object) -> str:
+    if isinstance(value, list):
+        return " and ".join(map(str, value)) or "none"
+    return (
+        "none" if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+    )

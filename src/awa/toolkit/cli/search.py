@@ -1,0 +1,107 @@
+"""The search language on the command line, and the completion of queues and kinds."""
+
+import asyncio
+import os
+import re
+import shlex
+from datetime import UTC, datetime
+from typing import Annotated, Final
+
+import typer
+
+from awa.core.db import run
+from awa.core.errors import AwaError
+from awa.core.fleet.gather import gather
+from awa.core.query import search
+from awa.core.query.filter import JobFilter
+from awa.core.query.remarks import KNOWN_MAX_ROWS
+from awa.core.query.search_words import WORDS, quoted
+from awa.core.states import JobState
+from awa.toolkit.cli.options import find_fleet, find_url, take_options
+from awa.toolkit.cli.session import connections
+from awa.toolkit.cli.values import wrong
+
+COMPLETION_MAX_S: Final = 2.0
+
+
+class _Replacement(str):
+    """A completion that typer keeps although it doesn't start with the word before the cursor."""
+
+    __slots__ = ()
+
+    def startswith(self, *_: object) -> bool:  # type: ignore[override]
+        return True
+
+
+def complete_queue(incomplete: str) -> list[str]:
+    """Return the queues that start with a text."""
+    return [name for name in _known("queue") if name.startswith(incomplete)]
+
+
+def complete_kind(incomplete: str) -> list[str]:
+    """Return the kinds that start with a text."""
+    return [name for name in _known("kind") if name.startswith(incomplete)]
+
+
+def complete_search(incomplete: str) -> list[str]:
+    """Complete the last term of a search."""
+    # Outside quotes, bash splits `kind:se` into three words, and replaces only the last.
+    split = re.search(r"(\w+)\n:(?:\n(.*))?$", "\n".join(_typed_words()))
+    if split:
+        return [_Replacement(one) for one in _values(split[1]) if one.startswith(split[2] or "")]
+    earlier, space, term = incomplete.rpartition(" ")
+    name, colon, _ = term.partition(":")
+    terms = [f"{name}:{one}" for one in _values(name)] if colon else [f"{w.name}:" for w in WORDS]
+    return [earlier + space + one for one in terms if one.startswith(term)]
+
+
+def _values(term: str) -> list[str]:
+    if term == "state":
+        return [state.value for state in JobState]
+    return [quoted(name) for name in _known(term)] if term in {"queue", "kind"} else []
+
+
+def _typed_words() -> list[str]:
+    """Return the words up to the cursor, as the completion scripts pass them."""
+    if "COMP_CWORD" in os.environ:
+        return os.environ["COMP_WORDS"].split("\n")[: int(os.environ["COMP_CWORD"]) + 1]
+    return os.environ.get("_TYPER_COMPLETE_ARGS", "").split()
+
+
+def _known(noun: str) -> list[str]:
+    """Return the names of queues or kinds. An error would garble the prompt, so it means none."""
+    options, _ = take_options(_typed_words())
+
+    async def read() -> set[str]:
+        urls = find_fleet(options) or {"": find_url(options.database_url)}
+        statement, params = f"query/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS}
+        async with asyncio.timeout(COMPLETION_MAX_S):
+            parts = await gather(connections(urls), lambda _, c: run.rows(c, statement, params))
+        return {row["name"] for rows in parts.results.values() for row in rows}
+
+    try:
+        names = set() if options.embedded else asyncio.run(read())
+    except (AwaError, TimeoutError):
+        return []
+    # The shell inserts a completion without quoting it.
+    return sorted(name for name in names if shlex.quote(name) == name)
+
+
+SearchWords = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[SEARCH]",
+        help="The jobs, such as 'kind:send_invoice age:>1h'.",
+        autocompletion=complete_search,
+        show_default=False,
+    ),
+]
+
+
+def read_search(words: list[str] | None) -> JobFilter:
+    """Return the filter of a search, which is one argument or one for each term."""
+    words = words or []
+    if len(words) > 1 and any(" " in word for word in words):
+        hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
+        raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
+    return search.parse(" ".join(words), now=datetime.now(UTC)).filter

@@ -1,0 +1,188 @@
+"""The timeline lists who changed what, when and why, whichever interface made the change."""
+
+from datetime import UTC, datetime, timedelta
+
+import psycopg
+import pytest
+
+from awa import batch
+from awa.core.errors import ValidationError
+from awa.timeline import service
+from awa.timeline.service import Wanted
+from awa.timeline.wording import ACTIONS, describe
+from tests.fixtures.api import TOKENS, fields_of
+
+
+async def events(client, **conditions):
+    """Return the events, oldest first."""
+    found, _ = await service.page({"": client.connection}, Wanted.parse(**conditions))
+    return found[::-1]
+
+
+async def actions(client, **conditions):
+    return [event["action"] for event in await events(client, **conditions)]
+
+
+async def test_pause_leaves_a_trace_after_it_is_resumed(client, world):
+    await client.pause_queue("email", "on-call", "provider is down")
+    await client.pause_queue("email", "late", "already paused")
+    await client.resume_queue("email")
+    await client.resume_queue("email")
+
+    paused, resumed = await events(client)
+    assert (paused["action"], paused["subject"]) == ("queue.paused", "email")
+    assert (paused["actor"], paused["reason"]) == ("on-call", "provider is down")
+    assert (resumed["action"], resumed["reason"]) == ("queue.resumed", None)
+    assert (resumed["actor"],) == await world.fetch("SELECT session_user")
+
+
+def test_pause_without_a_name_records_the_database_user(awa, rows):
+    ((user,),) = rows("SELECT session_user")
+    assert awa("--json", "queue", "pause", "email").document["paused_by"] == user
+
+
+async def test_settings_that_are_changed_with_sql_appear(client, conn):
+    await conn.execute("INSERT INTO awa.queue_meta (queue, max_running) VALUES ('a', 3)")
+    await conn.execute("UPDATE awa.queue_meta SET max_running = 3, description = 'x'")
+    await conn.execute("UPDATE awa.queue_meta SET paused = true, dlq_enabled = true")
+    await conn.execute("DELETE FROM awa.queue_meta")
+
+    assert [event["description"] for event in await events(client)] == [
+        "Changed the limits of the queue a: it runs at most 3 jobs at once",
+        "Paused the queue a",
+        "Configured the queue a: dlq_enabled true",
+        "Resumed the queue a",
+        "Changed the limits of the queue a: it has no limit",
+        "Configured the queue a: dlq_enabled false",
+    ]
+
+
+async def test_events_of_an_operation_outlive_it_and_have_no_personal_data(client, world):
+    await world.enqueue(3, "a", kind="k", tags=["customer:acme"])
+    selected = {"queue": "a", "tag": "customer:acme"}
+    operation = await client.move_queue("b", filter=selected, reason="too slow")
+    await client.pause_batch_operation(operation["id"])
+    await client.resume_batch_operation(operation["id"])
+    await client.cancel_batch_operation(operation["id"])
+    await batch.Bulk(client.pool, client.settings).run("cancel", selected, {"reason": "acme"}, None)
+    await client.purge_batch_operations(datetime.now(UTC))
+
+    first = await events(client, subject=str(operation["id"])[:8])
+    assert [event["action"].removeprefix("operation.") for event in first] == [
+        "submitted", "paused", "resumed", "cancelled",
+    ]  # fmt: skip
+    assert first[0]["reason"] == "too slow"
+    assert first[0]["description"].endswith(
+        "move_queue (queue b) on jobs in the queue a, selected by tag"
+    )
+    assert await events(client, queue="b") == first
+    (completed,) = await events(client, action="operation.completed")
+    assert completed["description"].endswith(": 3 jobs cancelled")
+    assert "acme" not in str(await events(client))
+
+
+async def test_rules_schedules_holds_and_single_jobs_appear(client, world):
+    rule = await client.create_rule("hold", {}, {"kind": "k"}, reason="bad deploy")
+    await client.end_rule(rule["id"], reason="fixed")
+    await client.hold_batch_operations()
+    await client.release_batch_operations()
+    await world.conn.execute("""
+        INSERT INTO awa.cron_jobs (name, app, cron_expr, timezone, missed, args, options)
+        VALUES ('report', 'a', '0 9 * * *', 'UTC', 'coalesce', '{}', '{"kind": "r"}')""")
+    await client.pause_cron_job("report")
+    await client.resume_cron_job("report")
+    job = await client.trigger_cron_job("report")
+    await client.move_job(job.id, "b")
+    await client.set_job_priority(job.id, 1)
+    await client.reschedule_job(job.id, datetime.now(UTC) + timedelta(hours=1))
+    await client.cancel(job.id)
+    await client.retry(job.id)
+
+    found = await actions(client)
+    assert found == [
+        "rule.created", "rule.ended", "operation.all_held", "operation.all_released",
+        "schedule.created", "schedule.paused", "schedule.resumed", "schedule.triggered",
+        "job.moved", "job.reprioritised", "job.rescheduled", "job.cancelled", "job.retried",
+    ]  # fmt: skip
+    assert set(found) <= set(ACTIONS)
+    assert [event["reason"] for event in await events(client, action="rule")] == [
+        "bad deploy",
+        "fixed",
+    ]
+    assert await actions(client, queue="b") == found[-5:]
+    assert [one["action"] for one in await service.marks(world.conn, "b")] == found[3::-1]
+
+
+async def test_requests_are_recorded_with_the_name_of_their_token(new_api, client):
+    api = new_api(tokens=TOKENS, token="operator")
+    await client.pause_queue("email")
+    assert (await api.post("/api/queues/email/resume")).status_code == 200
+    await client.pause_queue("email")
+
+    listed = (await api.get("/api/events", params={"actor": "deploy"})).json()
+    assert [one["action"] for one in listed["items"]] == ["queue.resumed"]
+    first = (await api.get("/api/events", params={"limit": 2, "since": "2h"})).json()
+    rest = (await api.get("/api/events", params={"cursor": first["next_cursor"]})).json()
+    assert [one["id"] for one in first["items"] + rest["items"]] == [3, 2, 1]
+    assert fields_of(await api.get("/api/events", params={"since": "soon"})) == {"since"}
+
+
+async def test_conditions_are_checked_and_limit_the_period(client):
+    await client.pause_queue("a")
+    await client.pause_queue("b")
+    first, second = await events(client)
+    assert await events(client, since=second["at"]) == [second]
+    assert await events(client, until=second["at"]) == [first]
+    with pytest.raises(ValidationError, match=r"queue\.paused"):
+        Wanted.parse(action="queue.pause")
+    with pytest.raises(ValidationError, match="later than since"):
+        Wanted.parse("1h", "2h")
+
+
+async def test_timeline_is_append_only_and_keeps_a_year(client, conn):
+    await conn.execute("""
+        INSERT INTO awa.events (at, actor, action, subject, details)
+        SELECT now() - days * interval '1 day', 'a', 'later.added', days, '{}'
+          FROM unnest('{365,367}'::int[]) days""")
+    for statement in ("UPDATE awa.events SET actor = 'b'", "TRUNCATE awa.events"):
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            await conn.execute(statement)
+    await client.pause_queue("a")
+    assert [event["subject"] for event in await events(client)] == ["365", "a"]
+    assert describe("later.added", "365", {}) == "later.added: 365"
+
+
+async def test_page_filters_events_and_shows_text_as_text(console, client):
+    await client.pause_queue("a", reason="<b>now</b>")
+    await client.pause_queue("b")
+    page = (await console.client.get("/timeline", params={"queue": "a"})).text
+    assert "&lt;b&gt;now" in page
+    assert "Paused the queue b" not in page
+    await console.get("/timeline", 422, since="soon")
+
+
+async def test_chart_has_a_mark_for_each_minute_with_events():
+    from awa.toolkit.console import charts
+
+    minutes = [datetime(2026, 6, 1, 9, minute, tzinfo=UTC) for minute in range(3)]
+    marks = [
+        {"at": minutes[0] + timedelta(seconds=seconds), "actor": "a", "description": f"<{seconds}>"}
+        for seconds in (-1, 61, 119)
+    ]
+    chart = charts.area(minutes, [charts.Series("", [1, 2, 3])], label="", marks=marks)
+    assert chart.count('class="mark"') == 1
+    assert '09:01 a: &lt;61&gt;\n09:01 a: &lt;119&gt;</title><path d="M300 0V100"' in chart
+
+
+def test_command_merges_the_databases_of_a_fleet(bare, two):
+    for name in ("eu", "us", "eu"):
+        assert bare("--database", name, "queue", "pause", f"q{sum(two.counts('events'))}").code == 0
+    items = bare("--json", "events", "--since", "1h").document["items"]
+    assert [(one["database"], one["subject"]) for one in items] == [
+        ("eu", "q2"), ("us", "q1"), ("eu", "q0"),
+    ]  # fmt: skip
+    with two.down("us"):
+        ran = bare("events")
+    assert ran.code == 1
+    assert "Paused the queue q2" in ran.out
+    assert "us" in ran.err
