@@ -10,9 +10,9 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa import batch, callbacks, rules
-from awa.core.checks import JOB_ID_MAX, PRIORITY_FIRST, PRIORITY_LAST
+from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
-from awa.core.errors import AwaError, Conflict, NotFound, TooSlow, ValidationError, invalid_field
+from awa.core.errors import AwaError, Conflict, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.nodes import node_of
 from awa.core.formatting import Count, total
 from awa.core.json import loads_strictly
@@ -35,6 +35,7 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
 from awa.toolkit.http.fleet import reading_all, select_job, unreachable
 from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.route import job_number
 
 
 def mask_of(request: Request) -> Mask:
@@ -189,8 +190,8 @@ PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))
 @needs(Right.READ)
 async def job_page(request: Request, job_id: str) -> Response:
     """Show a job."""
-    await select_job(request, _job_id(job_id))
-    return await _job_page(request, _job_id(job_id))
+    await select_job(request, job_number(job_id))
+    return await _job_page(request, job_number(job_id))
 
 
 @router.post("/jobs/{job_id}/cancel")
@@ -281,7 +282,7 @@ async def _do(
     request: Request, job_id: str, change_job: Callable[[Connection, int], Awaitable[str]]
 ) -> Response:
     """Change the job, and show the result or the error on its page."""
-    identity = _job_id(job_id)
+    identity = job_number(job_id)
     try:
         async with changing(request) as conn:
             notice = await change_job(conn, identity)
@@ -341,12 +342,6 @@ def _unknown_kind(job: dict[str, Any]) -> dict[str, Any] | None:
     """Return the error of a job that waits for a worker that knows its kind."""
     last = job["errors"][-1] if job["errors"] and job["state"] == "scheduled" else None
     return last if is_of_unknown_kind(last) else None
-
-
-def _job_id(text: str) -> int:
-    if text.isascii() and text.isdecimal() and 0 < int(text[:20]) <= JOB_ID_MAX:
-        return int(text)
-    raise NotFound(f"there is no job {text[:50]!r}", hint="a job id is a whole number above 0")
 
 
 def _priority(form: Form, name: str) -> int:

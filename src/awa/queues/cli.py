@@ -7,8 +7,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa import rules
-from awa.core.checks import check_actor, check_queue
-from awa.core.errors import NotFound
+from awa.core.checks import check_queue
 from awa.core.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.query import remarks
 from awa.core.rates import read_rate
@@ -62,10 +61,7 @@ def stats(
 
     async def work(session: Session[QueueMethods]) -> None:
         async with session.client.connection() as conn:
-            found = await service.stats(conn, queue)
-        if not found:
-            raise await _unknown(session, queue)
-        session.out.record(found[0])
+            session.out.record(await service.stats_of(conn, queue))
 
     run(context, work, QueueMethods)
 
@@ -95,11 +91,10 @@ def pause(
 ) -> None:
     """Pause a queue, which may be new. Running jobs finish, and new jobs wait."""
     check_queue(queue)
-    actor = None if by is None else check_actor(by, field="paused_by")
 
     async def work(session: Session[QueueMethods]) -> None:
         async with session.client.connection() as conn:
-            row = await service.pause(conn, queue, actor, reason)
+            row = await service.pause(conn, queue, by, reason)
         session.out.result(row, f"The queue {queue} is paused.")
 
     run(context, work, QueueMethods)
@@ -142,16 +137,13 @@ def limit(
     changes = _limits(max_running, rate)
 
     async def work(session: Session[QueueMethods]) -> None:
-        if not changes:
-            async with session.client.connection() as conn:
-                found = await service.stats(conn, queue)
-            if not found:
-                raise await _unknown(session, queue)
-            (row,) = found
-        else:
-            async with session.client.connection() as conn:
+        row: service.QueueState
+        async with session.client.connection() as conn:
+            if changes:
                 row = await service.set_limits(conn, queue, service.queue_limits(**changes))
-        limits = {name: row[name] for name in ("max_running", "rate_limit", "rate_period_s")}
+            else:
+                row = await service.stats_of(conn, queue)
+        limits = {name: dict(row)[name] for name in ("max_running", "rate_limit", "rate_period_s")}
         result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
         session.out.result(result, f"The queue {queue} {limit_words(limits)}.")
 
@@ -188,9 +180,7 @@ def drain(
     async def work(session: Session[QueueMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was cancelled."
         async with session.client.connection() as conn:
-            exists = await service.exists(conn, queue)
-        if not exists:
-            raise await _unknown(session, queue)
+            await service.require(conn, queue)
         if not yes:
             confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
         session.if_interrupted = (
@@ -201,11 +191,6 @@ def drain(
         session.out.result({"queue": queue, "cancelled": drained}, words)
 
     run(context, work, QueueMethods)
-
-
-async def _unknown(session: Session[QueueMethods], queue: str) -> NotFound:
-    async with session.client.connection() as conn:
-        return await remarks.no_queue(conn, queue, "see: awa queue list")
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:

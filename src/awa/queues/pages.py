@@ -9,7 +9,7 @@ from fastapi import APIRouter, Request, Response
 from awa import batch, rules, timeline
 from awa.core import formatting
 from awa.core.checks import check_queue
-from awa.core.errors import ValidationError
+from awa.core.errors import NotFound, ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
 from awa.core.query import remarks
 from awa.core.rates import read_rate
@@ -77,12 +77,9 @@ async def pause(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume the queue."""
-    name = check_queue((await read_form(request)).one("queue"))
+    name = (await read_form(request)).one("queue")
     async with changing_all(request) as target:
-        found = await each(target, lambda conn: service.resume(conn, name))
-        if not any(found.values()):
-            errors = await each(target, lambda conn: remarks.no_queue(conn, name))
-            raise max(errors.values(), key=lambda error: len(error.message))
+        await each(target, lambda conn: service.resume(conn, name, hint=None), NotFound)
     return _back(request, name, f"The queue {name} is resumed.")
 
 
