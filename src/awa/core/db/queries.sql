@@ -277,6 +277,12 @@ SELECT current_setting('statement_timeout') AS statement_timeout,
 SELECT clock_timestamp() AS now
 
 
+-- name: pause
+-- Waits on the server.
+-- params: seconds
+SELECT 1 FROM pg_catalog.pg_sleep(%(seconds)s::float8)
+
+
 -- name: omit_large
 -- Makes this transaction read jobs without their large arguments, and with a safe search_path.
 -- params: factor (of the limits; null: no limits)
