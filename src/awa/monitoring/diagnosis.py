@@ -12,11 +12,12 @@ from typing import Any, Final
 from awa import batch, queues, rules
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine import duties, locks, runtimes, statistics, stranded
+from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.monitoring.rule_findings import about_rules
+from awa.monitoring.standby_findings import about_standby
 from awa.monitoring.stranded_findings import about_stranded
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
@@ -106,6 +107,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "schedules": schedule_findings.query(),
         "stranded": stranded.jobs_query(search=False),
         "locks": Query("engine/lock_holders", {}, list),
+        "standby": standbys.wait_query(),
         "ring": Query("monitoring/ring", {}, only),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
     }
@@ -133,6 +135,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
             *_transaction(facts["transaction"]),
+            *about_standby(facts["standby"]),
             *_ring(facts["ring"]),
         ]
     )
