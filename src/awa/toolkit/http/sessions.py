@@ -52,17 +52,11 @@ async def find_session(request: Request, session_token: str) -> Caller:
     Raises Unauthorized if the session has expired.
     """
     digest = hash_token(session_token)
-
-    async def find() -> Row | None:
-        if context.members:
-            return await _find_in_fleet(context, digest)
-        async with context.reading(Use.SESSION) as conn:
-            return await run.row(conn, "http/find_session", {"digest": digest})
-
     context = site(request)
     caller = context.temporary_sessions.get(digest)
     if caller and caller.session_ends_at and caller.session_ends_at > datetime.now(UTC):
         return caller
+    find = partial(_find_stored, context, digest)
     session = await context.recent.get(_cache_key(digest), CHECK_INTERVAL_S, find)
     if session is not None:
         for token in context.access.tokens.tokens:
@@ -111,12 +105,14 @@ def begin_temporary(context: ServerContext, actor: Actor, keep_s: float) -> str:
     return session_token
 
 
-async def _find_in_fleet(fleet: ServerContext, digest: bytes) -> Row | None:
+async def _find_stored(context: ServerContext, digest: bytes) -> Row | None:
+    """Return the session if a database has it, and none has recorded its logout."""
+
     async def find(conn: Connection) -> list[Row | None]:
         wanted = digest, _logout_marker(digest)
         return [await run.row(conn, "http/find_session", {"digest": one}) for one in wanted]
 
-    databases = databases_of(fleet, lambda member: member.reading(Use.SESSION), {})
+    databases = databases_of(context, lambda member: member.reading(Use.SESSION), {})
     sessions, markers = zip(*(await each(databases, find)).values(), strict=True)
     return None if any(markers) else next(filter(None, sessions), None)
 
