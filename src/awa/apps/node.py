@@ -13,13 +13,13 @@ from awa.apps.maintenance.maintenance import Maintenance
 from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import Worker
-from awa.apps.worker.services import RESTART_S, end_tasks
+from awa.apps.worker.services import RESTART_S
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.task import Tasks
-from awa.core.waiting import wait
+from awa.core.waiting import end_tasks, wait
 from awa.cron import declarations
 
 log = Log("awa.node")
