@@ -166,6 +166,8 @@ def digest(value: Mapping[str, Any]) -> str:
 def _canonical(name: str, value: Any) -> Any:
     if isinstance(value, datetime):
         return value.astimezone(UTC).isoformat()
+    if name == "args_in":
+        return [value["path"], value.get("list") or sorted(value.listed)]
     return sorted(set(value)) if name in _SETS else value
 
 

@@ -5,6 +5,7 @@ from awa.core.errors import FieldProblem, Forbidden, ValidationError
 from awa.core.masking import MASKED, Mask, hidden_from_filters, hidden_in_output
 from awa.core.query.filter import JobFilter
 from awa.core.query.json_path import keys_named
+from awa.core.query.listed import with_named_ids
 
 
 def refuse_hidden_fields(given: JobFilter) -> None:
@@ -16,6 +17,8 @@ def refuse_hidden_fields(given: JobFilter) -> None:
         field = "args_contains"
     elif _names_hidden_key(mask, given.args_match):
         field = "args_match"
+    elif _is_hidden_path(mask, given.args_in):
+        field = "args_in"
     else:
         return
     raise Forbidden(
@@ -27,8 +30,10 @@ def refuse_hidden_fields(given: JobFilter) -> None:
 
 
 def mask_filters(operations: list[Row]) -> list[Row]:
-    """Hide secrets in the `filter` of each row, and return the rows."""
+    """Hide secrets in the `filter` of each row, shorten long lists, and return the rows."""
     mask = hidden_in_output.get()
+    for row in operations:
+        row["filter"] = with_named_ids(row["filter"])
     for row in operations if mask.names else ():
         shown = row["filter"]
         if not isinstance(shown, dict):  # submitted with SQL, and too deep to parse
@@ -38,7 +43,13 @@ def mask_filters(operations: list[Row]) -> list[Row]:
             shown["args_contains"] = mask.value(shown["args_contains"])[0]
         if _names_hidden_key(mask, shown.get("args_match")):
             shown["args_match"] = f'"{MASKED}"'
+        if _is_hidden_path(mask, shown.get("args_in")):
+            shown["args_in"] = {"path": shown["args_in"].get("path"), "values": [MASKED]}
     return operations
+
+
+def _is_hidden_path(mask: Mask, args_in: object) -> bool:
+    return isinstance(args_in, dict) and any(map(mask.hides, str(args_in.get("path")).split(".")))
 
 
 def _names_hidden_key(mask: Mask, predicate: object) -> bool:
