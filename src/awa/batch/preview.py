@@ -15,6 +15,8 @@ from typing import Any, Final
 from psycopg import sql
 
 from awa.batch import plan
+from awa.batch.arguments import shown_sample
+from awa.batch.kinds.base import Read
 from awa.batch.plan import Count, PlanSubject
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
@@ -22,6 +24,7 @@ from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query import remarks
+from awa.core.query.secrets import masked_spec
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.settings import PlanLimits
 from awa.core.states import JobState
@@ -82,7 +85,9 @@ class Candidates:
     """True for jobs that have the target values already."""
     params: Mapping[str, Any]
     counts: str = "batch/preview_counts"
-    sample: str = "batch/preview_sample"
+    sample: str = "batch/sample"
+    renames: object = None
+    """Those of an edit, whose values may have to be hidden under both names."""
     by_hash_join: bool = False
     """True if the planner has to be kept from looking up each job on its own."""
     if_slow: str = "narrow the filter by queue, state or priority"
@@ -90,7 +95,7 @@ class Candidates:
     async def read(self, conn: Connection, name: str, **params: Any) -> list[Row]:
         """Run a statement about these jobs."""
         statement = run.statement(name).format(
-            jobs=self.jobs, filter=self.where, unchanged=self.unchanged
+            jobs=self.jobs, filter=self.where, unchanged=self.unchanged, new_args=_new_args()
         )
         return await run.rows_of(conn, statement, {**self.params, **params})
 
@@ -132,13 +137,15 @@ async def preview(
     operation = ParsedOperation.parse(op_kind, filter, spec)
     predicate = compile_filter(operation.filter)
     unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
+    jobs = candidates(operation, predicate)
     found = await preview_candidates(
         conn,
         operation.subject,
-        candidates(operation, predicate),
+        jobs,
         partial(_ineligible, conn, operation, predicate),
         plan_limits=plan_limits,
         max_ms=max_ms,
+        findings=operation.spec.findings,
     )
     costs = [
         {"field": cost.field, "cost": cost.cost, "note": cost.note} for cost in predicate.costs
@@ -148,7 +155,7 @@ async def preview(
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": unknown + operation.spec.warnings() + order,
+        "warnings": unknown + operation.spec.warnings() + found["warnings"] + order,
     }
 
 
@@ -169,11 +176,17 @@ def candidates(operation: ParsedOperation, predicate: Predicate) -> Candidates:
     return Candidates(
         jobs=source.by_walk if operation.filter.ids is None else source.by_id,
         where=predicate.sql,
-        unchanged=run.statement(f"kinds/unchanged_{spec.sql}")
+        unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
         if spec.has_noops
         else sql.SQL("false"),
-        params={**predicate.params, **spec.params()},
+        params={**predicate.params, **spec.preview_params()},
+        sample="batch/sample_edited" if spec.changes_args else "batch/sample",
+        renames=getattr(spec, "rename", None),
     )
+
+
+def _new_args() -> sql.SQL:
+    return run.statement("kinds/new_args")
 
 
 async def preview_candidates(
@@ -184,6 +197,7 @@ async def preview_candidates(
     *,
     plan_limits: PlanLimits | None,
     max_ms: int,
+    findings: Callable[[Read], Awaitable[list[str]]] | None = None,
 ) -> Row:
     """Preview an operation over these jobs.
 
@@ -194,14 +208,15 @@ async def preview_candidates(
         token, until = await plan.make(conn, subject, count, plan_limits or PlanLimits())
         sample = await found.read(conn, found.sample, limit=SAMPLE_ROWS)
         takes = await estimate(conn, subject.op_kind, count.changing)
+        warnings = await findings(partial(found.read, conn)) if findings else []
         reasons = await ineligible(by.pop("why", {}))
     return {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
-        "spec": subject.spec,
+        "spec": masked_spec(subject.spec),
         "total_matched": count.jobs,
         "noop": count.noop,
-        "sample": sample,
+        "sample": shown_sample(sample, found.renames),
         "breakdown": {
             dimension: dict(list(values.items())[:BREAKDOWN_MAX_VALUES])
             for dimension, values in by.items()
@@ -211,7 +226,7 @@ async def preview_candidates(
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,
-        "warnings": [],
+        "warnings": warnings,
         "plan_token": token,
         "plan_expires_at": until,
     }

@@ -8,6 +8,7 @@ from typing import Any
 from uuid import UUID
 
 from awa.batch import metrics
+from awa.batch.arguments import shown_items
 from awa.batch.operation import (
     ACTIVE_OPERATION_STATES,
     FINAL_OPERATION_STATES,
@@ -154,7 +155,7 @@ async def items_page(
         "after": BY_JOB.decode(cursor) or 0,
         "limit": check_page(limit) + 1,
     }
-    found = await run.rows(conn, "batch/items", params)
+    found = shown_items(await run.rows(conn, "batch/item_page", params))
     if not found:
         await get(conn, wanted)
     return BY_JOB.page(found, limit, lambda row: row["job_id"])

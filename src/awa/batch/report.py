@@ -15,9 +15,11 @@ from uuid import UUID
 
 import orjson
 
+from awa.batch.arguments import shown_items
 from awa.batch.read import as_uuid, checked_outcome, get
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.json import with_long_integers
 
 PAGE_ROWS: Final = 1_000
 COLUMNS: Final = ("job_id", "state", "reason", "error", "processed_at", "before")
@@ -52,8 +54,9 @@ async def page(
         "after": after,
         "limit": PAGE_ROWS,
     }
-    statement = "batch/items_since" if with_jobs else "batch/items"
-    found = await run.rows(conn, statement, params)
+    items = run.statement("batch/item_page")
+    statement = run.statement("batch/item_page_with_jobs").format(page=items)
+    found = shown_items(await run.rows_of(conn, statement if with_jobs else items, params))
     if not found and not after:
         await get(conn, wanted)
     return found
@@ -82,8 +85,12 @@ def _ndjson_head(_names: Sequence[str]) -> bytes:
 
 
 def _ndjson_rows(rows: Sequence[Row], names: Sequence[str]) -> bytes:
-    lines = [orjson.dumps({name: row[name] for name in names}) for row in rows]
+    lines = [_json({name: row[name] for name in names}) for row in rows]
     return b"".join(line + b"\n" for line in lines)
+
+
+def _json(value: object) -> bytes:
+    return orjson.dumps(with_long_integers(value))
 
 
 def _csv(lines: list[list[Any]]) -> bytes:
@@ -99,7 +106,7 @@ def _cell(value: object) -> object:
         case datetime():
             return value.isoformat()
         case dict() | list():
-            return orjson.dumps(value).decode()
+            return _json(value).decode()
         case str():
             return f"'{value}" if value.startswith(_FORMULA) else value
     return value

@@ -12,7 +12,7 @@ from psycopg import sql
 
 from awa.core.db import run
 from awa.core.query.filter import JobFilter
-from awa.core.states import JobState
+from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
 
 LANE_PHASES: Final = ("window", "late", "owed", "since")
 
@@ -30,8 +30,8 @@ class JobSource:
     phases: Callable[[JobFilter], tuple[str, ...]]
     ended: bool = False
     """True if some of the jobs may have ended."""
-    letters: bool = False
-    """True for dead letters. The scans of other sources leave them out."""
+    letters: bool | None = False
+    """True for only dead letters, false for none of them, None for both."""
 
 
 def _waiting_phases(given: JobFilter) -> tuple[str, ...]:
@@ -64,6 +64,13 @@ def _retriable_phases(given: JobFilter) -> tuple[str, ...]:
 
 def _available_phases(given: JobFilter) -> tuple[str, ...]:
     return tuple(dict.fromkeys(_waiting_phases(given) + _retriable_phases(given)))
+
+
+def _editable_phases(given: JobFilter) -> tuple[str, ...]:
+    if given.ids is not None:
+        return ("ids",)
+    waiting = () if given.state in TERMINAL_STATES else _waiting_phases(given)
+    return waiting if given.state in WAITING_STATES else (*waiting, "ended")
 
 
 def _statement(name: str, **holes: sql.Composable) -> sql.Composed:
@@ -104,9 +111,27 @@ RETRIABLE_OR_AVAILABLE: Final = JobSource(
     _available_phases,
     ended=True,
 )
-UNDONE: Final = JobSource(
-    _statement("batch/undone", waiting=_statement("batch/undone_by_id")),
-    _statement("batch/undone", waiting=_statement("batch/undone_by_walk")),
-    lambda _: ("undone",),
+EDITABLE: Final = JobSource(
+    _statement("batch/or_unsuccessful", waiting=WAITING.by_id),
+    _statement("batch/or_unsuccessful", waiting=WAITING.by_walk),
+    _editable_phases,
     ended=True,
+    letters=None,
 )
+
+
+def _undone(name: str, source: JobSource) -> JobSource:
+    """Return the jobs that an operation changed, with their current values from `source`."""
+    items = _statement("batch/undone_items")
+    by_id = _statement("batch/undone_by_id", jobs=source.by_id)
+    by_walk = _statement("batch/undone_by_walk", jobs=source.by_walk)
+    return JobSource(
+        _statement(name, items=items, current=by_id),
+        _statement(name, items=items, current=by_walk),
+        lambda _: ("undone",),
+        ended=True,
+    )
+
+
+UNDONE: Final = _undone("batch/undone", WAITING)
+UNDONE_EDITS: Final = _undone("kinds/undone_edits", EDITABLE)

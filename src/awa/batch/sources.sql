@@ -16,6 +16,14 @@ UNION ALL
 SELECT * FROM {waiting} w WHERE w.state = 'available'
 
 
+-- name: or_unsuccessful
+-- Returns the jobs of {waiting}, and the failed and cancelled ones, including dead letters.
+-- bound: that of {waiting}, and the ended jobs that are kept
+SELECT * FROM {waiting} w
+UNION ALL
+SELECT f.*, NULL, NULL, NULL FROM awa.finished_places f WHERE f.state IN ('failed', 'cancelled')
+
+
 -- name: retriable
 -- Returns the jobs of {jobs}, and the retryable ones.
 -- bound: that of {jobs}, and the deferred jobs

@@ -17,14 +17,13 @@ from uuid import UUID
 from psycopg import sql
 
 from awa.batch import read
-from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, SubmitOptions
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, Counts, preview_candidates, rows_if_quick
 from awa.batch.read import as_uuid, hold, no_such_operation
-from awa.batch.sources import UNDONE
 from awa.batch.submit import Submission, existing, submit_params
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -136,13 +135,15 @@ class UndoTarget:
     def candidates(self) -> Candidates:
         """The jobs that are still as the operation left them."""
         many = self.operation["processed"] > BY_ID_MAX_JOBS
+        kind = get(self.subject.spec["op_kind"])
         return Candidates(
-            jobs=UNDONE.by_walk if many else UNDONE.by_id,
+            jobs=kind.undo_source.by_walk if many else kind.undo_source.by_id,
             where=sql.SQL("j.why IS NULL"),
             unchanged=sql.SQL("false"),
             params={"undo_of": self.operation["id"], "undos": [undo["id"] for undo in self.undos]},
             counts="batch/undo_counts",
-            sample="batch/undo_sample",
+            sample="batch/undo_sample_edited" if kind.changes_args else "batch/undo_sample",
+            renames=self.operation["spec"].get("rename"),
             by_hash_join=many,
             if_slow="undo it without a plan; each job is checked before it is changed",
         )

@@ -36,21 +36,29 @@ SELECT e.reason, count(*) AS jobs
 -- index: that of {jobs}
 -- bound: the changed jobs, and the backlog if there are many; returns `limit` rows
 -- params: limit, and those of {jobs}
-SELECT j.id, j.kind, j.queue, j.state, j.priority, j.before
-  FROM {jobs} j
- WHERE j.why IS NULL
- ORDER BY j.id
- LIMIT %(limit)s
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.before
+  FROM (SELECT * FROM {jobs} j WHERE j.why IS NULL ORDER BY j.id LIMIT %(limit)s) k
+ ORDER BY k.id
+
+
+-- name: undo_sample_edited
+-- As undo_sample, for an edit.
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
+       unless_large(k.new_args, 64) AS new_args
+  FROM (SELECT j.*, (j.before ->> 'args')::json AS new_args
+          FROM (SELECT * FROM {jobs} j WHERE j.why IS NULL ORDER BY j.id LIMIT %(limit)s) j
+        OFFSET 0) k
+ ORDER BY k.id
 
 
 -- name: undone
 -- Returns the jobs that an operation changed and no undo has restored, with their current values.
 -- `why` predicts the outcome of awa.put_back for those that can't be restored.
 -- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; that of
---        {waiting}
+--        {current}
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
-       i.before,
+       coalesce(j.args, d.args, f.args) AS args, i.before,
        coalesce(
            CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
@@ -73,17 +81,11 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
                        WHERE awa.holds_key_in(u.recipe, coalesce(i.before ->> 'state', n.state))
                          AND (f.job_id IS NOT NULL OR h.key <> awa.held_key(u.recipe, n.queue)))
                      <> i.job_id THEN 'unique_conflict' END) AS why
-  FROM (SELECT x.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x.processed_at, x AS item
-          FROM awa.batch_operation_items x
-         WHERE x.operation_id = %(undo_of)s AND x.state = 'processed'
-           AND NOT EXISTS (SELECT FROM awa.batch_operation_items k
-                            WHERE k.operation_id = ANY (%(undos)s::uuid[]) AND k.job_id = x.job_id
-                              AND k.state = 'processed')
-        OFFSET 0) i
+  FROM {items} i
   LEFT JOIN awa.lanes l ON l.lane_id = i.lane_id
   LEFT JOIN LATERAL (SELECT k.* FROM awa.finished_jobs k
                       WHERE i.lane_id IS NULL AND k.job_id = i.job_id OFFSET 0) f ON true
-  LEFT JOIN LATERAL {waiting} j ON j.id = i.job_id
+  LEFT JOIN LATERAL {current} j ON j.id = i.job_id
   LEFT JOIN LATERAL (SELECT k.* FROM awa.deferred_jobs k
                       WHERE j.lane_id IS NULL AND f.job_id IS NULL AND k.job_id = i.job_id
                      OFFSET 0) d ON true
@@ -98,16 +100,31 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
 
 -- name: undone_by_id
 -- Looks up the waiting job of one item of batch/undone. For few jobs.
--- index: that of awa.waiting_places
-SELECT w.* FROM awa.waiting_places w WHERE w.id = i.job_id OFFSET 0
+-- index: that of {jobs}
+SELECT w.* FROM {jobs} w WHERE w.id = i.job_id OFFSET 0
 
 
 -- name: undone_by_walk
 -- As undone_by_id, for many jobs: reads the backlog once instead of looking up each job.
--- index: that of awa.waiting_backlog
+-- index: that of {jobs}
 SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot, w.attempt,
-       w.max_attempts, w.tags
-  FROM awa.waiting_backlog w OFFSET 0
+       w.max_attempts, w.tags, w.args
+  FROM {jobs} w OFFSET 0
+
+
+-- name: undone_items
+-- Returns the items of the jobs that an operation changed and no undo has restored. For a rerun,
+-- job_id is that of the copy.
+-- index: batch_operation_items primary key
+-- params: undo_of, undos (the earlier ones)
+SELECT c.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x.processed_at, x AS item
+  FROM awa.batch_operation_items x
+ CROSS JOIN LATERAL (SELECT coalesce((x.before -> 'copy_id')::bigint, x.job_id)) c(job_id)
+ WHERE x.operation_id = %(undo_of)s AND x.state = 'processed'
+   AND NOT EXISTS (SELECT FROM awa.batch_operation_items k
+                    WHERE k.operation_id = ANY (%(undos)s::uuid[]) AND k.job_id = c.job_id
+                      AND k.state = 'processed')
+OFFSET 0
 
 
 -- name: undos

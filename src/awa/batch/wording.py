@@ -32,6 +32,7 @@ _REASONS: Final = {
     "moved": "moved or reprioritised since",
     "changed_since": "run or changed since",
     "waiting_external": "waiting for a callback",
+    "not_editable": "arguments can't be edited this way",
     "forgotten": "previous values unknown",
 }
 _FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}

@@ -42,6 +42,7 @@ from awa.core.db.listener import Connect, Listener
 from awa.core.db.pool import Pool, connection, pool_like
 from awa.core.engine import metrics, runtimes
 from awa.core.engine.idle import Sleeper
+from awa.core.engine.task_keys import publish_keys
 from awa.core.errors import AwaError
 from awa.core.logs import Log, enable_loggers
 from awa.core.settings import Settings
@@ -291,6 +292,7 @@ class Worker:
                 on_failed=on_failed,
                 kinds=kinds,
             )
+            await publish_keys(conn, self.tasks)
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed, ledger.kinds = on_failed, kinds
         ledger.stopping, ledger.run_in_process = self.stopping, self.processes.run

@@ -4,7 +4,7 @@ A kind is one class in a file of this package. Its fields are the spec of an ope
 attributes describe the kind, and an instance is the checked spec of one operation.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Self, TypeVar
@@ -13,7 +13,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationIn
 from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
-from awa.batch.sources import WAITING, JobSource
+from awa.batch.sources import UNDONE, WAITING, JobSource
 from awa.core.checks import check_max_attempts, check_priority, check_queue, check_tags
 from awa.core.errors import FieldProblem, invalid_field, invalid_fields, suggestion
 from awa.core.formatting import format_span, plural, quantity
@@ -30,13 +30,16 @@ _PRIORITY_CHOICES: Final = [
     {"const": 4, "title": "4 (last)"},
 ]
 
+Read = Callable[[str], Awaitable[list[dict[str, Any]]]]
+"""Runs a statement about the jobs of a preview."""
+
 QueueName = Annotated[str, checked_by(check_queue)]
 Priority = Annotated[
     int, checked_by(check_priority), Field(json_schema_extra={"oneOf": _PRIORITY_CHOICES})
 ]
 
 
-def _split_tags(given: object, info: ValidationInfo) -> object:
+def split_list(given: object, info: ValidationInfo) -> object:
     """Split the text of a form. Other specs must contain a list."""
     if info.context is None or not isinstance(given, str):
         return given
@@ -46,7 +49,7 @@ def _split_tags(given: object, info: ValidationInfo) -> object:
 MaxAttempts = Annotated[int, checked_by(check_max_attempts)]
 Tags = Annotated[
     list[str],
-    BeforeValidator(_split_tags),
+    BeforeValidator(split_list),
     checked_by(check_tags),
     Field(
         min_length=1,
@@ -112,14 +115,26 @@ class Kind(BaseModel):
     source: ClassVar[JobSource] = WAITING
     undoable: ClassVar[bool] = True
     """If false, every confirmation warns about it, and the server requires the role admin."""
+    undo_sql: ClassVar[str] = "undo"
+    """The name of the statement that restores the jobs."""
+    undo_source: ClassVar[JobSource] = UNDONE
+    changes_args: ClassVar[bool] = False
+    """If true, previews show the new arguments, and the server requires the role admin."""
     has_noops: ClassVar[bool] = True
     """False if every eligible job changes, so that there is no `unchanged_<name>`."""
     expects_conflicts: ClassVar[bool] = False
     """True if unique-key conflicts never make the operation fail."""
 
+    def check_runnable(self) -> None:
+        """Raise `ValidationError` for a spec that may be shown, but not submitted."""
+
     def params(self) -> dict[str, Any]:
         """Return the parameters of the kind's SQL."""
         raise NotImplementedError
+
+    def preview_params(self) -> dict[str, Any]:
+        """Return the parameters of the statements that count and sample the jobs."""
+        return self.params()
 
     def target(self) -> str:
         """Return what follows the verb and the number of jobs, such as "to escalations"."""
@@ -138,6 +153,20 @@ class Kind(BaseModel):
     def warnings(self) -> list[str]:
         """Return what an operator must know before submitting."""
         return [] if self.undoable else ["This can't be undone."]
+
+    async def findings(self, read: Read) -> list[str]:
+        """Return the warnings that depend on the matching jobs."""
+        return []
+
+    @classmethod
+    def is_for_admins(cls) -> bool:
+        """Return whether the server requires the role admin."""
+        return cls.changes_args or not cls.undoable
+
+    @property
+    def needs_admin(self) -> bool:
+        """True if the server requires the role admin for this operation."""
+        return self.is_for_admins()
 
     @property
     def statement(self) -> str:
@@ -185,7 +214,9 @@ class Kind(BaseModel):
         try:
             return validate(given)
         except PydanticError as error:
-            raise invalid_fields("spec", field_problems(error.errors(), cls.model_fields)) from None
+            shown = not cls.changes_args  # arguments may be secrets
+            problems = field_problems(error.errors(), cls.model_fields, show_values=shown)
+            raise invalid_fields("spec", problems) from None
 
     @classmethod
     def check_filter(cls, given: JobFilter, states: frozenset[JobState] | None = None) -> None:

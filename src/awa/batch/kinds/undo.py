@@ -11,7 +11,7 @@ from uuid import UUID
 from pydantic import field_validator
 
 from awa.batch.kinds.base import UNDO, Kind, get
-from awa.batch.sources import UNDONE
+from awa.batch.sources import JobSource
 from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
 
@@ -32,7 +32,6 @@ class Undo(Kind):
     verb = ("Restore", "Restoring", "restored")
     icon = "retry"
     sql = "undo"
-    source = UNDONE
 
     operation_id: str
     op_kind: Annotated[str, checked_by(check_undoable)]
@@ -43,8 +42,20 @@ class Undo(Kind):
     def _operation_id(cls, value: str) -> str:
         return str(UUID(value))
 
+    @property
+    def jobs(self) -> JobSource:
+        return get(self.op_kind).undo_source
+
+    @property
+    def statement(self) -> str:
+        return f"kinds/{get(self.op_kind).undo_sql}"
+
+    @property
+    def needs_admin(self) -> bool:
+        return get(self.op_kind).is_for_admins()
+
     def warnings(self) -> list[str]:
-        if get(self.op_kind).sql in ("amend", "move_to_dlq"):  # these never change a position
+        if get(self.op_kind).sql in ("amend", "move_to_dlq", "edit_args", "rerun"):  # no job moves
             return []
         warning = (
             "Restored jobs that are available go to the end of their queue. "

@@ -53,6 +53,7 @@ class Check:
     warnings: list[str]
     effects: list[str]
     undoable: bool
+    needs_admin: bool
 
     @property
     def jobs(self) -> int:
@@ -88,9 +89,8 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Row]
     seen = await preview()
     warnings = list(dict.fromkeys(seen["warnings"] + own))
     jobs = seen["total_matched"] - seen["noop"]
-    return Check(
-        seen, spec.command(jobs), spec.icon, warnings, wording.effects(spec, jobs), spec.undoable
-    )
+    command, effects = spec.command(jobs), wording.effects(spec, jobs)
+    return Check(seen, command, spec.icon, warnings, effects, spec.undoable, spec.needs_admin)
 
 
 async def submit_checked(

@@ -8,8 +8,9 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import service, wording
+from awa.batch.api.operations import check_may_submit
 from awa.batch.fleet.totals import as_known
-from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked, undo_commands
@@ -43,6 +44,8 @@ async def submit_undo(request: Request, operation_id: str) -> Response:
     form = await read_form(request)
     async with reading_all(request) as target:
         spec = undo_spec(await service.get(target, operation_id))
+    if spec["op_kind"] in KINDS:
+        check_may_submit(request, spec["op_kind"])
 
     async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
         return await service.undo(target, operation_id, **options)

@@ -44,6 +44,7 @@ class ParsedOperation:
         kind = base.get(op_kind)
         given = JobFilter.parse(filter)
         checked = kind.parse(spec)
+        checked.check_runnable()
         kind.check_filter(given, checked.states)
         return cls(checked, given)
 

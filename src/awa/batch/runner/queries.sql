@@ -79,7 +79,7 @@ WITH picked AS MATERIALIZED (
     UPDATE awa.pending_items i
        SET state = CASE o.outcome WHEN 'moved' THEN 'processed'
                         WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
-                        ELSE 'skipped' END,
+                        WHEN 'not_editable' THEN 'errored' ELSE 'skipped' END,
            reason = CASE o.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
                          ELSE o.outcome END,
            error = o.detail, before = o.before, processed_at = clock_timestamp(),

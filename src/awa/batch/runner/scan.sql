@@ -135,11 +135,11 @@ SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS l
 -- name: scan_places
 -- Adds a page of matching running or ended jobs, by job id.
 -- index: that of {places} for id; dlq_entries and batch_operation_items primary keys
--- params: as scan_deferred, without parked_only; letters (true: only dead letters; false: none)
+-- params: as scan_deferred, without parked_only; letters (see JobSource)
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter})
-                 AND %(letters)s = EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id
-                                           OFFSET 0) AS matches
+                 AND (%(letters)s::boolean IS NULL OR %(letters)s::boolean = EXISTS (
+                      SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id OFFSET 0)) AS matches
       FROM (SELECT k.* FROM {places} k
              WHERE k.id > %(after)s AND k.id <= %(bound)s
                AND (%(queue)s::text IS NULL OR k.queue = %(queue)s)

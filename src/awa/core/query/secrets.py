@@ -1,5 +1,7 @@
 """Keep filters from revealing hidden values, inside of `awa.core.masking.masking`."""
 
+from typing import Any
+
 from awa.core.db.run import Row
 from awa.core.errors import FieldProblem, Forbidden, ValidationError
 from awa.core.masking import MASKED, Mask, hidden_from_filters, hidden_in_output
@@ -30,10 +32,12 @@ def refuse_hidden_fields(given: JobFilter) -> None:
 
 
 def mask_filters(operations: list[Row]) -> list[Row]:
-    """Hide secrets in the `filter` of each row, shorten long lists, and return the rows."""
+    """Hide secrets in the filter and the spec of each row, shorten long lists, return the rows."""
     mask = hidden_in_output.get()
     for row in operations:
         row["filter"] = with_named_ids(row["filter"])
+        if "spec" in row:
+            row["spec"] = masked_spec(row["spec"])
     for row in operations if mask.names else ():
         shown = row["filter"]
         if not isinstance(shown, dict):  # submitted with SQL, and too deep to parse
@@ -46,6 +50,14 @@ def mask_filters(operations: list[Row]) -> list[Row]:
         if _is_hidden_path(mask, shown.get("args_in")):
             shown["args_in"] = {"path": shown["args_in"].get("path"), "values": [MASKED]}
     return operations
+
+
+def masked_spec(spec: Any, mask: Mask | None = None) -> Any:
+    """Return a spec with hidden secrets in the arguments that it sets."""
+    mask = mask or hidden_in_output.get()
+    if not isinstance(spec, dict):  # submitted with SQL, and too deep to parse
+        return mask.value(spec)[0]
+    return spec | {"set": mask.value(spec["set"])[0]} if "set" in spec else spec
 
 
 def _is_hidden_path(mask: Mask, args_in: object) -> bool:

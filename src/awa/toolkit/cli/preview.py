@@ -1,6 +1,6 @@
 """Show the jobs of a preview on the command line."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from rich.console import RenderableType
@@ -8,6 +8,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from awa.core.formatting import brief
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, rows_table
 
@@ -45,4 +46,20 @@ def sample_lines(preview: Mapping[str, Any]) -> list[RenderableType]:
     if not rows:
         return []
     columns = (DATABASE_COLUMN, *SAMPLE_COLUMNS) if "database" in rows[0] else SAMPLE_COLUMNS
-    return [Text("First jobs:"), Padding(rows_table(rows, columns), (0, 0, 0, 2), expand=False)]
+    if "args" in rows[0]:
+        columns = (*columns, Column("args", "ARGS", elastic=True))
+        rows = [row | {"args": brief(row["args"])} for row in rows]
+    table = Padding(rows_table(rows, columns), (0, 0, 0, 2), expand=False)
+    changes = [Text(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
+    return [Text("First jobs:"), table, *([Text("Their changes:"), *changes] if changes else [])]
+
+
+def _changes(job: Mapping[str, Any]) -> Iterator[str]:
+    """Yield what an edit does to the arguments of a job."""
+    if job.get("new_args", {}) is None:
+        yield "these arguments can't be edited this way"
+    for change in job.get("changes", ()):
+        yield " -> ".join(
+            brief({change["path"]: change[side]}) if side in change else missing
+            for side, missing in (("before", "(missing)"), ("after", "(removed)"))
+        )

@@ -5,7 +5,6 @@
 -- params: the job's id, queue and state. Returns the states in which the job holds its key; whether
 --         the key depends on the queue, all arguments, some arguments, a period or an explicit key;
 --         whether the job should hold the key in its state; and the current holder (null: none).
--- The recipe of a job never changes, so any row of the job will do.
 CREATE OR REPLACE FUNCTION awa.unique_of(p_id bigint, p_queue text, p_state text)
 RETURNS TABLE (states text[], by_queue boolean, by_args boolean, by_some_args boolean,
                by_period boolean, by_key boolean,
@@ -21,7 +20,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
       FROM (SELECT coalesce((SELECT d.unique_key FROM awa.deferred_jobs d WHERE d.job_id = p_id),
                             (SELECT f.unique_key FROM awa.finished_jobs f WHERE f.job_id = p_id),
                             (SELECT r.unique_key FROM awa.ready_entries r WHERE r.job_id = p_id
-                              LIMIT 1)) AS recipe) k
+                              ORDER BY r.lane_seq DESC LIMIT 1)) AS recipe) k
      CROSS JOIN LATERAL get_byte(k.recipe, 1) f
      WHERE k.recipe IS NOT NULL;
 $$;

@@ -1,0 +1,151 @@
+-- Functions that compute a job's new arguments and keys for the kind edit_args. They work on the
+-- text, because jsonb would reorder the fields and rewrite the numbers that the edit doesn't name.
+
+-- Returns a document with a value at a path, or without that path if the value is null. Missing
+-- objects on the way are created. Returns null if the path leads through another type of value, or
+-- beyond the end of an array.
+CREATE OR REPLACE FUNCTION awa.json_with(p_doc json, p_path text[], p_value json) RETURNS json
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    name constant text := p_path[1];
+    type_ constant text := json_typeof(p_doc);
+    old json;
+    members text;
+BEGIN
+    IF cardinality(p_path) > 1 THEN
+        old := p_doc #> ARRAY[name];
+        IF old IS NULL AND p_value IS NULL THEN RETURN p_doc; END IF;
+        p_value := awa.json_with(coalesce(old, '{}'), p_path[2:], p_value);
+        IF p_value IS NULL THEN RETURN NULL; END IF;
+    END IF;
+    IF type_ = 'object' THEN
+        SELECT string_agg(to_json(e.key)::text || ':'
+                          || CASE e.key WHEN name THEN p_value ELSE e.value END::text, ','),
+               max(e.value::text COLLATE "C") FILTER (WHERE e.key = name)
+          INTO members, old FROM json_each(p_doc) e;
+        IF old IS NULL THEN
+            members := concat_ws(',', members, to_json(name)::text || ':' || p_value::text);
+        END IF;
+        members := '{' || coalesce(members, '') || '}';
+    ELSIF type_ = 'array' AND name ~ '^[0-9]{1,9}$' AND p_doc #> ARRAY[name] IS NOT NULL THEN
+        old := p_doc #> ARRAY[name];
+        SELECT '[' || coalesce(string_agg(CASE e.n - 1 WHEN name::int THEN p_value
+                                               ELSE e.value END::text, ','), '') || ']'
+          INTO members FROM json_array_elements(p_doc) WITH ORDINALITY e(value, n);
+    ELSIF p_value IS NULL THEN
+        RETURN p_doc;
+    ELSIF type_ = 'null' THEN
+        RETURN awa.json_with('{}', ARRAY[name], p_value);
+    ELSE
+        RETURN NULL;
+    END IF;
+    -- The values of a spec are printed by jsonb.
+    IF old::text IS NOT DISTINCT FROM p_value::text
+       OR cardinality(p_path) = 1 AND old::jsonb::text = p_value::text THEN RETURN p_doc; END IF;
+    RETURN members::json;
+END $$;
+
+-- Returns the steps of a spec in their order: rename, remove, set. A step gives a path the value
+-- of its source, or else its own value. Without both, it removes the path.
+CREATE OR REPLACE FUNCTION awa.edit_steps(p_spec jsonb)
+RETURNS TABLE (paths text[], sources text[], new_values json[])
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT array_agg(s.path), array_agg(s.source), array_agg(s.value)
+      FROM (SELECT 1 AS nth, r.value AS path, r.key AS source, NULL::json AS value
+              FROM jsonb_each_text(p_spec -> 'rename') r
+            UNION ALL
+            SELECT 2, r, NULL, NULL FROM jsonb_array_elements_text(p_spec -> 'remove') r
+            UNION ALL
+            SELECT 3, v.key, NULL, v.value::json FROM jsonb_each(p_spec -> 'set') v
+             ORDER BY nth) s;
+$$;
+
+-- Returns the arguments after the steps of awa.edit_steps, or null if they can't be applied.
+CREATE OR REPLACE FUNCTION awa.edited_args(p_args json, p_paths text[], p_sources text[],
+                                           p_values json[]) RETURNS json
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    doc json := p_args;
+    value json;
+    nul text;
+    stand_in text;
+BEGIN
+    FOR n IN 1 .. cardinality(p_paths) LOOP
+        value := p_values[n];
+        IF p_sources[n] IS NOT NULL THEN
+            value := doc #> string_to_array(p_sources[n], '.');
+            CONTINUE WHEN value IS NULL;
+            doc := awa.json_with(doc, string_to_array(p_sources[n], '.'), NULL);
+        END IF;
+        doc := awa.json_with(doc, string_to_array(p_paths[n], '.'), value);
+        EXIT WHEN doc IS NULL;
+    END LOOP;
+    RETURN doc;
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    -- PostgreSQL stores NUL characters in json, but none of its functions reads them.
+    nul := chr(92) || 'u0000';
+    stand_in := chr(92) || 'u0001_awa_nul';
+    IF strpos(p_args::text, nul) = 0 OR strpos(p_args::text, stand_in) > 0 THEN RETURN NULL; END IF;
+    RETURN replace(awa.edited_args(replace(p_args::text, nul, stand_in)::json, p_paths, p_sources,
+                                   p_values)::text, stand_in, nul)::json;
+END $$;
+
+-- Returns the recipe of a unique job for new arguments, or null if it can't be computed.
+-- A recipe doesn't contain the names of by_args or the length of by_period. Those of the task are
+-- used if they reproduce the old recipe.
+CREATE OR REPLACE FUNCTION awa.edited_recipe(p_recipe bytea, p_kind text, p_old json, p_new json)
+RETURNS bytea
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    flags constant int := get_byte(p_recipe, 1);
+    at constant timestamptz := coalesce(awa.period_end(p_recipe) - interval '1 second', now());
+    opts jsonb := '{"by_args": true}';
+BEGIN
+    IF flags & 6 = 0 THEN RETURN p_recipe; END IF;  -- doesn't depend on the arguments
+    IF flags & 12 <> 0 THEN
+        opts := (SELECT k.unique_opts FROM awa.task_keys k WHERE k.kind = p_kind);
+        IF opts IS NULL
+           OR substr(awa.unique_recipe(p_kind, p_old, opts, at), 3) <> substr(p_recipe, 3) THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    RETURN substr(p_recipe, 1, 2) || substr(awa.unique_recipe(p_kind, p_new, opts, at), 3);
+EXCEPTION WHEN invalid_parameter_value THEN  -- the arguments lack a field of by_args
+    RETURN NULL;
+END $$;
+
+-- Returns the concurrency key of a job for new arguments, or null if it can't be computed. The
+-- template of the task is used if it reproduces the old key.
+CREATE OR REPLACE FUNCTION awa.edited_key(p_key text, p_kind text, p_old json, p_new json)
+RETURNS text
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    template constant text := (SELECT k.concurrency_key FROM awa.task_keys k WHERE k.kind = p_kind);
+    old_key text := '';
+    new_key text := '';
+    part text[];
+BEGIN
+    FOR part IN SELECT regexp_matches(template, '([^{]+)|[{]([^}]*)[}]', 'g') LOOP
+        old_key := old_key || coalesce(part[1], p_old ->> part[2]);
+        new_key := new_key || coalesce(part[1], CASE WHEN json_typeof(p_new -> part[2])
+                                                IN ('string', 'number') THEN p_new ->> part[2] END);
+    END LOOP;
+    RETURN CASE WHEN old_key = p_key AND length(new_key) >= 1 AND length(new_key) <= 200
+                THEN new_key END;
+EXCEPTION WHEN data_exception THEN  -- NUL characters
+    RETURN NULL;
+END $$;
+
+-- Returns a number by which an undo recognises the arguments that an edit has left.
+CREATE OR REPLACE FUNCTION awa.args_digest(p_args json) RETURNS bigint
+LANGUAGE sql IMMUTABLE RETURN hashtextextended(p_args::text COLLATE "C", 0);
+
+-- Returns why the edit of a job can't be undone, or null if it can.
+-- params: `before` and attempt of the edit's item; the job's current arguments and attempt
+CREATE OR REPLACE FUNCTION awa.why_edit_stays(p_before jsonb, p_attempt smallint, p_args json,
+                                              p_now_attempt smallint) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN p_before IS NULL THEN 'forgotten'
+                WHEN p_attempt <> p_now_attempt
+                     OR (p_before -> 'digest')::bigint <> awa.args_digest(p_args)
+                     THEN 'changed_since' END;

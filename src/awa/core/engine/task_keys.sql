@@ -1,0 +1,10 @@
+-- name: publish_keys
+-- Stores how the tasks of some kinds derive their keys.
+-- index: task_keys primary key
+-- params: keys (an object with the other columns of each kind)
+-- In the order of the key, so that workers that start together can't deadlock.
+INSERT INTO awa.task_keys (kind, unique_opts, concurrency_key)
+SELECT k.key, nullif(k.value -> 'unique_opts', 'null'), k.value ->> 'concurrency_key'
+  FROM jsonb_each(%(keys)s) k ORDER BY k.key
+ON CONFLICT (kind) DO UPDATE
+   SET unique_opts = excluded.unique_opts, concurrency_key = excluded.concurrency_key

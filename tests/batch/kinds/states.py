@@ -1,0 +1,56 @@
+"""Jobs in every state, for the tests of kinds."""
+
+from typing import Any
+
+import orjson
+
+from tests.batch.kit import Conn, a_runtime, add_jobs, add_scheduled, claim_jobs, value
+
+
+async def end(conn: Conn, queue: str, outcome: str, text: str = "no") -> None:
+    """Claim one job and end its attempt. `text` is in its error, result, progress and metadata."""
+    runtime = await a_runtime(conn)
+    (job,) = await claim_jobs(conn, queue, 1, runtime)
+    note = orjson.dumps({"error": text, "kind": "Refused"}).decode()
+    place = (runtime, job.lane_id, job.claim_no, job.lane_seq)
+    arrays = "%s, ARRAY[%s::int], ARRAY[%s::bigint], ARRAY[%s::bigint]"
+    callback = None
+    if outcome != "completed":
+        beat = arrays.replace("%s,", "%s, NULL,", 1)
+        await value(conn, f"SELECT awa.heartbeat({beat}, ARRAY[%s::jsonb])", *place, note)
+    if outcome == "running":
+        return
+    if outcome == "waiting":
+        register = "SELECT callback_id FROM awa.register_callback(%s, %s, %s, %s, 3600)"
+        callback = [await value(conn, register, *place)]
+    await value(
+        conn,
+        f"SELECT awa.finish({arrays}, ARRAY[%s], '{{3600}}', ARRAY[%s::jsonb], ARRAY[%s::jsonb], "
+        "%s::uuid[])",
+        *place,
+        outcome.replace("recorded", "completed"),
+        note if outcome in ("failed", "retried") else None,
+        note if outcome == "recorded" else None,
+        callback,
+    )
+    if outcome in ("completed", "recorded"):
+        store = "SELECT awa.store_results(ARRAY[%s::bigint], ARRAY[%s::json])"
+        await value(conn, store, job.job_id, note)
+
+
+async def jobs_in_every_state(
+    conn: Conn, args: Any, text: str = "no", **options: Any
+) -> dict[str, int]:
+    """Add one job of the kind `work` for each state and place, each in a queue of that name."""
+    outcomes = {"retryable": "retried", "waiting_external": "waiting", "dead letter": "failed"}
+    await conn.execute(
+        "INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('dead letter', true) "
+        "ON CONFLICT DO NOTHING"
+    )
+    ids = {}
+    for state in ("failed", "cancelled", "completed", "recorded", *outcomes, "running"):
+        (ids[state],) = await add_jobs(conn, 1, queue=state, args=args, **options)
+        await end(conn, state, outcomes.get(state, state), text)
+    (ids["available"],) = await add_jobs(conn, 1, queue="available", args=args, **options)
+    (ids["scheduled"],) = await add_scheduled(conn, 1, queue="scheduled", args=args, **options)
+    return ids
