@@ -1,0 +1,33 @@
+"""`awa job edit-args`: change the arguments of a single job."""
+
+from typing import Annotated, Any
+
+import typer
+
+from awa import batch
+from awa.core.errors import invalid_field
+
+Texts = list[str] | None
+Set = Annotated[
+    Texts,
+    typer.Option("--set", metavar="PATH=VALUE", help="Such as bucket=new or retry.limit=3."),
+]
+Remove = Annotated[Texts, typer.Option("--remove", metavar="PATH", help="An argument to remove.")]
+Rename = Annotated[
+    Texts, typer.Option("--rename", metavar="OLD=NEW", help="An argument to rename.")
+]
+
+
+def read_edits(**options: Texts) -> dict[str, Any]:
+    """Return the spec of the options, each of which may be repeated. Raises ValidationError."""
+    edits: dict[str, Any] = {}
+    for field, texts in options.items():
+        for text in texts or ():
+            part = batch.KINDS["edit_args"].parse_form({field: text}).to_json()[field]
+            if isinstance(part, list):
+                edits[field] = edits.get(field, []) + part
+            elif twice := sorted(part.keys() & edits.get(field, {})):
+                raise invalid_field(field, f"names {twice[0]} twice")
+            else:
+                edits[field] = edits.get(field, {}) | part
+    return edits

@@ -1,0 +1,61 @@
+"""Edit the arguments of a single job, as the operation kind `edit_args` does for many."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from time import monotonic
+from typing import Any
+
+from psycopg.types.json import Jsonb
+
+from awa import batch
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.engine.change import check_job_id, get_job, record_change
+from awa.core.errors import Conflict, UniqueConflict
+from awa.core.job import Job
+from awa.core.query import remarks
+from awa.jobs.change import LOCKED_PAUSE_S, LOCKED_TIMEOUT_S
+
+
+async def edit_job_args(
+    conn: Connection,
+    job_id: int,
+    edits: Mapping[str, Any],
+    *,
+    actor: str | None = None,
+    warn: Callable[[list[str]], object] = remarks.log,
+) -> Job[Any]:
+    """Apply a spec of `edit_args` to a waiting, failed or cancelled job.
+
+    Raises ValidationError, NotFound, UniqueConflict, and Conflict in other states. `warn` receives
+    the warnings of a preview, such as a key that stays.
+    """
+    spec = batch.KINDS["edit_args"].parse(edits)
+    params = {"id": check_job_id(job_id), "edits": Jsonb(spec.to_json())}
+    seen = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, params["edits"].obj)
+    until_s = monotonic() + LOCKED_TIMEOUT_S
+    while True:
+        async with conn.transaction():
+            edited = await run.row(conn, "jobs/edit_args", params) or {"outcome": "locked"}
+            if edited["outcome"] == "moved":
+                await record_change(conn, job_id, spec.result(), actor)
+        job = await get_job(conn, job_id)
+        if edited["outcome"] in ("moved", "noop"):
+            warn(seen["warnings"])
+            return job
+        if edited["outcome"] != "locked" or job.state not in spec.states:
+            raise _refusal(job, edited)
+        if monotonic() > until_s:
+            raise Conflict(
+                f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
+                hint="try again after that transaction has ended",
+            )
+        await asyncio.sleep(LOCKED_PAUSE_S)
+
+
+def _refusal(job: Job[Any], edited: Row) -> Exception:
+    if edited["outcome"] == "unique_conflict":
+        message = f"job {job.id} can't be edited: {edited['detail']}"
+        return UniqueConflict(message, job_id=edited["holder"])
+    why = edited.get("detail") or f"it is {job.state}"
+    return Conflict(f"job {job.id} can't be edited: {why}", details={"state": str(job.state)})
