@@ -19,6 +19,7 @@ SPECS: dict[str, dict[str, Any]] = {
     "add_tags": {"tags": ["checked"]},
     "remove_tags": {"tags": ["acme"]},
     "set_max_attempts": {"max_attempts": 9},
+    "edit_args": {"set": {"bucket": "new"}},
 }
 # One kind for each way in which an undo restores jobs.
 UNDONE = {
@@ -28,6 +29,7 @@ UNDONE = {
     ("cancel", "available"),
     ("reschedule", "scheduled"),
     ("retry", "failed"),
+    ("edit_args", "available"),
 }
 # One operation after the other on the same jobs: the kind, and the state that they are in.
 SEQUENCE = (

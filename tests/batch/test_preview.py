@@ -16,7 +16,7 @@ async def test_preview_returns_count_sample_breakdown_and_cost(conn: Conn) -> No
     seen = await preview(conn, "set_priority", {"queue": "a", "tags_none": ["t"]}, {"priority": 1})
     assert seen["total_matched"] == 15
     assert seen["sample"] == [
-        {"id": job_id, "kind": "x", "queue": "a", "state": "available", "priority": 2}
+        {"id": job_id, "kind": "x", "queue": "a", "state": "available", "priority": 2, "args": {}}
         for job_id in ready[:10]
     ]
     assert seen["breakdown"] == {

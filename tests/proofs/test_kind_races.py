@@ -15,6 +15,7 @@ from tests.proofs.stage import Stage
 KINDS: dict[str, dict[str, Any]] = {
     "add_tags": {"tags": ["acme"]},
     "cancel": {},
+    "edit_args": {"set": {"bucket": "new"}},
     "reschedule": {"shift_seconds": 3600},
     "set_max_attempts": {"max_attempts": 5},
 }
