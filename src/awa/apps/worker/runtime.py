@@ -32,7 +32,7 @@ from awa.apps.worker.pending_follow_ups import (
 from awa.apps.worker.processes import Processes
 from awa.apps.worker.queue_loop import QueueLoop
 from awa.apps.worker.rules import NewRules
-from awa.apps.worker.services import RESTART_S, end_tasks, kept_alive
+from awa.apps.worker.services import RESTART_S, kept_alive
 from awa.apps.worker.slots import SharedSlots
 from awa.apps.worker.status import WorkerStatus
 from awa.apps.worker.threads import Threads
@@ -47,6 +47,7 @@ from awa.core.errors import AwaError
 from awa.core.logs import Log, enable_loggers
 from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
+from awa.core.waiting import end_tasks
 
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
 # after the default timeout.
