@@ -25,7 +25,8 @@ BEGIN
     RETURN QUERY
     SELECT c.job_id, c.outcome, c.holder
       FROM awa.change_jobs(deferred || ended, NULL, NULL, NULL,
-                           ARRAY[jsonb_build_object('state', 'available')]) c;
+                           ARRAY[jsonb_build_object('state', 'available',
+                                                    'run_at', clock_timestamp())]) c;
 END $$;
 
 DROP FUNCTION IF EXISTS awa.retry_locked(
@@ -53,7 +54,8 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
     more constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts));
-    at_once constant jsonb := '{"state": "available"}' || more;
+    at_once constant jsonb := jsonb_build_object('state', 'available', 'run_at', clock_timestamp())
+                              || more;
     changes jsonb[];
 BEGIN
     WITH deferred AS MATERIALIZED (
