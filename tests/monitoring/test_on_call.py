@@ -3,14 +3,17 @@
 import asyncio
 import shlex
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
 
-from awa.core.formatting import Count, brief
+from awa.core.db.reading import run_queries
+from awa.core.formatting import Count, brief, outlook_words
 from awa.core.query import causes
 from awa.core.query.variants import variants
 from awa.core.times import InvalidTime, typed_time
+from awa.monitoring import diagnosis, queue_findings
 from awa.queues import read, service
 from tests.core.query.test_causes import fail
 
@@ -122,3 +125,25 @@ def test_short_times_are_read_in_the_given_zone(text, past, utc):
 def test_unclear_times_are_refused(text):
     with pytest.raises(InvalidTime):
         typed_time(text, NOW, UTC, past=False)
+
+
+async def test_growing_queue_is_not_called_keeping_up(world, awa):
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"a": 1}'""")
+    await world.enqueue(100, "a")
+    fresh = SimpleNamespace(is_known=True, rate=float)
+    facts = await run_queries(world.conn, diagnosis.queries(30))
+    waiting = await read.whole_backlog(world.conn, None, facts["lanes"])
+
+    def title(arrived, started):
+        rates = {"a": {"arrived": arrived, "started": started, "completed": started}}
+        seen = facts | {"rates": rates, "statistics": fresh}
+        (finding,) = queue_findings.about_queues(seen, waiting)
+        return finding.title, outlook_words({"paused": False, **read.flow(100, rates["a"], fresh)})
+
+    assert title(20, 10) == (
+        "More jobs arrive than start in a",
+        "is growing; without new jobs, it would be empty in about 10 s",
+    )
+    assert title(10, 20) == ("All queues are keeping up", "will be empty in about 10 s")
+    assert "keeping up" not in title(0, 0)[0]
+    assert "a (100 waiting) has no known rate" in (await asyncio.to_thread(awa, "status")).out

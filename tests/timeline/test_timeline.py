@@ -186,3 +186,10 @@ def test_command_merges_the_databases_of_a_fleet(bare, two):
     assert ran.code == 1
     assert "Paused the queue q2" in ran.out
     assert "us" in ran.err
+
+
+def test_commands_record_their_reason(awa, rows):
+    awa("queue", "limit", "a", "--max-running", "2", "--reason", "overload")
+    awa("queue", "pause", "a")
+    awa("queue", "resume", "a", "--reason", "fixed")
+    assert rows("SELECT reason FROM awa.events ORDER BY id") == [("overload",), (None,), ("fixed",)]

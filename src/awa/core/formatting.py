@@ -46,6 +46,22 @@ def limit_words(limits: Mapping[str, Any]) -> str:
     return " and ".join(phrases) or "has no limit"
 
 
+def outlook_words(queue: Mapping[str, Any]) -> str:
+    """Describe where a queue's backlog is heading: "will be empty in about 4 min"."""
+    if queue["paused"]:
+        return "is paused"
+    if queue["empty_in_s"]:
+        return f"will be empty in about {format_span(queue['empty_in_s'])}"
+    if queue["worked_off_in_s"]:
+        length = format_span(queue["worked_off_in_s"])
+        return f"is {queue['trend']}; without new jobs, it would be empty in about {length}"
+    return {
+        "empty": "has no jobs that could start",
+        "failing": "is not shrinking, because most attempts fail",
+        "unknown": "has no known rate, which needs a maintenance leader",
+    }.get(queue["trend"], "has started no job in the last minute")
+
+
 Bound = Literal["exact", "at_least", "about"]
 
 _WORDS: Final[dict[Bound, str]] = {"exact": "", "at_least": "at least ", "about": "about "}

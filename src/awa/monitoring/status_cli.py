@@ -8,7 +8,7 @@ import typer
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import gather
-from awa.core.formatting import format_span
+from awa.core.formatting import format_span, outlook_words
 from awa.core.settings import Settings
 from awa.monitoring import fleet
 from awa.monitoring.findings import Severity
@@ -31,7 +31,7 @@ _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 
 
 def status(context: typer.Context) -> None:
-    """Show the jobs, workers and health of each database, and the totals of a fleet."""
+    """Show the jobs, workers and health of each database, and when backlogs will be gone."""
     options = options_of(context)
     if not (urls := whole_fleet(options, quiet=True)):
         run(context, _show_one, ClientBase, must_fit=False)
@@ -67,6 +67,8 @@ def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
         out.json(seen)
         return
     out.listing(rows, (*first, *_COLUMNS), empty="")
+    for queue in seen.get("backlog", ()):
+        out.say(f"{queue['queue']} ({queue['available'].words()} waiting) {outlook_words(queue)}.")
     findings = seen["diagnosis"]["findings"]
     out.warn(dict.fromkeys(f"{one.title}." for one in findings if one.code == "rule_active"))
     if seen["diagnosis"]["severity"] != Severity.OK:

@@ -8,18 +8,23 @@ import typer
 
 from awa import rules
 from awa.core.checks import check_queue
-from awa.core.formatting import format_span, limit_words, quantity, rate_words
+from awa.core.db.reasons import because
+from awa.core.formatting import format_span, limit_words, outlook_words, quantity, rate_words
 from awa.core.query import remarks
 from awa.core.rates import read_rate
-from awa.queues import service
+from awa.queues import read, service
 from awa.queues.client import QueueMethods
 from awa.toolkit.cli.output import Column, confirm
+from awa.toolkit.cli.search import complete_queue
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import wrong
 
 app = typer.Typer(help="List, pause, limit and drain queues.", no_args_is_help=True)
 
-QueueName = Annotated[str, typer.Argument(metavar="QUEUE", help="The queue's name.")]
+QueueName = Annotated[
+    str, typer.Argument(metavar="QUEUE", help="The queue's name.", autocompletion=complete_queue)
+]
+Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
     Column("queue", "QUEUE", plain=True, elastic=True),
@@ -32,9 +37,11 @@ _COLUMNS: Final = (
     Column("failed", "FAILED", right=True),
     Column("cancelled", "CANC", right=True),
     Column("oldest", "OLDEST", right=True),
-    Column("limits", "LIMITS"),
-    Column("paused", ""),
+    Column("limits", "LIMITS", elastic=True, wrap=True),
+    Column("paused", "", elastic=True, wrap=True),
 )
+_OUTLOOK: Final = ("trend", "empty_in_s", "worked_off_in_s", "rate_in_per_s", "started_per_s")
+_ALWAYS_SHOWN: Final = frozenset({"queue", "available", "running"})
 
 
 @app.command("list")
@@ -53,7 +60,7 @@ def stats(
         ),
     ] = None,
 ) -> None:
-    """Show the statistics of a queue."""
+    """Show the statistics of a queue, and when its backlog will be gone."""
     if queue is None:
         run(context, _list, QueueMethods)
         return
@@ -61,7 +68,11 @@ def stats(
 
     async def work(session: Session[QueueMethods]) -> None:
         async with session.client.connection() as conn:
-            session.out.record(await service.stats_of(conn, queue))
+            row = await service.stats_of(conn, queue)
+            now = await read.detail(conn, queue)
+        outlook = {name: dict(now)[name] for name in _OUTLOOK}
+        session.out.record({**row, **outlook}, row)
+        session.out.say(f"The queue {outlook_words(now)}.")
 
     run(context, work, QueueMethods)
 
@@ -69,7 +80,12 @@ def stats(
 async def _list(session: Session[QueueMethods]) -> None:
     rows = await session.client.queue_stats()
     shown = rows if session.out.as_json else [_line(row) for row in rows]
-    session.out.listing(shown, _COLUMNS, empty="There are no queues yet.")
+    columns = list(_COLUMNS)
+    if session.out.is_terminal and session.out.database is None:
+        columns = [
+            c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in shown)
+        ]
+    session.out.listing(shown, columns, empty="There are no queues yet.")
     if not session.out.as_json:
         async with session.client.connection() as conn:
             holding = [rule for rule in await rules.in_force(conn) if rule["held"]]
@@ -85,7 +101,7 @@ def pause(
     context: typer.Context,
     queue: QueueName,
     by: Annotated[
-        str | None, typer.Option("--by", help="Who paused it, shown in the list.")
+        str | None, typer.Option("--by", help="Who paused it. Default: the database user.")
     ] = None,
     reason: Annotated[str | None, typer.Option(help="Why, shown with its waiting jobs.")] = None,
 ) -> None:
@@ -101,12 +117,13 @@ def pause(
 
 
 @app.command("resume")
-def resume(context: typer.Context, queue: QueueName) -> None:
+def resume(context: typer.Context, queue: QueueName, reason: Reason = None) -> None:
     """Resume a paused queue."""
     check_queue(queue)
 
     async def work(session: Session[QueueMethods]) -> None:
-        row = await session.client.resume_queue(queue)
+        async with session.client.connection() as conn, because(conn, reason):
+            row = await service.resume(conn, queue)
         session.out.result(row, f"The queue {queue} is not paused.")
 
     run(context, work, QueueMethods)
@@ -131,6 +148,7 @@ def limit(
             help="Maximum rate at which jobs are started: 100/s, 20/min, 1000/h, 5/10s, or off.",
         ),
     ] = None,
+    reason: Reason = None,
 ) -> None:
     """Show or set the limits of a queue for all workers together. Running jobs finish."""
     check_queue(queue)
@@ -138,7 +156,7 @@ def limit(
 
     async def work(session: Session[QueueMethods]) -> None:
         row: service.QueueState
-        async with session.client.connection() as conn:
+        async with session.client.connection() as conn, because(conn, reason):
             if changes:
                 row = await service.set_limits(conn, queue, service.queue_limits(**changes))
             else:

@@ -1,9 +1,6 @@
--- Names the actor and the reason of the changes in this transaction. Null keeps the current value.
-CREATE OR REPLACE FUNCTION awa.attribute_changes(p_actor text, p_reason text) RETURNS void
-LANGUAGE sql VOLATILE AS $$
-    SELECT set_config('awa.actor', p_actor, true) WHERE p_actor IS NOT NULL;
-    SELECT set_config('awa.reason', p_reason, true) WHERE p_reason IS NOT NULL;
-$$;
+-- Sets the reason of the changes in this transaction.
+CREATE OR REPLACE FUNCTION awa.set_reason(p_reason text) RETURNS text
+LANGUAGE sql VOLATILE RETURN set_config('awa.reason', p_reason, true);
 
 -- Appends an event to the timeline, and deletes some that are older than a year. Without an actor
 -- or a reason, those of the transaction apply.
