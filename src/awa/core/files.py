@@ -10,6 +10,7 @@ import gzip
 import io
 import os
 import sys
+import tempfile
 import zlib
 from collections.abc import Collection, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
@@ -123,6 +124,31 @@ class File:
                 raise self.error(problem, line=line, hint=hint)
             line += text.count("\n")
             yield text
+
+
+@contextmanager
+def written(path: str, field: str) -> Iterator[IO[bytes]]:
+    """Yield a file that gets its name only after the block has succeeded. Raises ValidationError.
+
+    Only its owner can read it, because it may contain secrets. A pipe or device is written as is.
+    """
+    target = Path(os.path.expanduser(path))  # noqa: PTH111 -- as in `File`
+    try:
+        if target.exists() and not target.is_file():
+            with target.open("wb") as stream:
+                yield stream
+            return
+        target = target.resolve()
+        handle, partial_name = tempfile.mkstemp(".partial", f"{target.name}.", target.parent)
+        try:
+            with os.fdopen(handle, "wb") as stream:
+                yield stream
+            Path(partial_name).replace(target)
+        finally:
+            Path(partial_name).unlink(missing_ok=True)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise File(path, field, name=path).error(f"it cannot be written: {reason}") from None
 
 
 def decode(data: bytes) -> str:

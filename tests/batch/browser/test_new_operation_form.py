@@ -31,9 +31,9 @@ async def test_selected_rows_become_search_terms(site: Site) -> None:
     assert " 0 jobs" in page
 
 
-async def test_too_many_selected_rows_are_rejected_with_a_hint(site: Site) -> None:
+async def test_more_than_a_thousand_rows_can_be_selected(site: Site) -> None:
     page = await page_of(site, ids=",".join(str(n) for n in range(1, 1_002)))
-    assert " 1,000 " in page
+    assert "one of 1,001 given ids" in page
 
 
 @pytest.mark.parametrize(

@@ -274,6 +274,11 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "tags_none": LISTS,
     "error_contains": NAMES,
     "args_contains": JSON,
+    "args_in": st.fixed_dictionaries(
+        {"path": st.sampled_from(["a", "a b.0"]), "values": st.just(["b,", "0"])}
+    )
+    | st.just({"path": "a", "list": f"1-{24 * 'f'}"}),
+    "ids_in": st.just(f"1-{24 * 'f'}"),
     "large_args": st.just("include"),
     "args_match": st.sampled_from(["$.a>1", '$.items[*]."a b" == "c"']),
     **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), NAMES),

@@ -56,7 +56,6 @@ def _whole(form: Form, field: str) -> int | None:
     return int(digits)
 
 
-IDS_MAX_COUNT: Final = 1_000
 _SHORT_FORMS: Final = {
     "run_at": "You can also type tomorrow 09:00 (UTC).",
     "shift_seconds": "You can also type 2h or 1d.",
@@ -152,13 +151,6 @@ def _read_search(form: OperationForm, now: datetime) -> None:
     except ValidationError as refused:
         form.problems["q"] = refused.message
         form.word_problems = list((refused.details or {}).get("problems", ()))
-        return
-    if len(form.search.filter.ids or ()) > IDS_MAX_COUNT:
-        form.search = None
-        form.problems["q"] = (
-            f"more than {IDS_MAX_COUNT:,} jobs by their ids; "
-            "narrow the search by queue, kind or tag, or use awa batch-ops submit"
-        )
 
 
 def _why_not(kind: type[Kind], given: JobFilter | None) -> str | None:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import service, wording
+from awa.batch import lists, service, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages import check as pages
@@ -85,6 +85,11 @@ async def submit_operation(request: Request) -> Response:
     return await _page(request, operation, form=form, refusal=outcome)
 
 
+async def show_form(request: Request, operation: OperationForm, **more: Any) -> Response:
+    """Show the first two steps again, with what is wrong."""
+    return await _page(request, operation, wanted=False, refusal=Refusal(422), **more)
+
+
 async def _page(
     request: Request,
     operation: OperationForm,
@@ -92,6 +97,8 @@ async def _page(
     wanted: bool = True,
     form: Form | None = None,
     refusal: Refusal = _NOT_SUBMITTED,
+    list_form: Form | None = None,
+    list_problem: str = "",
 ) -> Response:
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
     check, slow = None, refusal.slow
@@ -115,6 +122,8 @@ async def _page(
         **form_context(request, form, refusal, check),
         **_third_step(request, operation, check, which["cause"]),
         slow=slow,
+        list_form=list_form,
+        list_problem=list_problem,
         wanted=wanted,
         no_newer=form is None or _NO_NEWER_FIELD in form,
         hold_jobs=operation.op_kind in _HELD_BY_DEFAULT if form is None else "hold_jobs" in form,
@@ -144,7 +153,9 @@ async def _check(request: Request, target: Target, spec: Kind, given: JobFilter)
                 target, spec.name, given, spec.to_json(), plan_limits=limits, max_ms=max_ms
             )
 
-    return await pages.check(target, spec, count)
+    found = await pages.check(target, spec, count)
+    shown_apart = lists.warnings(given, found.preview.get("unmatched"))
+    return replace(found, warnings=[text for text in found.warnings if text not in shown_apart])
 
 
 def _third_step(
@@ -154,6 +165,7 @@ def _third_step(
         return {}
     operation = {name: check.preview[name] for name in ("op_kind", "filter", "spec")}
     return {
+        "reasons": lists.REASONS,
         "filter_words": search_text.sentence(form.filter, cause),
         "filter_text": search_text.write(form.filter),
         "result": form.spec.result(),

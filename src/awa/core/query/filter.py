@@ -212,6 +212,16 @@ class JobFilter(BaseModel):
         """True if the arguments of each job have to be parsed, which is slow."""
         return (self.args_contains, self.args_match, self.args_in) != (None, None, None)
 
+    @property
+    def has_list(self) -> bool:
+        """True if jobs are selected by a list of values or ids."""
+        return (self.args_in, self.ids, self.ids_in) != (None, None, None)
+
+    def stored_lists(self) -> dict[str, Any]:
+        """Return the fields that refer to a stored list."""
+        fields = {"ids_in": self.ids_in} if self.ids_in else {}
+        return fields | {"args_in": self.args_in} if "list" in (self.args_in or ()) else fields
+
     def warnings(self) -> list[str]:
         """Return what a preview or a submission should point out about this filter."""
         if self.large_args or not self.reads_args:

@@ -1,7 +1,8 @@
 """The options that select jobs by a list in a file."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
+import orjson
 import typer
 
 from awa.core.files import File
@@ -9,6 +10,8 @@ from awa.core.list_files import read_ids, read_values
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.values import wrong
+
+LIST_OPTIONS: Final = ("ids_from", "values_from", "arg", "column")
 
 IdsFrom = Annotated[
     str | None,
@@ -34,6 +37,23 @@ ListColumn = Annotated[
     str | None,
     typer.Option("--column", metavar="NAME", help="The column of the file, by name or number."),
 ]
+UnmatchedFile = Annotated[
+    str | None,
+    typer.Option(
+        "--unmatched", metavar="FILE", help="Write the values that match nothing to this CSV file."
+    ),
+]
+
+
+def filter_words(context: typer.Context, given: JobFilter) -> list[str]:
+    """Return the options that select the same jobs again. A list stays in its file."""
+    fields, words = given.to_json(), []
+    for name in LIST_OPTIONS:
+        if (value := context.params.get(name)) is not None:
+            words += [f"--{name.replace('_', '-')}", value]
+            fields.pop({"ids_from": "ids", "values_from": "args_in"}.get(name, ""), None)
+    text = context.params.get("filter_", "")
+    return ["--filter", text if text.startswith("@") else orjson.dumps(fields).decode(), *words]
 
 
 def with_list(

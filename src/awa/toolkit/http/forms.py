@@ -1,7 +1,9 @@
 """Read the forms of pages, with the same limits and checks as JSON bodies."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TypeVar
 from urllib.parse import parse_qsl
 
@@ -69,14 +71,24 @@ def _too_large(max_bytes: int) -> HTTPException:
 
 FORM_MAX_BYTES = 1024 * 1024
 FORM_MAX_FIELDS = 5_000
+UPLOAD_MAX_BYTES = 32 * 1024 * 1024
+_MULTIPART = "multipart/form-data"
+_BOUNDARY = re.compile(r'boundary="?([^";]{1,70})')
+_PART = re.compile(
+    rb'content-disposition: *form-data; *name="([^"]*)"(?:; *filename="([^"]*)")?', re.I
+)
 _FORM = "application/x-www-form-urlencoded"
-_ANY_FORM = frozenset({_FORM, "multipart/form-data", "text/plain"})
+_ANY_FORM = frozenset({_FORM, _MULTIPART, "text/plain"})
 
 
 class Form:
-    """The fields of a form. A name may occur several times."""
+    """The fields of a form. A name may occur several times.
+
+    `files` has the name and the content of each uploaded file.
+    """
 
     def __init__(self, pairs: Sequence[tuple[str, str]]) -> None:
+        self.files: dict[str, tuple[str, bytes]] = {}
         values: dict[str, list[str]] = {}
         for name, value in pairs:
             values.setdefault(name, []).append(value)
@@ -117,7 +129,17 @@ async def read_form(request: Request) -> Form:
     return form
 
 
+def takes_files(endpoint: T) -> T:
+    """Declare that the form of an endpoint may contain files."""
+    vars(endpoint)["takes_files"] = True
+    return endpoint
+
+
 async def _read(request: Request) -> Form:
+    if media_type(request) == _MULTIPART and hasattr(request.scope.get("endpoint"), "takes_files"):
+        boundary = _BOUNDARY.search(request.headers["content-type"])
+        body = await read_bounded(request, UPLOAD_MAX_BYTES)
+        return await parsed(request, body, partial(_parse_parts, boundary[1] if boundary else ""))
     if media_type(request) != _FORM:
         raise HTTPException(415, f"the body must be a form: Content-Type: {_FORM}")
     return await parsed(request, await read_bounded(request, FORM_MAX_BYTES), _parse)
@@ -135,6 +157,32 @@ def _parse(body: bytes) -> Form:
         raise invalid_field("form", "is not UTF-8 text, percent-encoded") from None
     except ValueError:
         raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields") from None
+    return _checked(pairs)
+
+
+def _parse_parts(boundary: str, body: bytes) -> Form:
+    """Parse multipart/form-data as browsers send it."""
+    _, *parts = (b"\r\n" + body).split(b"\r\n--" + boundary.encode(), FORM_MAX_FIELDS)
+    if not (boundary and parts and parts.pop().startswith(b"--")):
+        raise invalid_field("form", "is incomplete, or has too many fields")
+    pairs, files = [], {}
+    for part in parts:
+        head, _, content = part.partition(b"\r\n\r\n")
+        if (found := _PART.search(head)) is None:
+            raise invalid_field("form", "has a part without a name")
+        try:
+            if found[2] is None:
+                pairs.append((found[1].decode(), content.decode()))
+            elif found[2]:  # the name is empty if no file was chosen
+                files[found[1].decode()] = found[2][:200].decode(errors="replace"), content
+        except UnicodeDecodeError:
+            raise invalid_field("form", "is not UTF-8 text") from None
+    form = _checked(pairs)
+    form.files = files
+    return form
+
+
+def _checked(pairs: Sequence[tuple[str, str]]) -> Form:
     for name, value in pairs:
         if "\0" in name or "\0" in value:
             raise invalid_field(name.replace("\0", "") or "form", "contains a NUL character")

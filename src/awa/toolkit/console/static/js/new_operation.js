@@ -4,6 +4,7 @@ import { $, on, onAny } from "./dom.js";
 import { lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
+const SEARCH_PASTE_MAX_CHARS = 200;
 
 const form = $("#operation");
 const search = $("#q");
@@ -69,12 +70,29 @@ on(search, "input", () => {
   soon();
 });
 on(form, "change", (event) => {
-  if (event.target === search) return;
+  if (event.target === search || event.target.form !== form) return;
   lapse();
   soon();
 });
 on(form, "input", (event) => {
-  if (event.target !== search) lapse();
+  if (event.target !== search && event.target.form === form) lapse();
+});
+
+// A list is added to what the form contains now.
+on($("#list"), "formdata", ({ formData }) => {
+  for (const [name, value] of new FormData(form)) formData.set(name, value);
+});
+
+// Several lines don't fit into the search, so they go to the field for lists.
+on(search, "paste", (event) => {
+  const text = event.clipboardData.getData("text").trim();
+  const isList = text.length > SEARCH_PASTE_MAX_CHARS || text.includes("\n");
+  const values = text.replace(/^id:/, "");
+  if (!isList || /(^|\s)-?[a-z]+:\S/.test(values)) return;
+  event.preventDefault();
+  $("#by-list").open = true;
+  $("#list-values").value = values;
+  $("#list-arg").focus();
 });
 
 // Enter in the search field counts the jobs.
@@ -87,7 +105,7 @@ on(search, "keydown", (event) => {
 // Enter in other fields runs the check. By default, it would press the first button, which counts.
 on(form, "keydown", (event) => {
   if (event.key !== "Enter" || event.isComposing || event.target === search) return;
-  if (!event.target.matches("input, select")) return;
+  if (!event.target.matches("input, select") || event.target.form !== form) return;
   event.preventDefault();
   form.requestSubmit($('button[name="check"]', form));
 });

@@ -1,0 +1,175 @@
+"""Report the values or ids of a filter's list that select no job.
+
+A report has the `path` of the argument (None for ids), and the values by reason:
+
+- `no_job`: no job has the value and matches the rest of the filter, apart from its states;
+- `not_eligible`: there are such jobs, but the operation changes none of them;
+- `unchecked`: the operation changes none, and the other jobs couldn't all be searched.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+from uuid import UUID
+
+from psycopg import sql
+from psycopg.types.json import Jsonb
+
+from awa.batch.read import as_uuid, no_such_operation
+from awa.core.db import run
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection, Params, Row
+from awa.core.errors import Conflict, TooSlow
+from awa.core.formatting import quantity
+from awa.core.query.filter import JobFilter
+from awa.core.query.secrets import refuse_hidden_fields
+from awa.core.query.sql import ARG_KEY, compile_filter
+from awa.core.tables import CSV
+
+REASONS: Final = {
+    "no_job": "No job",
+    "not_eligible": "Only jobs that this operation doesn't change",
+    "unchecked": "No job to change, and the search for other jobs is incomplete",
+}
+PRESENT_MAX_MS: Final = 10_000
+# If no more jobs match, the rest of the preview looks them up instead of reading the backlog.
+BY_ID_MAX_JOBS: Final = 20_000
+SHOWN_MAX_VALUES: Final = 10
+SHOWN_MAX_CHARS: Final = 40
+
+
+def key_of(given: JobFilter) -> sql.SQL:
+    """Return the text of the job `j` that the filter's list is compared with."""
+    return sql.SQL("j.id::text" if given.args_in is None else ARG_KEY)
+
+
+def in_any_state(given: JobFilter) -> JobFilter:
+    """Return the filter for the jobs that keep a value from being reported as `no_job`."""
+    if given.args_in is None:
+        return JobFilter.model_construct(ids=given.ids, ids_in=given.ids_in)
+    return given.model_copy(update={"state": None, "states": None})
+
+
+async def values_of(conn: Connection, given: JobFilter) -> list[str]:
+    """Return the distinct values of a filter's list, or else its ids."""
+    if given.args_in is not None and "values" in given.args_in:
+        return list(given.args_in.listed)
+    if given.args_in is None and given.ids is not None:
+        return list(map(str, dict.fromkeys(given.ids)))
+    name = given.ids_in if given.args_in is None else given.args_in["list"]
+    values: list[str] = await run.value(conn, "batch/list_values", {"name": name})
+    return values
+
+
+async def with_values(conn: Connection, stored: Row) -> Row:
+    """Return an operation's filter with the values of its lists, for another database."""
+    whole = dict(stored)
+    if "list" in whole.get("args_in", ()):
+        values = await run.value(conn, "batch/list_values", {"name": whole["args_in"]["list"]})
+        whole["args_in"] = {"path": whole["args_in"]["path"], "values": values}
+    if "ids_in" in whole:
+        ids = await run.value(conn, "batch/list_values", {"name": whole.pop("ids_in")})
+        whole["ids"] = sorted(set(map(int, ids)).intersection(whole.get("ids") or map(int, ids)))
+    return whole
+
+
+async def look_up(
+    conn: Connection, given: JobFilter, eligible: sql.Composable, params: Params
+) -> tuple[JobFilter, Row]:
+    """Compare a filter's list with the `eligible` jobs. Raises ValidationError for an unknown list.
+
+    Returns an equivalent filter, which has the ids of the jobs if they are few, and the report.
+    """
+    if names := given.stored_lists():
+        await run.row(conn, "awa.check_lists", {"filter": Jsonb(names)})
+    statement = run.statement("batch/list_eligible").format(
+        key=key_of(given), jobs=eligible, filter=compile_filter(given).sql
+    )
+    rows = await run.rows_of(conn, statement, {**params, "ids_max": BY_ID_MAX_JOBS + 1})
+    matched = {row["value"] for row in rows}
+    others = [value for value in await values_of(conn, given) if value not in matched]
+    ids = [job_id for row in rows for job_id in row["ids"]]
+    narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
+    return narrowed, await _explained(conn, given, others)
+
+
+async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> Row:
+    """Return the report about values that have no eligible job."""
+    path = None if given.args_in is None else given.args_in["path"]
+    report: Row = {"path": path, **{reason: [] for reason in REASONS}}
+    if not values:
+        return report
+    if path is None:
+        jobs, others = "job_places", JobFilter.parse({"ids": list(map(int, values))})
+    else:
+        jobs, others = "jobs", in_any_state(given)
+    predicate = compile_filter(others)
+    statement = run.statement("batch/list_present").format(
+        key=key_of(given), jobs=sql.Identifier("awa", jobs), filter=predicate.sql
+    )
+    try:
+        async with bounded(conn, "searching all jobs", "try again", max_ms=PRESENT_MAX_MS):
+            present = {row["value"] for row in await run.rows_of(conn, statement, predicate.params)}
+    except TooSlow:
+        return report | {"unchecked": values}
+    for value in values:
+        report["not_eligible" if value in present else "no_job"].append(value)
+    return report
+
+
+def merged(parts: Sequence[Row], *, is_complete: bool) -> Row:
+    """Return the report of a fleet: the values that select a job in none of its databases."""
+    reasons = [{value: why for why in REASONS for value in part[why]} for part in parts]
+    report: Row = {"path": parts[0]["path"], **{reason: [] for reason in REASONS}}
+    for value in reasons[0]:
+        found = {part.get(value) for part in reasons}
+        if None in found:
+            continue
+        if not is_complete or found - {"no_job"} == {"unchecked"}:
+            report["unchecked"].append(value)
+        else:
+            report["not_eligible" if "not_eligible" in found else "no_job"].append(value)
+    return report
+
+
+def warnings(given: JobFilter, report: Row | None) -> list[str]:
+    """Return a sentence for each reason. Unknown `ids` already have a remark."""
+    if report is None or (given.args_in is None and given.ids is not None):
+        return []
+    noun = "id" if report["path"] is None else "value"
+    return [
+        f"{words} for {quantity(len(report[reason]), noun)} of the list: {_some(report[reason])}."
+        for reason, words in REASONS.items()
+        if report[reason]
+    ]
+
+
+def _some(values: Sequence[str]) -> str:
+    shown = [value[:SHOWN_MAX_CHARS] for value in values[:SHOWN_MAX_VALUES]]
+    more = len(values) - len(shown)
+    return ", ".join(shown) + (f" and {more:,} more" if more else "")
+
+
+async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
+    """Return the report that the scan of an operation made.
+
+    Raises NotFound, Conflict if there is no report, and Forbidden for a hidden argument.
+    """
+    found = await run.row(conn, "batch/unmatched", {"id": as_uuid(operation_id)})
+    if found is None:
+        raise no_such_operation(operation_id)
+    if not found.pop("has_list"):
+        raise Conflict(f"operation {operation_id} doesn't select its jobs by a list")
+    if not found.pop("is_scanned"):
+        raise Conflict(
+            f"operation {operation_id} hasn't compared its list with all jobs",
+            hint="wait for the end of its scan, or use the preview",
+        )
+    if found["path"] is not None:
+        refuse_hidden_fields(JobFilter.model_construct(args_in={"path": found["path"]}))
+    return found | {"unchecked": []}
+
+
+def as_csv(report: Mapping[str, Any]) -> bytes:
+    """Return a report as a table that `--values-from` and `--ids-from` read."""
+    rows = [{"value": value, "reason": reason} for reason in REASONS for value in report[reason]]
+    return CSV.head([report["path"] or "job_id", "reason"]) + CSV.rows(rows, ["value", "reason"])

@@ -1,0 +1,69 @@
+"""The HTTP API for the values of an operation's list that matched nothing."""
+
+from fastapi import APIRouter, Request, Response
+from pydantic import BaseModel, Field
+
+from awa.batch import lists, service
+from awa.core.db.run import Row
+from awa.core.tables import CSV
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.context import with_etag
+from awa.toolkit.http.fleet import reading_all, with_gaps
+from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
+from awa.toolkit.http.route import GuardedRoute, OperationId
+
+router = APIRouter(
+    prefix="/api/batch-ops",
+    route_class=GuardedRoute,
+    tags=["batch operations"],
+    responses=AUTHORIZED,
+)
+
+_EXAMPLE = {"schema": {"type": "string"}, "example": "order_id,reason\r\n17,no_job\r\n"}
+
+
+class Unmatched(BaseModel):
+    """The values or ids of a list that select no job."""
+
+    model_config = shown(
+        {"path": "order_id", "no_job": ["17"], "not_eligible": ["18"], "unchecked": []}
+    )
+
+    path: str | None = Field(description="the argument; null for job ids")
+    no_job: list[str] = Field(description="no job has the value and matches the rest of the filter")
+    not_eligible: list[str] = Field(description="the operation changes none of the value's jobs")
+    unchecked: list[str] = Field(description="no job to change; other jobs weren't all searched")
+
+
+@router.get(
+    "/{id}/unmatched",
+    summary="Unmatched values",
+    response_model=Unmatched,
+    responses=problems(404, 409),
+)
+@needs(Right.READ)
+async def unmatched(request: Request, id: OperationId) -> Response:
+    """List the values or ids of an operation's list for which its scan found no job to change."""
+    async with reading_all(request) as target:
+        report = await service.unmatched(target, id)
+    return with_etag(request, with_gaps(request, report))
+
+
+@router.get(
+    "/{id}/unmatched.csv",
+    summary="Unmatched values as CSV",
+    response_class=Response,
+    responses=problems(404, 409)
+    | {200: {"content": {"text/csv": _EXAMPLE}, "description": "each value with its reason"}},
+)
+@needs(Right.READ)
+async def unmatched_csv(request: Request, id: OperationId) -> Response:
+    """Download the unmatched values. Cells that look like formulas begin with an apostrophe."""
+    async with reading_all(request) as target:
+        return download(await service.unmatched(target, id))
+
+
+def download(report: Row) -> Response:
+    """Return a report as a file."""
+    headers = {"Content-Disposition": 'attachment; filename="awa-unmatched.csv"'}
+    return Response(lists.as_csv(report), media_type=CSV.media_type, headers=headers)

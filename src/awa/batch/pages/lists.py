@@ -1,0 +1,123 @@
+"""Upload or paste a list for a new operation, and see the values that matched nothing."""
+
+import asyncio
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from fastapi import APIRouter, Request, Response
+from psycopg.types.json import Jsonb
+
+from awa.batch import lists, service
+from awa.batch.fleet.previews import refuse_old_ids
+from awa.batch.lists_api import download
+from awa.batch.pages import check
+from awa.batch.pages.form import OperationForm, read_operation
+from awa.batch.pages.new import show_form
+from awa.core.db import run
+from awa.core.errors import ValidationError, invalid_field
+from awa.core.files import File
+from awa.core.list_files import read_ids, read_values
+from awa.core.masking import Mask
+from awa.core.query import search_text
+from awa.core.query.filter import JobFilter
+from awa.core.query.secrets import refuse_hidden_fields
+from awa.toolkit.console.pages import PageRoute, go
+from awa.toolkit.console.render import render
+from awa.toolkit.fleet import each
+from awa.toolkit.http.access import Right, needs
+from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.forms import Form, read_form, takes_files
+
+# Shorter lists are written out in the search, which needs no right to change anything.
+WRITTEN_MAX_CHARS: Final = 200
+_LIST_WORDS: Final = ("id", "in", "list")
+
+router = APIRouter(route_class=PageRoute, include_in_schema=False)
+
+
+@router.post("/operations/new/list")
+@needs(Right.PREVIEW)
+@takes_files
+async def use_list(request: Request) -> Response:
+    """Read a list, and continue with a search that has it instead of any earlier one."""
+    form = await read_form(request)
+    operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
+    try:
+        term = await _term(request, await asyncio.to_thread(_read, form))
+    except ValidationError as error:
+        hint = (error.hint or "").replace(" with --column", "")
+        problem = "; ".join(filter(None, [error.message, hint]))
+        return await show_form(request, operation, list_form=form, list_problem=problem)
+    return go(
+        request,
+        "/operations/new",
+        q=" ".join([*_other_terms(operation), term]),
+        op_kind=operation.op_kind,
+        **operation.spec_texts,
+    )
+
+
+def _other_terms(operation: OperationForm) -> list[str]:
+    if operation.search is None:  # the next page shows what is wrong with it
+        return [operation.q]
+    return [chip.text for chip in operation.search.chips if chip.name not in _LIST_WORDS]
+
+
+def _read(form: Form) -> JobFilter:
+    pasted, uploaded = form.get("values").strip(), form.files.get("file")
+    if bool(pasted) == bool(uploaded):
+        raise ValidationError("choose a file or paste a list" + (", not both" if pasted else ""))
+    name, data = uploaded or ("the list", pasted.encode())
+    file = File("", "file", name=name, data=data)
+    path, column = form.get("arg").strip(), form.get("column").strip() or None
+    if not path:
+        return JobFilter.parse({"ids": read_ids(file, column)})
+    return JobFilter.parse({"args_in": {"path": path, "values": read_values(file, path, column)}})
+
+
+async def _term(request: Request, given: JobFilter) -> str:
+    """Return the term of a search for a list. A long or secret one is stored in each database."""
+    server = served(request)
+    refuse_old_ids(dict.fromkeys(server.members), given)  # type: ignore[arg-type]
+    path, values = ("", given.ids) if given.ids else (given.args_in["path"], given.args_in.listed)
+    is_secret = any(map(Mask.of(server.settings.masked_keys).hides, path.split(".")))
+    if not is_secret and len(term := search_text.write(given)) <= WRITTEN_MAX_CHARS:
+        return term
+    server.access.check_right(actor_of(request), Right.CHANGE)
+
+    async def store(conn: run.Connection) -> Any:
+        refuse_hidden_fields(given)
+        return await run.value(conn, "awa.store_list", {"path": path, "values": Jsonb(values)})
+
+    async with changing_all(request) as target:
+        name, *_ = (await each(target, store)).values()
+    return search_text.write(
+        {"args_in": {"path": path, "list": name}} if path else {"ids_in": name}
+    )
+
+
+@router.get("/operations/new/unmatched.csv")
+@needs(Right.PREVIEW)
+async def unmatched_of_preview(request: Request) -> Response:
+    """Download the values of a new operation's list that match nothing now."""
+    operation = read_operation(request.query_params, datetime.now(UTC))
+    if operation.filter is None or operation.spec is None:
+        return await show_form(request, operation)
+    async with reading_all(request, search=True) as target:
+        spec = operation.spec
+        seen = await service.preview(
+            target, spec.name, operation.filter, spec.to_json(), max_ms=check.CHECK_MAX_MS
+        )
+    if "unmatched" not in seen:
+        raise invalid_field("q", "has no list of values or ids")
+    return download(seen["unmatched"])
+
+
+@router.get("/operations/{id}/unmatched")
+@needs(Right.READ)
+async def unmatched_of_operation(request: Request, id: str) -> Response:
+    """Show the values of an operation's list that matched nothing."""
+    async with reading_all(request) as target:
+        report = await service.unmatched(target, id)
+    return render(request, "batch/unmatched.html", id=id, unmatched=report, reasons=lists.REASONS)

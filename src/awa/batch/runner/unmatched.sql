@@ -1,0 +1,49 @@
+-- name: unmatched_begin
+-- Notes every value of an operation's list as unmatched.
+-- bound: the length of the list
+-- params: id, values
+INSERT INTO awa.unmatched_values (operation_id, value)
+SELECT %(id)s, unnest(%(values)b::text[])
+
+
+-- name: unmatched_ids
+-- Notes those of the ids that aren't items of an operation.
+-- index: batch_operation_items primary key, that of awa.job_places
+-- bound: the ids given
+-- params: id, ids
+WITH others AS MATERIALIZED (
+    SELECT ARRAY(SELECT unnest(%(ids)s::bigint[])
+                 EXCEPT SELECT i.job_id FROM awa.batch_operation_items i
+                         WHERE i.operation_id = %(id)s
+                           AND i.job_id = ANY (%(ids)s::bigint[])) AS ids
+)
+INSERT INTO awa.unmatched_values (operation_id, value, has_job)
+SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
+                                     WHERE j.id = ANY ((SELECT ids FROM others)::bigint[]))
+  FROM others o, unnest(o.ids) u(id)
+
+
+-- name: unmatched_page
+-- Removes the values of the items in a range of job ids, and marks those of other matching jobs.
+-- Returns whether any value was left before that.
+-- index: that of awa.job_places; primary keys
+-- bound: the range
+-- params: id, from_id, below_id, and those of the filter
+-- An item counts even if its job has stopped matching the rest of the filter since.
+WITH found AS MATERIALIZED (
+    SELECT {key} AS value, bool_or(j.is_item) AS has_item
+      FROM (SELECT k.*, (SELECT true FROM awa.batch_operation_items i
+                          WHERE i.operation_id = %(id)s AND i.job_id = k.id) IS TRUE AS is_item
+              FROM awa.job_places k WHERE k.id >= %(from_id)s AND k.id < %(below_id)s) j
+     WHERE j.is_item OR {filter}
+     GROUP BY 1
+), matched AS (
+    DELETE FROM awa.unmatched_values u
+     WHERE u.operation_id = %(id)s
+       AND u.value = ANY (ARRAY(SELECT f.value FROM found f WHERE f.has_item))
+), marked AS (
+    UPDATE awa.unmatched_values u SET has_job = true
+     WHERE u.operation_id = %(id)s AND NOT u.has_job
+       AND u.value = ANY (ARRAY(SELECT f.value FROM found f WHERE NOT f.has_item))
+)
+SELECT EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = %(id)s) AS are_left
