@@ -82,9 +82,7 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
 async def selected(conn: Conn, relation: str, given: dict[str, Any]) -> list[int]:
     """Return the ids that the compiled filter selects from a relation."""
     predicate = compile_filter(JobFilter.parse(given))
-    statement = run.statement("batch/preview_sample").format(
-        filter=predicate.sql, jobs=sql.SQL(relation)
-    )
+    statement = run.statement("batch/sample").format(filter=predicate.sql, jobs=sql.SQL(relation))
     found = await run.rows_of(conn, statement, predicate.params | {"limit": 1000})
     return [row["id"] for row in found]
 

@@ -9,6 +9,8 @@ from typing import Any, Final
 
 import orjson
 
+from awa.core.json import with_long_integers
+
 # Spreadsheets interpret cells that begin with these characters as formulas.
 FORMULA_STARTS: Final = ("=", "+", "-", "@", "\t", "\r")
 
@@ -38,8 +40,12 @@ def _ndjson_head(_names: Sequence[str]) -> bytes:
 
 
 def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:
-    lines = [orjson.dumps({name: row[name] for name in names}) for row in rows]
+    lines = [_json({name: row[name] for name in names}) for row in rows]
     return b"".join(line + b"\n" for line in lines)
+
+
+def _json(value: object) -> bytes:
+    return orjson.dumps(with_long_integers(value))
 
 
 def _csv(lines: Iterable[Iterable[object]]) -> bytes:
@@ -57,7 +63,7 @@ def _cell(value: object) -> object:
         case datetime():
             return value.isoformat()
         case dict() | list():
-            return orjson.dumps(value).decode()
+            return _json(value).decode()
     return value
 
 

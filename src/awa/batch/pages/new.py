@@ -222,7 +222,8 @@ def _groups(kind: Kind | type[Kind]) -> frozenset[str]:
     """Return the states that a kind changes. Dead letters count as a state of their own."""
     if kind.source.letters:
         return frozenset({_DEAD})
-    return kind.states if isinstance(kind, Kind) else kind.eligible
+    states: frozenset[str] = kind.states if isinstance(kind, Kind) else kind.eligible
+    return states | {_DEAD} if kind.source.letters is None else states
 
 
 def _states(operation: OperationForm) -> frozenset[str]:
