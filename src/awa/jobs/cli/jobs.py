@@ -22,7 +22,7 @@ from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
-from awa.jobs.cli import whereabouts
+from awa.jobs.cli import edit, whereabouts
 from awa.jobs.cli.causes import list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
@@ -321,6 +321,24 @@ def reschedule(
         job = await session.client.reschedule_job(job_id, moment)
         due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if _state(job) != "available" else "now"
         _changed(session.out, job, f"Job {job_id} is due {due}.")
+
+    run(context, work, JobMethods)
+
+
+@app.command("edit-args")
+def edit_args(
+    context: typer.Context,
+    job_id: JobId,
+    set_: edit.Set = None,
+    remove: edit.Remove = None,
+    rename: edit.Rename = None,
+) -> None:
+    """Set, remove or rename arguments of a waiting, failed or cancelled job."""
+    edits = edit.read_edits(set=set_, remove=remove, rename=rename)
+
+    async def work(session: Session[JobMethods]) -> None:
+        job = await session.client.edit_job_args(job_id, **edits)
+        _changed(session.out, job, f"Job {job_id} has the arguments {brief(job.args)}.")
 
     run(context, work, JobMethods)
 
