@@ -40,7 +40,7 @@ def lifespan(
     @asynccontextmanager
     async def run(app: Any) -> AsyncIterator[Mapping[str, Any]]:
         opened = client if isinstance(client, AsyncClient) else client()
-        if opened._closed:  # tests start an application many times
+        if opened._connector.closed:  # tests start an application many times
             opened._reset()
         async with opened:
             if migrate:

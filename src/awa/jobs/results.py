@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from asyncio import AbstractEventLoop
-from functools import cached_property
 from typing import Any
 
 from awa.core.db import run
-from awa.core.db.spare import for_this_loop
 from awa.core.engine.change import check_job_id
 from awa.core.errors import NotFound, invalid_field
 from awa.core.job import Job, JobFailed
@@ -21,13 +18,9 @@ from awa.toolkit.fleet import in_job_database
 class ResultMethods(ClientBase):
     """The client's methods for results."""
 
-    @cached_property
-    def _waiters_by_loop(self) -> dict[AbstractEventLoop, Waiters]:
-        return {}
-
     @property
     def _waiters(self) -> Waiters:
-        return for_this_loop(self._waiters_by_loop, lambda: Waiters(self))
+        return self._connector.per_loop(Waiters, self)
 
     @in_job_database(waits=True)
     async def wait_job(
@@ -84,11 +77,6 @@ class ResultMethods(ClientBase):
                         hint="AWA_RESULT_RETENTION_HOURS sets how long results are kept",
                     )
         return ended.result
-
-    async def close(self) -> None:
-        """Close the connections. Waiting calls raise Conflict."""
-        await self._waiters.close()
-        await super().close()
 
 
 def _id_of(job: Job[Any] | int) -> int:

@@ -16,7 +16,7 @@ from awa.bridge.facade import Facade
 from awa.bridge.recognise import adapter_for
 from awa.core.errors import invalid_field
 from awa.core.job import Job
-from awa.testing.databases import use_database
+from awa.testing.databases import elsewhere
 from awa.testing.draining import drain
 from awa.testing.enqueued import EnqueuedOptions, Kind, assert_enqueued, find_enqueued
 from awa.testing.running import run_job
@@ -68,12 +68,12 @@ def assert_enqueued_sync(
 def use_database_sync(client: Client | AsyncClient, url: str) -> Iterator[Client]:
     """As `use_database`. Yields a blocking client, even for an application with an async one."""
     if isinstance(client, Client):
-        with client._portal.entered(use_database(client.aio, url)):
+        with elsewhere(client.aio, url), client:
             yield client
         return
-    with (
-        Client(url, settings=client.settings) as blocking,
-        blocking._portal.entered(use_database(client, url)),
-    ):
-        blocking.aio.tasks, client._test_copy = client.tasks, blocking.aio
-        yield blocking
+    with elsewhere(client, url), Client(url, settings=client.settings) as blocking:
+        blocking.aio.tasks, client._connector.producer = client.tasks, blocking.aio
+        try:
+            yield blocking
+        finally:
+            blocking._portal.run(client.close())

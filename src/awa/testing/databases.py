@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from itertools import count
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote, urlsplit
 
 import psycopg
 from psycopg import sql
 
+from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
-from awa.apps.fleet.fleet import Fleet
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import Pool
-from awa.embedded.temporary import memory_base, temporary_server
+from awa.core.db.urls import checked
 
 SERVER_VARIABLE: Final = "AWA_TEST_DATABASE_URL"
 # Faster, and a crash doesn't matter.
@@ -31,8 +30,10 @@ _numbers = count(1)
 def server_for_tests() -> Iterator[str]:
     """Return the URL of AWA_TEST_DATABASE_URL, or of an embedded server."""
     if url := os.environ.get(SERVER_VARIABLE):
-        yield url
+        yield checked(url)
         return
+    from awa.embedded.temporary import memory_base, temporary_server  # not on Windows
+
     with temporary_server(settings=_SETTINGS, base=memory_base()) as server:
         yield server.url()
 
@@ -55,13 +56,9 @@ def database(server_url: str, template: str = "template0") -> Iterator[str]:
 def migrated_template(server_url: str) -> Iterator[str]:
     """Return the name of a database that contains only Awa's schema."""
     with database(server_url) as url:
-        asyncio.run(_migrate(url))
+        with Client(url) as client:
+            client.migrate()
         yield urlsplit(url).path.removeprefix("/")
-
-
-async def _migrate(url: str) -> None:
-    async with AsyncClient(url) as client:
-        await client.migrate()
 
 
 def _url_of(server_url: str, name: str) -> str:
@@ -77,25 +74,26 @@ def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
     tasks enqueue through the copy until it is closed.
     """
     copy = AsyncClient(database, settings=client.settings)
-    copy.tasks, client._test_copy = client.tasks, copy
+    copy.tasks, client._connector.producer = client.tasks, copy
     return copy
 
 
 @asynccontextmanager
 async def use_database(client: AsyncClient, url: str) -> AsyncIterator[AsyncClient]:
     """Connect the application's own client to another database for the duration of the block."""
-    kept = {name: getattr(client, name) for name in ("tasks", "hooks", "schedules", "_portal")}
-    before = client.__dict__
-    options: dict[str, Any] = {"settings": client.settings, "app": client.app}
-    other = AsyncClient(url, **options)
-    if isinstance(client, Fleet):
-        other = Fleet({"test": url}, **options)
-        other._test_database = "test"
-    client.__dict__ = vars(other) | kept
-    try:
-        yield client
-    finally:
+    with elsewhere(client, url):
         try:
-            await client.close()
+            yield client
         finally:
-            client.__dict__ = before
+            await client.close()
+
+
+@contextmanager
+def elsewhere(client: AsyncClient, url: str) -> Iterator[None]:
+    """Exchange the connections of a client. A worker that it runs isn't stopped by `close`."""
+    node, client._node = client._node, None
+    try:
+        with client._connected_to(url):
+            yield
+    finally:
+        client._node = node

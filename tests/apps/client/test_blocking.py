@@ -2,8 +2,6 @@
 
 import asyncio
 import inspect
-import os
-import signal
 import threading
 from dataclasses import dataclass
 
@@ -114,20 +112,15 @@ def test_blocking_call_on_its_own_event_loop_raises(database_url: str) -> None:
     assert "client.aio" in errors[0]
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_client_used_before_a_fork_raises_in_the_child(database_url: str) -> None:
+def test_async_handler_of_a_blocking_client_can_call_enqueue_sync(database_url: str) -> None:
     with awa.Client(database_url) as client:
-        if (child := os.fork()) == 0:
-            signal.alarm(30)
-            try:
-                client.queue_stats()
-            except awa.Conflict:
-                os._exit(0)
-            finally:
-                os._exit(1)
-        _, status = os.waitpid(child, 0)
-        assert status == 0
-        assert client.queue_stats() == []
+
+        @client.task
+        async def chain(n: int) -> int:
+            return n and chain.enqueue_sync(n - 1).id
+
+        client.start(["default"], roles=["worker"])
+        assert client.result(client.result(chain.enqueue_sync(1), timeout=60), timeout=60) == 0
 
 
 def test_interrupted_call_is_cancelled(database_url: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -72,3 +72,24 @@ def test_client_can_be_closed_after_its_first_loop_has_ended(shared: awa.AsyncCl
     used = asyncio.run(view())
     asyncio.run(shared.close())
     assert used.closed
+
+
+def test_loop_ends_and_leaves_no_connection_while_its_pool_connects(database_url: str) -> None:
+    used, connecting = [], asyncio.Event()
+
+    async def url() -> str:
+        if used:
+            connecting.set()
+            await asyncio.Event().wait()
+        return database_url
+
+    async def view() -> None:
+        async with client.connection() as conn:
+            used.append(conn)
+            second = asyncio.create_task(client.list_jobs())
+            await connecting.wait()
+        await second
+
+    client = awa.AsyncClient(url)
+    asyncio.run(view())
+    assert used[0].closed

@@ -7,29 +7,17 @@ awa.apps.client.generate` to update it after changing the signature of a public 
 
 from __future__ import annotations
 
-import atexit
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import wraps
 from types import TracebackType
 from typing import Any, Self
-from weakref import WeakSet
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.client.portal import Portal
 from awa.batch.shorthands import Shorthands
 from awa.jobs.client import Transaction as AsyncTransaction
-
-_clients: WeakSet[Client] = WeakSet()
-
-
-@atexit.register
-def _close_idle_clients() -> None:
-    """Close the pools that a program has left open. Otherwise asyncio reports their tasks."""
-    for client in list(_clients):
-        if client.aio._opened and client.aio._node is None and client._portal.can_block():
-            client.close()
+from awa.toolkit.portal import Portal
 
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]:
@@ -57,8 +45,9 @@ def _blocking(async_class: type[Any]) -> Callable[[type[Any]], type[Any]]:
 def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(method)
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:
-        result = getattr(self.aio, name)(*args, **kwargs)
-        return self._portal.run(result) if inspect.iscoroutine(result) else result
+        if not inspect.iscoroutinefunction(method):
+            return getattr(self.aio, name)(*args, **kwargs)
+        return self._portal.run(getattr(self.aio, name)(*args, **kwargs))
 
     # Some frameworks unwrap a function to find out whether they have to await its result.
     del call.__wrapped__
@@ -86,8 +75,11 @@ class Client:
     @wraps(AsyncClient.__init__)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self.aio = AsyncClient(*args, **kwargs)
-        self._portal = self.aio._portal = Portal()
-        _clients.add(self)
+        self.aio._connector.is_blocking = True
+
+    @property
+    def _portal(self) -> Portal:
+        return self.aio._connector.portal()
 
     @property
     def bulk(self) -> Shorthands[dict[str, Any]]:
@@ -106,10 +98,8 @@ class Client:
         """Stop the worker if it runs, then close the pool and the thread."""
         if self.aio._must_stay_open():
             return
-        try:
-            self._portal.run(self.aio.close())
-        finally:
-            self._portal.close()
+        with closing(self._portal) as portal:
+            portal.run(self.aio.close())
 
     def __enter__(self) -> Self:
         self.open()

@@ -5,8 +5,12 @@ Importing the client doesn't import the worker. `node_factory` connects them (se
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, ClassVar, Protocol, TypeVar
+import asyncio
+import inspect
+import sys
+from collections.abc import Callable, Iterable
+from functools import wraps
+from typing import Any, ClassVar, Protocol
 
 from awa.apps.client.tasks import TaskMethods
 from awa.batch.client import BatchMethods
@@ -20,8 +24,7 @@ from awa.jobs.results import ResultMethods
 from awa.monitoring.client import MonitoringMethods
 from awa.queues.client import QueueMethods
 from awa.rules.client import RuleMethods
-
-T = TypeVar("T")
+from awa.timeline.client import TimelineMethods
 
 
 class Node(Protocol):
@@ -43,7 +46,7 @@ class RunMethods(CronMethods):
     _node: Node | None = None
     _stopping_node: Node | None = None
     # Set by `awa worker run`, which then ends the worker itself.
-    _request_stop: Callable[[], None] | None = None
+    _request_stop: Callable[[], object] | None = None
 
     def on(self, event: Event | str) -> Callable[[H], H]:
         """Register a hook for an event: `@client.on("failed")`.
@@ -86,11 +89,11 @@ class RunMethods(CronMethods):
         wanted = None if roles is None else _roles(roles)
         node = self._make_node(list(queues), wanted, max_workers)
         await self.open()
-        self._node = node
+        self._node, self._connector.worker_loop = node, asyncio.get_running_loop()
         try:
             await node.start()
         except BaseException:
-            self._node = None
+            self._node = self._connector.worker_loop = None
             raise
 
     async def shutdown(self, timeout: float | None = None) -> int:  # noqa: ASYNC109
@@ -112,7 +115,7 @@ class RunMethods(CronMethods):
             timeout_s = self.settings.shutdown_timeout_s if timeout is None else timeout
             return await node.shutdown(timeout_s)
         finally:
-            self._stopping_node = None
+            self._stopping_node = self._connector.worker_loop = None
 
     async def close(self) -> None:
         """Shut down the worker, then close the pool. Does nothing in a handler of that worker."""
@@ -152,15 +155,25 @@ class AsyncClient(
     DeadLetterMethods,
     CallbackMethods,
     MonitoringMethods,
+    TimelineMethods,
 ):
     """The client. It connects at the first call, and `async with` closes it."""
 
-    async def _on_this_loop(self, work: Awaitable[T]) -> T:
-        """Await `work`. Meanwhile, a blocking client in front of this one uses this event loop."""
-        if self._portal is None:
+
+def _on_selector_loop(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Run a method in the client's thread if psycopg refuses the caller's event loop."""
+
+    @wraps(method)
+    async def call(client: AsyncClient, /, *args: Any, **kwargs: Any) -> Any:
+        work = method(client, *args, **kwargs)
+        if not isinstance(asyncio.get_running_loop(), vars(asyncio)["ProactorEventLoop"]):
             return await work
-        # Connections that were opened before belong to the portal's own event loop.
-        await self._portal.wait(self.close())
-        self._reset()
-        with self._portal.borrow_loop():
-            return await work
+        return await asyncio.wrap_future(client._connector.portal().submit(work))
+
+    return call
+
+
+if sys.platform == "win32":
+    for _name, _method in inspect.getmembers(AsyncClient, inspect.iscoroutinefunction):
+        if not _name.startswith("_") and _name != "close":  # it ends the thread
+            setattr(AsyncClient, _name, _on_selector_loop(_method))

@@ -25,7 +25,7 @@ from contextlib import AbstractContextManager
 from types import TracebackType
 from typing import Any, Self
 from awa.apps.client.client import AsyncClient
-from awa.apps.client.portal import Portal
+from awa.toolkit.portal import Portal
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.batch.shorthands import Shorthands
 {imports}

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-import atexit
-import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, partial, update_wrapper
+from functools import update_wrapper
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -24,8 +21,6 @@ from typing import (
 )
 
 from awa import bridge
-from awa.apps.client.portal import Portal
-from awa.core.db.pool import pool_like
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.fleet.placement import Key
 from awa.core.job import Job
@@ -35,6 +30,7 @@ from awa.core.prepare import Call, Draft, Draftable, at_position
 from awa.core.signature import Signature, refuse_method
 from awa.core.task import Handler, Middleware, Task, TaskOptions, is_async
 from awa.jobs.client import JobMethods, Transaction
+from awa.toolkit.connector import Scope
 
 A = TypeVar("A")
 M = TypeVar("M", bound=Middleware)
@@ -49,6 +45,7 @@ Calls: TypeAlias = Iterable[Draft[Arguments] | tuple[object, ...] | Mapping[str,
 _TakesJob: TypeAlias = Callable[Concatenate[Job[Any], Q], Any]
 
 _OPTIONS = ("connection", "delay", *JOB_OPTIONS, "key", "database")
+_SCOPES: dict[str, Scope] = {"insert": "plain", "insert_many": "atomic"}
 _CELERY_OPTIONS = {"countdown": "delay", "eta": "run_at"}
 _CELERY_METHODS = {
     "delay": "enqueue(…) or enqueue_sync(…)",
@@ -150,7 +147,7 @@ class FunctionTask(Draftable, Generic[P, R]):
     async def enqueue(self, /, *args: Any, **kwargs: Any) -> Job[Arguments]:
         """Enqueue a call, and return its job. Raises ValidationError and UniqueConflict."""
         call: Any = self._call(args, kwargs, self._options_now())
-        return await self._insert(call, JobMethods.insert, bridge.insert_job)
+        return await self._insert(call, "insert", bridge.insert_job)
 
     @overload
     def enqueue_sync(  # type: ignore[misc]
@@ -161,7 +158,7 @@ class FunctionTask(Draftable, Generic[P, R]):
     def enqueue_sync(self, /, *args: Any, **kwargs: Any) -> Job[Arguments]:
         """As `enqueue`, for blocking code."""
         call: Any = self._call(args, kwargs, self._options_now())
-        return self._insert_sync(call, JobMethods.insert, bridge.insert_job_sync)
+        return self._insert_sync(call, "insert", bridge.insert_job_sync)
 
     async def enqueue_many(self, calls: Calls) -> list[Job[Arguments]]:
         """Enqueue several calls, all or none, and return their jobs in order.
@@ -170,12 +167,12 @@ class FunctionTask(Draftable, Generic[P, R]):
         which type checkers can check.
         """
         drafts = self._calls(calls)
-        return await self._insert(drafts, JobMethods.insert_many, bridge.insert_many_jobs)
+        return await self._insert(drafts, "insert_many", bridge.insert_many_jobs)
 
     def enqueue_many_sync(self, calls: Calls) -> list[Job[Arguments]]:
         """As `enqueue_many`, for blocking code."""
         drafts = self._calls(calls)
-        return self._insert_sync(drafts, JobMethods.insert_many, bridge.insert_many_jobs_sync)
+        return self._insert_sync(drafts, "insert_many", bridge.insert_many_jobs_sync)
 
     def _options_now(self) -> JobOptions:
         if self._run_after is None:
@@ -212,37 +209,25 @@ class FunctionTask(Draftable, Generic[P, R]):
             raise at_position(problem, len(drafts)) from problem
         return drafts
 
-    async def _insert(
-        self, jobs: Any, method: Callable[..., Awaitable[A]], bridged: Callable[..., Awaitable[A]]
-    ) -> A:
-        given, client = self._connection, self._client._producer()
-        if given is not None:
+    async def _insert(self, jobs: Any, method: str, bridged: Callable[..., Awaitable[A]]) -> A:
+        if (given := self._connection) is not None:
             return await bridged(given.connection if type(given) is Transaction else given, jobs)
-        if client._framework is not None:
-            inserted: A = await client._framework.insert(jobs)
+        client = self._client._producer()
+        return await client._connector.call(self._send(client, method, jobs), _SCOPES[method])
+
+    def _insert_sync(self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
+        if (given := self._connection) is None:
+            client = self._client._producer()
+            return client._connector.call_sync(self._send(client, method, jobs), _SCOPES[method])
+        if isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
+            inserted: A = getattr(given, method)(jobs)
             return inserted
-        if client._portal is None:
-            return await self._send(client, method, jobs)
-        return await client._portal.wait(method(client, jobs))  # type: ignore[arg-type]
+        return bridged(given, jobs)
 
-    def _send(self, client: JobMethods, method: Callable[..., A], jobs: Any) -> A:
-        if isinstance(client, TaskMethods) and client._places_jobs:
-            method = partial(getattr(type(client), method.__name__), **self._place)
-        return method(client, jobs)
-
-    def _insert_sync(self, jobs: Any, method: Callable[..., Any], bridged: Callable[..., A]) -> A:
-        given = self._connection
-        result: A
-        if given is None and (framework := self._client._framework) is not None:
-            result = framework.insert_sync(jobs)
-        elif given is None:
-            portal, client = self._client._producer()._blocking()
-            result = portal.run(self._send(client, method, jobs))
-        elif isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
-            result = getattr(given, method.__name__)(jobs)
-        else:
-            result = bridged(given, jobs)
-        return result
+    def _send(self, client: TaskMethods, method: str, jobs: Any) -> Coroutine[Any, Any, A]:
+        place = self._place if client._places_jobs else {}
+        sending: Coroutine[Any, Any, A] = getattr(client, method)(jobs, **place)
+        return sending
 
 
 def _check_delay(delay: float | timedelta | None) -> timedelta | None:
@@ -267,20 +252,9 @@ class TaskDecorator(Protocol):
     def __call__(self, function: Callable[P, R], /) -> FunctionTask[P, R]: ...
 
 
-class Framework(Protocol):
-    """Inserts the calls of function tasks through a web framework's own connection."""
-
-    async def insert(self, jobs: Call | list[Call]) -> Any: ...
-
-    def insert_sync(self, jobs: Call | list[Call]) -> Any: ...
-
-
 class TaskMethods(JobMethods):
     """The client's methods that define tasks."""
 
-    _portal: Portal | None = None  # runs this client if it is behind a blocking one
-    _test_copy: TaskMethods | None = None
-    _framework: Framework | None = None
     _places_jobs = False  # true for a fleet
 
     @overload
@@ -338,44 +312,7 @@ class TaskMethods(JobMethods):
         self.tasks.middleware.append(function)
         return function
 
-    async def close(self) -> None:
-        """Close the pool, and that of `enqueue_sync`."""
-        await super().close()
-        if os.getpid() in self._twins:
-            atexit.unregister(self._close_twin)
-            await asyncio.to_thread(self._close_twin)
-
     def _producer(self) -> TaskMethods:
         """Return the client that function tasks enqueue through."""
-        return self if self._test_copy is None or self._test_copy._closed else self._test_copy
-
-    @cached_property
-    def _twins(self) -> dict[int, tuple[Portal, JobMethods]]:
-        return {}
-
-    def _blocking(self) -> tuple[Portal, JobMethods]:
-        """Return a client for blocking calls, and the portal that runs it.
-
-        A pool belongs to one event loop and one process, so each process gets its own copy of an
-        async client.
-        """
-        if self._closed:
-            raise invalid_field("client", "is closed", hint="make a new one")
-        if self._portal is not None and self._portal.can_block():
-            return self._portal, self
-        if os.getpid() not in self._twins:
-            self._twins.setdefault(os.getpid(), (Portal(), self._twin()))
-            atexit.register(self._close_twin)
-        return self._twins[os.getpid()]
-
-    def _close_twin(self) -> None:
-        if (blocking := self._twins.pop(os.getpid(), None)) is not None:
-            portal, twin = blocking
-            portal.run(twin.close())
-            portal.close()
-
-    def _twin(self) -> JobMethods:
-        twin = JobMethods(settings=self.settings)
-        twin.pool = pool_like(self.pool, self.pool.max_size)
-        twin.pool.timeout = self.pool.timeout
-        return twin
+        other: TaskMethods | None = self._connector.producer
+        return self if other is None or other._connector.closed else other

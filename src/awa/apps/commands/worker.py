@@ -1,5 +1,6 @@
 """`awa worker run MODULE:CLIENT`: run jobs with the handlers of a module."""
 
+import asyncio
 import atexit
 import gc
 import importlib
@@ -53,6 +54,8 @@ def load_client(spec: str) -> AsyncClient:
     if isinstance(found, AsyncClient):
         return found
     if isinstance(found, Client):
+        found.close()  # the module may have used or started it
+        found.aio._reset()
         return found.aio
     clients = sorted(n for n, one in vars(module).items() if isinstance(one, AsyncClient | Client))
     raise _no_client(module_name, name, found, clients)
@@ -212,7 +215,7 @@ def run(
             options,
             lambda session: work(session, queues, wanted, max_workers, link, limits=limits),
             must_fit=False,
-            run_loop=lambda main: run_worker_loop(found._on_this_loop(main)),
+            run_loop=run_worker_loop,
         )
 
 
@@ -238,7 +241,8 @@ async def work(
     async def start() -> None:
         await wait_for_schema(client)
         await client.start(queues, max_workers=max_workers, roles=roles)
-        client._request_stop = stop.requested.set
+        in_loop = asyncio.get_running_loop().call_soon_threadsafe
+        client._request_stop = partial(in_loop, stop.requested.set)
         if link is not None and any(limits):  # the queues claim after the next await
             limit_lifetime(client, limits, link)
 

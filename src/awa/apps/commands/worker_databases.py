@@ -41,7 +41,8 @@ def select_databases(client: AsyncClient, options: Options) -> AsyncClient:
             client._members.served = {options.member: client[options.member]}
         return client
     urls = find_fleet(options)
-    own = client._database or (client._settings and client._settings.database_url)
+    given = client._connector.given_settings
+    own = client._connector.database or (given and given.database_url)
     if urls and not own and options.member is None:
         return Fleet.of(client, urls)
     if urls and own and options.database is not None and [own] != list(urls.values()):

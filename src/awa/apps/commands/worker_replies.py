@@ -16,7 +16,7 @@ from awa.apps.node import Node
 from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.runtime import Worker
-from awa.core.db.errors import mapped_errors
+from awa.core.db.errors import lacks_credentials, mapped_errors
 from awa.core.db.pool import connect_like
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import TimedBorrow, with_name
@@ -63,6 +63,10 @@ def replies(client: RunMethods) -> Mapping[str, Callable[[], Any]]:
         confirmed_s = max(worker.ledger.confirmed_s for worker in workers().values())
         return monotonic() - confirmed_s < client.settings.stale_after_s
 
+    def is_locked_out() -> bool:
+        problems = [worker.pool.problem for worker in workers().values()]
+        return not sees_database() and all(map(lacks_credentials, problems))
+
     return {
         "status": lambda: asdict(running.status()),
         "stop_claiming": stop_claiming,
@@ -71,6 +75,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[[], Any]]:
         "metrics": metrics,
         "database": database,
         "sees_database": sees_database,
+        "is_locked_out": is_locked_out,
     }
 
 
@@ -106,7 +111,9 @@ async def _hand_back_if_blocked(workers: Mapping[str, Worker]) -> int:
 async def _database_gauges(client: RunMethods) -> list[Family]:
     async with asyncio.timeout(DATABASE_TIMEOUT_S):
         if isinstance(client, Fleet):
-            direct = connections({name: one._url for name, one in client._served.items()})
+            direct = connections(
+                {name: str(one._connector.url) for name, one in client._served.items()}
+            )
             return await read_gauges(
                 {name: TimedBorrow(borrow, MEMBER_TIMEOUT_S) for name, borrow in direct.items()}
             )

@@ -6,8 +6,8 @@ the features work in a fleet by themselves, see `awa.toolkit.fleet`.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from functools import cached_property
 from typing import Any, Self, TypeVar, Unpack
 from uuid import UUID
@@ -20,6 +20,7 @@ from awa.batch import service as operations
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
 from awa.core.db.pool import Pool
+from awa.core.db.run import Connection
 from awa.core.errors import NoDatabase, ValidationError, invalid_field
 from awa.core.fleet import config, nodes
 from awa.core.fleet.gather import Databases, without_name
@@ -28,7 +29,7 @@ from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
 from awa.core.prepare import prepare, prepare_alike, prepare_many
 from awa.core.settings import Settings
-from awa.jobs.client import JobMethods, Transaction
+from awa.jobs.client import Transaction
 from awa.toolkit.merge import values
 
 A = TypeVar("A")
@@ -87,14 +88,14 @@ class Fleet(AsyncClient):
         fleet = cls(
             databases,
             settings=client.settings,
-            pool_max_size=client._pool_max_size,
-            listen=client._listen,
-            prepare=client._prepare,
+            pool_max_size=client._connector.pool_max_size,
+            listen=client._connector.listen,
+            prepare=client._connector.prepare,
             app=client.app,
         )
         fleet.tasks, fleet.hooks, fleet.schedules = client.tasks, client.hooks, client.schedules
-        if client._database is None and client.settings.database_url is None:
-            client._test_copy = fleet  # its function tasks have no other database
+        if client._connector.database is None and client.settings.database_url is None:
+            client._connector.producer = fleet  # its function tasks have no other database
         return fleet
 
     @property
@@ -105,11 +106,18 @@ class Fleet(AsyncClient):
     def __getitem__(self, name: str) -> AsyncClient:
         return self._members[name]
 
-    @cached_property
+    @property
     def pool(self) -> Pool:
         """Only the databases have pools, except in a fleet of one."""
+        return self._only().pool
+
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        """Borrow a connection of a fleet of one."""
+        return self._only().connection()
+
+    def _only(self) -> AsyncClient:
         if len(self.databases) == 1:
-            return next(iter(self.databases.values())).pool
+            return next(iter(self.databases.values()))
         raise ValidationError(
             "this needs a single database, not a fleet",
             hint=f"use the client of one, such as fleet[{next(iter(self.databases))!r}]",
@@ -122,7 +130,7 @@ class Fleet(AsyncClient):
     async def close(self) -> None:
         """Shut down the worker, then close the pools."""
         await super().close()
-        if self._closed and "_members" in vars(self):
+        if self._connector.closed and "_members" in vars(self):
             await self._members.close()
 
     async def migrate(self, *, storage: Storage | None = None) -> list[str]:
@@ -256,7 +264,10 @@ class Fleet(AsyncClient):
             )
         for name in self._listen_urls:
             config.choose(urls, name)
-        clients = {name: self._member(name, url) for name, url in urls.items()}
+        clients = {
+            name: self._member(name, url, self._listen_urls.get(name), alone=len(urls) == 1)
+            for name, url in urls.items()
+        }
         timeout_s = self.settings.fleet_timeout_s
         members = FleetMembers(clients, timeout_s, self._citus_table, self._rule)
         members.stand_in = self._test_database
@@ -270,12 +281,11 @@ class Fleet(AsyncClient):
     def _databases(self) -> Databases:
         return self._members.databases
 
-    def _member(self, name: str, url: str) -> Member:
-        listen_url = self._listen_urls.get(name)
+    def _member(self, name: str, url: str, listen_url: str | None, *, alone: bool) -> Member:
         member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
         member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
-        member._closed = self._closed
-        if len(self._urls or ()) > 1:
+        member._connector.closed, member._connector.fail_fast = self._connector.closed, True
+        if not alone:
             member.probe_after_s = self.settings.fleet_timeout_s
         return member
 
@@ -288,22 +298,25 @@ class Fleet(AsyncClient):
                 member.schedules[name] = schedule
         return FleetNode(self, self._members, list(queues), roles, max_workers)
 
-    def _is_other_loop(self) -> bool:
-        return next(iter(self.databases.values()))._is_other_loop()
-
     def _reset(self) -> None:
         super()._reset()
         for member in self.databases.values():
             member._reset()
 
-    def _twin(self) -> JobMethods:
-        return Fleet(
-            self._urls,
-            placement=self._rule,
-            citus_table=self._citus_table,
-            settings=self.settings,
-            **self._options,
-        )
+    @contextmanager
+    def _connected_to(self, url: str) -> Iterator[None]:
+        """Let every key and name lead to one database."""
+        before = vars(self).pop("_members", None)
+        with super()._connected_to(url):
+            clients = {"test": self._member("test", url, None, alone=True)}
+            self._members = FleetMembers(clients, self.settings.fleet_timeout_s, None, None)
+            self._members.stand_in = "test"
+            try:
+                yield
+            finally:
+                del self._members
+                if before is not None:
+                    self._members = before
 
 
 async def _health(member: AsyncClient) -> dict[str, Any]:

@@ -1,7 +1,8 @@
 """Health checks and metrics of a worker, for Kubernetes, Prometheus and `awa worker check`.
 
 The supervisor replaces crashed and blocked processes itself. So `/healthz` fails only if that
-hasn't helped for minutes, and never because of the database: a restart wouldn't repair it.
+hasn't helped for minutes, or if the password no longer works: a restart may bring a new one. It
+never fails because the database is down.
 """
 
 from __future__ import annotations
@@ -56,10 +57,14 @@ class Health:
         self._reading: asyncio.Task[None] | None = None
 
     async def healthz(self) -> Response:
-        """Return 503 if no process has worked for minutes, whatever the state of the database."""
+        """Return 503 if no process has worked for minutes, or if none can log in any more."""
         idle_s = monotonic() - self._supervisor.healthy_s
         if idle_s > UNHEALTHY_AFTER_S:
             return _unavailable(f"no worker process has worked for {format_span(idle_s)}")
+        working = [one for one in self._supervisor.current.values() if one.is_working]
+        asked = [one.request("is_locked_out", REPLY_TIMEOUT_S) for one in working]
+        if asked and all(await asyncio.gather(*asked)):
+            return _unavailable("the worker can't reconnect: it has no valid database password")
         return json_response(HTTPStatus.OK, {"status": "ok"})
 
     async def readyz(self) -> Response:

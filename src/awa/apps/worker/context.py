@@ -10,7 +10,7 @@ from awa.apps.worker.hooks import Hooks
 from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.pacing import Gate
 from awa.apps.worker.threads import Threads
-from awa.core.db.pool import Pool
+from awa.core.db.own_pool import OwnPool
 from awa.core.engine.runtimes import Trouble
 from awa.core.settings import Settings
 from awa.core.task import Tasks
@@ -19,7 +19,7 @@ from awa.core.task import Tasks
 class WorkerContext(Protocol):
     """The worker, as its heartbeat, queue loops and pending follow-ups see it."""
 
-    pool: Pool
+    pool: OwnPool
     tasks: Tasks
     settings: Settings
     threads: Threads

@@ -8,7 +8,6 @@ to its stdin. The end of stdin means that the worker has died.
 
 import ctypes
 import os
-import resource
 import select
 import signal
 import sys
@@ -121,6 +120,8 @@ def _exit_like(status: int) -> NoReturn:
     """End as the pool process has, so that the worker can report the cause."""
     code = os.waitstatus_to_exitcode(status)
     if code < 0:
+        import resource  # not on Windows, which imports this module too
+
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         if -code != signal.SIGKILL:
             signal.signal(-code, signal.SIG_DFL)

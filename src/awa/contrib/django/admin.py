@@ -6,8 +6,8 @@ the whole backlog.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
@@ -40,6 +40,7 @@ from awa.core.states import JobState
 from awa.jobs import read as jobs
 from awa.queues import read as queues
 from awa.queues import service
+from awa.toolkit.portal import Portal
 
 T = TypeVar("T")
 
@@ -233,7 +234,8 @@ def _needs_no_input(kind: type[kinds.Kind]) -> bool:
 
 
 def _may_submit(request: Any, kind: type[kinds.Kind]) -> bool:
-    return bool(request.user.has_perm("awa.change_job" if kind.undoable else "awa.delete_job"))
+    right = "awa.delete_job" if kind.is_for_admins() else "awa.change_job"
+    return bool(request.user.has_perm(right))
 
 
 def _submitted(request: Any, *operation: Any) -> bool:
@@ -272,5 +274,5 @@ def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
         async with await connect(url) as conn:
             return await function(conn, *args, **kwargs)
 
-    with mapped_errors(), masking(_mask(), searchable=False):
-        return asyncio.run(call())
+    with mapped_errors(), masking(_mask(), searchable=False), closing(Portal()) as portal:
+        return portal.run(call())

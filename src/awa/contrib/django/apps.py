@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
+from importlib.util import find_spec
 from typing import Any
 
 from django.apps import AppConfig
+from django.core import checks
+from django.db import connections
 from django.db.models.signals import post_migrate
 
 
@@ -17,23 +19,34 @@ class AwaConfig(AppConfig):
     verbose_name = "Awa"
 
     def ready(self) -> None:
-        """Migrate Awa's schema after Django's own."""
+        """Migrate Awa's schema after Django's own, and add the system check."""
         post_migrate.connect(_migrate, sender=self)
+        checks.register(check_driver, checks.Tags.compatibility)
+
+
+def check_driver(**kwargs: Any) -> list[checks.CheckMessage]:
+    """Warn a project that has psycopg2: Django prefers psycopg 3, which Awa has installed."""
+    if not find_spec("psycopg2") or all(one.vendor != "postgresql" for one in connections.all()):
+        return []
+    return [
+        checks.Warning(
+            "psycopg2 is installed, but Django uses psycopg 3, which Awa requires.",
+            hint="Check raw SQL and imports of psycopg2: `IN %s` with a tuple, copy_expert, "
+            "psycopg2.extras and psycopg2.errors don't work with Django's connection. Then "
+            'uninstall psycopg2, or add "awa.W001" to SILENCED_SYSTEM_CHECKS.',
+            id="awa.W001",
+        )
+    ]
 
 
 def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
     """Migrate Awa's schema in the databases that contain jobs."""
-    from awa.contrib.django.clients import backends
+    from awa.apps.client.blocking import Client
+    from awa.contrib.django.clients import backends, connection_string
 
     if using not in {backend.database for backend in backends()}:
         return
-    applied = asyncio.run(_apply(using))
+    with Client(connection_string(using)) as client:
+        applied = client.migrate()
     if applied and verbosity >= 1:
         print(f"  Awa: applied {', '.join(applied)} to {using!r}.")
-
-
-async def _apply(using: str) -> list[str]:
-    from awa.contrib.django.clients import make_client
-
-    async with make_client(using) as client:
-        return await client.migrate()

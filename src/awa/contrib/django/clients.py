@@ -2,21 +2,36 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextvars import ContextVar
+from functools import partial, wraps
+from types import SimpleNamespace
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 import psycopg
-from asgiref.sync import sync_to_async
+from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
 from psycopg.conninfo import make_conninfo
+from psycopg.pq import TransactionStatus as Status
 
 from awa.apps.client.client import AsyncClient
-from awa.bridge import insert_job_sync, insert_many_jobs_sync
+from awa.bridge import at_once
+from awa.bridge.adapter import as_psycopg
+from awa.bridge.django import Django
+from awa.bridge.facade import Facade
 from awa.contrib.django.backend import AwaBackend
 from awa.contrib.django.library import task_backends
 from awa.contrib.django.tasks import DjangoTasks
-from awa.core.prepare import Call
+from awa.core.db.errors import mapped_errors
+from awa.core.db.run import Connection
+from awa.toolkit.connector import Connector, Scope
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_in_call: Final[ContextVar[Connector | None]] = ContextVar("awa_django_call", default=None)
 
 
 def backends() -> list[AwaBackend]:
@@ -25,46 +40,116 @@ def backends() -> list[AwaBackend]:
     return [backend for backend in found if isinstance(backend, AwaBackend)]
 
 
-def make_client(alias: str = DEFAULT_DB_ALIAS) -> AsyncClient:
+class _Connection(Facade):
+    """Django's connection of this thread, in place of one of the pool."""
+
+    autocommit = False  # Django decides when to commit
+
+    def __init__(self, alias: str) -> None:
+        super().__init__(Django(connections[alias]))
+        self._alias = alias
+
+    @property
+    def pgconn(self) -> SimpleNamespace:
+        """The state that `run.in_transaction` reads. The driver only begins at a statement."""
+        is_idle = transaction.get_autocommit(self._alias)
+        return SimpleNamespace(transaction_status=Status.IDLE if is_idle else Status.INTRANS)
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        with mapped_errors(), as_psycopg(Error), transaction.atomic(self._alias):
+            yield
+
+
+class _Connector(Connector):
+    """Runs calls about single jobs like queries of the ORM. A pool serves the worker."""
+
+    def __init__(self, alias: str) -> None:
+        # Passwords may rotate, and Django selects the test database after `AppConfig.ready()`.
+        super().__init__(partial(connection_string, alias))
+        self._alias = alias
+
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        if _in_call.get() is self:
+            return nullcontext(cast("Connection", _Connection(self._alias)))
+        return super().connection()
+
+    def call(self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
+        return sync_to_async(self.call_sync)(work, scope)
+
+    def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
+        token = _in_call.set(self)
+        try:
+            return at_once(work if scope == "plain" else self._in_transaction(work, scope))
+        finally:
+            _in_call.reset(token)
+            work.close()
+
+    async def _in_transaction(self, work: Awaitable[T], scope: Scope) -> T:
+        async with _Connection(self._alias).transaction():
+            result = await work
+            if scope == "read":  # its settings would last until the application commits
+                transaction.set_rollback(True, self._alias)
+        return result
+
+
+def _for_views(
+    method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]], scope: Scope = "plain"
+) -> tuple[
+    Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
+    Callable[Concatenate[AsyncClient, P], T],
+]:
+    """Return an async and a blocking version of a method that use Django's connection."""
+
+    @wraps(method)
+    async def call(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        work = method(client, *args, **kwargs)
+        # Outside of requests, tests and jobs, nothing would close or repair Django's connection.
+        has_thread = SyncToAsync.thread_sensitive_context.get(None) is not None
+        if has_thread or getattr(AsyncToSync.executors, "current", None) is not None:
+            return await client._connector.call(work, scope)
+        return await work
+
+    def call_sync(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return client._connector.call_sync(method(client, *args, **kwargs), scope)
+
+    call_sync.__doc__ = f"As `{method.__name__}`, for blocking code."
+    return call, call_sync
+
+
+class DjangoClient(AsyncClient):
+    """A client whose methods for single jobs use Django's connection and its open transaction."""
+
+    get_job, get_job_sync = _for_views(AsyncClient.get_job, "read")
+    list_jobs, list_jobs_sync = _for_views(AsyncClient.list_jobs, "read")
+    cancel, cancel_sync = _for_views(AsyncClient.cancel)
+    cancel_by_unique_key, cancel_by_unique_key_sync = _for_views(AsyncClient.cancel_by_unique_key)
+    retry, retry_sync = _for_views(AsyncClient.retry)
+    set_job_priority, set_job_priority_sync = _for_views(AsyncClient.set_job_priority)
+    reschedule_job, reschedule_job_sync = _for_views(AsyncClient.reschedule_job)
+    move_job, move_job_sync = _for_views(AsyncClient.move_job)
+
+
+def make_client(alias: str = DEFAULT_DB_ALIAS) -> DjangoClient:
     """Return a client for one of DATABASES that knows all tasks. Raises ImproperlyConfigured."""
-    client = _Client(connection_string(alias))
-    client.tasks = DjangoTasks()
-    client._framework = _Database(alias)
+    _postgresql(alias)
+    client = DjangoClient()
+    client._connector, client.tasks = _Connector(alias), DjangoTasks()
     return client
 
 
-@dataclass(frozen=True, slots=True)
-class _Database:
-    """Enqueues function tasks like Django's own, in the open transaction if there is one."""
-
-    alias: str
-
-    async def insert(self, jobs: Call | list[Call]) -> Any:
-        return await sync_to_async(self.insert_sync)(jobs)
-
-    def insert_sync(self, jobs: Call | list[Call]) -> Any:
-        if isinstance(jobs, list):
-            with transaction.atomic(self.alias):
-                return insert_many_jobs_sync(connections[self.alias], jobs)
-        return insert_job_sync(connections[self.alias], jobs)
-
-
-class _Client(AsyncClient):
-    @property
-    def _url(self) -> str:
-        """Read the settings late: Django selects the test database after `AppConfig.ready()`."""
-        if isinstance(self._framework, _Database):
-            return connection_string(self._framework.alias)
-        return super()._url  # inside `awa.testing.use_database`
-
-
-def connection_string(alias: str) -> str:
-    """Return a connection string with Django's settings."""
-    connection: Any = connections[alias]
+def _postgresql(alias: str) -> Any:
+    connection = connections[alias]
     if connection.vendor != "postgresql":
         raise ImproperlyConfigured(
             f"Awa requires PostgreSQL, but the database {alias!r} is {connection.vendor}"
         )
+    return connection
+
+
+def connection_string(alias: str) -> str:
+    """Return a connection string with Django's settings."""
+    connection = _postgresql(alias)
     known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
     given = {
         name: value

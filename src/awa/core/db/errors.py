@@ -56,6 +56,10 @@ class RuntimeGone(DatabaseError):
     """The runtime was declared dead or never registered. Its attempts belong to others now."""
 
 
+class NoUrl(psycopg.OperationalError):
+    """The application's function that returns the URL has failed."""
+
+
 class mapped_errors:  # noqa: N801 (every statement uses it, and a class is faster than a generator)
     """Raise `AwaError` instead of the driver's errors."""
 
@@ -98,6 +102,11 @@ def may_have_committed(error: BaseException) -> bool:
     if state is None or state == pg.StatementCompletionUnknown.sqlstate:
         return True
     return state[:2] not in _ROLLED_BACK_CLASSES or is_lost_connection(error)
+
+
+def lacks_credentials(error: BaseException | None) -> bool:
+    """Return whether connecting failed because the password is wrong or unavailable."""
+    return isinstance(error, NoUrl) or (isinstance(error, psycopg.Error) and _login_failed(error))
 
 
 def is_read_only(error: BaseException) -> bool:

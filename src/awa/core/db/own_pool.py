@@ -2,6 +2,8 @@
 
 psycopg's pool logs each failed attempt, and its error only says that no connection became available
 in time. The errors of Awa's pools name the cause, so these log messages become debug messages.
+
+Only this module uses private members of psycopg-pool, so `pyproject.toml` bounds its version.
 """
 
 from __future__ import annotations
@@ -9,18 +11,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections.abc import Awaitable, Callable
 from functools import cached_property
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 from weakref import WeakValueDictionary, ref
 
 import psycopg
-from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
+from psycopg_pool.pool_async import StopWorker
 
 from awa.core.db import silence
-from awa.core.db.errors import translate
+from awa.core.db.errors import mapped_errors, translate
+from awa.core.db.run import Connection
 from awa.core.errors import AwaError
+
+Configure = Callable[[Connection], Awaitable[None]]
 
 # The first argument of these messages is the pool's name or the connection.
 _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding closed connection")
@@ -30,25 +36,44 @@ _log = logging.getLogger("psycopg.pool")
 _own: Final[WeakValueDictionary[str, OwnPool]] = WeakValueDictionary()
 
 
-class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
+class OwnPool(AsyncConnectionPool[Connection]):
     """A pool that Awa has created."""
 
     problem: Exception | None = None
     """Why the latest attempt to connect failed or hasn't ended yet. None after a success."""
+    copied_configure: Configure | None = None
+    """The `configure` of the application's pool, if this is a copy of one."""
+    _first: Connection | None = None
+    _address = "the server"  # host and port, which tell the databases of a fleet apart
     _checking: asyncio.Task[None] | None = None
     _renewed_s = -math.inf
 
+    async def connect(self) -> Connection:
+        """Open a connection that belongs to the caller. Raises DatabaseError."""
+        with mapped_errors():
+            conn = await super()._connect()
+        conn._pool = None
+        return conn
+
+    async def start(self) -> None:
+        """Open the pool with one connection. Raises the server's error instead of a timeout."""
+        self._first = await self.connect()
+        with mapped_errors():
+            await self.open(wait=True, timeout=self.timeout)
+
     async def close(self, timeout: float = 5.0) -> None:  # noqa: ASYNC109
-        """Stop checking the connections, and close them."""
-        if self._checking is not None and self._checking.get_loop().is_closed():
-            self._closed = True  # the pool's tasks have ended with their event loop
+        """Close the connections, even if the tasks of the pool have ended with their event loop."""
+        if self._first is not None:
+            await self._first.close()
+        if (runner := self._sched_runner) and (runner.done() or not runner.get_loop().is_running()):
+            self._closed = True
             while self._pool:
                 self._pool.pop().pgconn.finish()
         elif self._checking is not None:
             self._checking.cancel()
         await super().close(timeout)
 
-    def renew(self, borrowed: psycopg.AsyncConnection[Any]) -> None:
+    def renew(self, borrowed: Connection) -> None:
         """Replace this connection and the idle ones, unless that has just been done."""
         if monotonic() >= self._renewed_s + RENEW_INTERVAL_S:
             self._renewed_s = monotonic()
@@ -65,15 +90,19 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
     async def _connect(
         self,
         timeout: float | None = None,  # noqa: ASYNC109 (of the overridden method)
-    ) -> psycopg.AsyncConnection[Any]:
+    ) -> Connection:
         _own[self.name] = self
         self.problem = self.problem or psycopg.OperationalError("the server doesn't respond")
         try:
-            conn = await super()._connect(timeout)
+            conn, self._first = self._first, None
+            conn = conn or await super()._connect(timeout)
+        except asyncio.CancelledError:
+            self.run_task(StopWorker(self))  # it ignores the error, and would keep the loop alive
+            raise
         except Exception as problem:
             self.problem = problem
             raise
-        self.problem = None
+        self.problem, self._address = None, f"{conn.info.host}:{conn.info.port}"
         if self._checking is None and not self.closed:
             self._checking = asyncio.create_task(_keep_checking(ref(self)), name="awa-silence")
         self._silence.connections.add(conn)
@@ -88,14 +117,12 @@ class OwnPool(AsyncConnectionPool[psycopg.AsyncConnection[Any]]):
             await self._silence.run(super()._connect, self._pool)
         except (AwaError, psycopg.Error) as problem:
             message = "a statement sent to %s has no response yet, and checking on it failed: %s"
-            silence.log.warning(message, self._address(), translate(problem))
+            silence.log.warning(message, self._address, translate(problem))
 
-    def _address(self) -> str:
-        """Return the host and the port, which tell the databases of a fleet apart."""
-        given = conninfo_to_dict(str(self.conninfo))
-        return (
-            ":".join(str(given[part]) for part in ("host", "port") if part in given) or "the server"
-        )
+
+def application_configure(pool: AsyncConnectionPool[Connection]) -> Configure | None:
+    """Return the function with which the application prepares the connections of a pool."""
+    return pool.copied_configure if isinstance(pool, OwnPool) else pool._configure
 
 
 async def _keep_checking(weak: ref[OwnPool]) -> None:

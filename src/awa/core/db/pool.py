@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
@@ -19,11 +20,11 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import run
-from awa.core.db.errors import is_read_only, mapped_errors, translate
+from awa.core.db.errors import NoUrl, is_read_only, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
-from awa.core.db.own_pool import FailFastPool, OwnPool
+from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
 from awa.core.db.silence import backend_start_s, has_input, response_limit
-from awa.core.errors import ValidationError
+from awa.core.db.urls import checked
 
 CONNECT_TIMEOUT_S = 10.0
 POOL_TIMEOUT_S = 30.0
@@ -43,56 +44,47 @@ SILENT_NETWORK = {
 READ_COMMITTED: Final = frozenset({"read committed", "read uncommitted"})
 
 Pool = AsyncConnectionPool[psycopg.AsyncConnection[Any]]
+Url = str | Callable[[], str | Awaitable[str]]
 
 
-def connection_string(url: str, *, application_name: str = "awa") -> str:
-    """Add a connection timeout and an application name to a URL.
+def connection_string(
+    url: str, *, application_name: str = "awa", connect_timeout_s: float | None = None
+) -> str:
+    """Add time limits and an application name to a URL. Raises ValidationError."""
+    timeout_s = math.ceil(connect_timeout_s or CONNECT_TIMEOUT_S)
+    defaults = {"connect_timeout": str(timeout_s), "application_name": application_name}
+    return make_conninfo("", **SILENT_NETWORK | defaults | conninfo_to_dict(checked(url)))
 
-    Raises ValidationError for an invalid URL, without repeating it.
-    """
-    try:
-        given: dict[str, Any] = conninfo_to_dict(url)
-    except psycopg.ProgrammingError as error:
-        raise ValidationError(
-            "the database URL is invalid",
-            hint="expected postgresql://user:password@host:5432/database",
-        ) from error
-    # Connection errors name the host, which would contain the rest of the password.
-    if any("@" in host[1:] and host[0] != "/" for host in given.get("host", "").split(",")):
-        raise ValidationError("the database URL is invalid", hint="write @ in a password as %40")
-    given.setdefault("connect_timeout", str(int(CONNECT_TIMEOUT_S)))
-    given.setdefault("application_name", application_name)
-    for name, value in SILENT_NETWORK.items():
-        given.setdefault(name, value)
-    return make_conninfo(**given)
+
+def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
+    """Return the connection string, or a function that returns one for each new connection."""
+    if isinstance(url, str):
+        return connection_string(url, **options)
+
+    async def current() -> str:
+        try:
+            # A plain function may wait for a token service.
+            made = url() if inspect.iscoroutinefunction(url) else await asyncio.to_thread(url)
+            text = await made if inspect.isawaitable(made) else made
+            if not isinstance(text, str):
+                raise TypeError(f"expected a URL, got {type(text).__name__}")
+            return connection_string(text, **options)
+        except Exception as error:  # retried like any other failure to connect
+            message = f"the function for its URL failed: {type(error).__name__}: {error}"
+            raise NoUrl(message) from error
+
+    return current
 
 
 async def connect(
-    url: str, *, application_name: str = "awa", private: bool = False
+    url: Url, *, application_name: str = "awa", private: bool = False
 ) -> psycopg.AsyncConnection[Any]:
     """Open a connection in autocommit mode. Raises DatabaseError."""
-    return await _connect(
-        connection_string(url, application_name=application_name),
-        {"autocommit": True, "prepare_threshold": None},
-        private=private,
-    )
-
-
-async def _connect(
-    conninfo: str, kwargs: dict[str, Any], *, private: bool = False
-) -> psycopg.AsyncConnection[Any]:
-    with mapped_errors():
-        conn = await psycopg.AsyncConnection.connect(conninfo, **kwargs)
-    try:
-        await _configure(conn, private=private)
-    except BaseException:
-        await conn.close()
-        raise
-    return conn
+    return await make_pool(url, application_name=application_name, private=private).connect()
 
 
 def make_pool(
-    url: str,
+    url: Url,
     *,
     min_size: int = 1,
     max_size: int = 10,
@@ -101,7 +93,8 @@ def make_pool(
     application_name: str = "awa",
     private: bool = False,
     fail_fast: bool = False,
-) -> Pool:
+    connect_timeout_s: float | None = None,
+) -> OwnPool:
     """Return a closed pool. Open it with `open_pool` or `pool.open()`.
 
     `prepare` lets the driver prepare statements. Don't use it behind a pooler in transaction mode.
@@ -109,7 +102,7 @@ def make_pool(
     With `fail_fast`, callers don't wait for a server that refuses connections.
     """
     return (FailFastPool if fail_fast else OwnPool)(
-        connection_string(url, application_name=application_name),
+        _conninfo(url, application_name=application_name, connect_timeout_s=connect_timeout_s),
         min_size=min_size,
         max_size=max_size,
         timeout=timeout_s,
@@ -120,12 +113,17 @@ def make_pool(
     )
 
 
-async def _configure(conn: psycopg.AsyncConnection[Any], *, private: bool) -> None:
+async def _configure(
+    conn: psycopg.AsyncConnection[Any], *, private: bool, first: Configure | None = None
+) -> None:
     """Prepare a new connection, so that defaults of the role or the database do no harm.
 
     Behind a pooler, most settings of the session would reach other programs. The isolation level is
     then set for each transaction.
     """
+    await conn.set_autocommit(True)
+    if first is not None:
+        await first(conn)
     register_loaders(conn)
     await conn.set_isolation_level(IsolationLevel.READ_COMMITTED)
     with response_limit(conn):
@@ -152,10 +150,8 @@ async def open_pool(
     pool = make_pool(
         url, min_size=min_size, max_size=max_size, timeout_s=timeout_s, prepare=prepare
     )
-    async with await connect(url):
-        pass
     try:
-        await pool.open()
+        await pool.start()
         yield pool
     finally:
         await pool.close()
@@ -232,35 +228,24 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
 TIMEOUT_S: Final = 5.0
 
 
-def pool_like(pool: Pool, max_size: int) -> Pool:
-    """Return a closed pool for the same database."""
-    return OwnPool(
+def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
+    """Return a closed pool for the same database, with the `configure` of the application."""
+    first = application_configure(pool)
+    copy = OwnPool(
         pool.conninfo,
         connection_class=pool.connection_class,
-        kwargs=_autocommit(pool),
+        kwargs=pool.kwargs,
         min_size=1,
         max_size=max_size,
-        timeout=TIMEOUT_S,
+        timeout=TIMEOUT_S if private else pool.timeout,
         reconnect_timeout=RECONNECT_TIMEOUT_S,
         open=False,
-        configure=partial(_configure, private=True),
+        configure=partial(_configure, private=private, first=first),
     )
+    copy.copied_configure = first
+    return copy
 
 
-async def connect_like(pool: Pool, *, private: bool = True) -> psycopg.AsyncConnection[Any]:
+async def connect_like(pool: Pool) -> psycopg.AsyncConnection[Any]:
     """Open a connection to the same database. Raises DatabaseError."""
-    return await _connect(
-        await _made(pool.conninfo), await _made(_autocommit(pool)), private=private
-    )
-
-
-def _autocommit(pool: Pool) -> Any:
-    """Return the pool's connection arguments. Functions that create them are kept."""
-    kwargs = pool.kwargs
-    return kwargs if callable(kwargs) else {**(kwargs or {}), "autocommit": True}
-
-
-async def _made(value: Any) -> Any:
-    """Return the value, or the result of the function that creates it."""
-    made = value() if callable(value) else value
-    return await made if inspect.isawaitable(made) else made
+    return await pool_like(pool, 1).connect()

@@ -148,7 +148,11 @@ def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[
         try:
             connection_string(url.strip())
         except ValidationError as error:
-            raise invalid_field(field, f"the URL of {name} is invalid", hint=error.hint) from None
+            raise invalid_field(
+                field,
+                error.message.replace("the database URL", f"the URL of {name}"),
+                hint=error.hint,
+            ) from None
         urls[name] = url.strip()
     if not 1 <= len(urls) <= FLEET_MAX_DATABASES:
         raise invalid_field(

@@ -11,10 +11,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-import psycopg
 import typer
-from psycopg.conninfo import conninfo_to_dict
 
+from awa.core.db.urls import checked
 from awa.core.errors import FieldProblem, ValidationError, no_database
 from awa.core.files import File
 from awa.core.fleet import config
@@ -112,7 +111,6 @@ def refuse_repeated(context: typer.Context, *names: str) -> None:
 
 URL_VARIABLES: Final = ("AWA_DATABASE_URL", "DATABASE_URL")
 
-_SCHEMES: Final = ("postgresql://", "postgres://")
 _URL_PASSWORD: Final = re.compile(
     r"(?P<before>\b[a-z][a-z0-9+.-]*://[^\s:@/?#]*:)(?!password@)[^\s/?#]*(?=@)"
 )
@@ -160,20 +158,6 @@ def warn_if_password_is_exposed(options: Options) -> None:
         warn_if_exposed(path, "the database password")
 
 
-def checked(url: str) -> str:
-    """Return the URL, or raise an error if libpq can't parse it."""
-    looks_like_url = "://" in url
-    if looks_like_url and not url.startswith(_SCHEMES):
-        scheme = url.split("://", 1)[0]
-        raise _bad_url(f"the database URL must start with postgresql://, not {scheme}://")
-    try:
-        conninfo_to_dict(url)
-    except psycopg.ProgrammingError:
-        # libpq's own message contains the string with its password.
-        raise _bad_url("the database URL is invalid") from None
-    return url
-
-
 def without_passwords(text: str) -> str:
     """Replace each password in URLs and connection strings by ***."""
     text = _URL_PASSWORD.sub(r"\g<before>***", text)
@@ -189,11 +173,3 @@ def _from_context_file() -> str | None:
     if url is not None and not isinstance(url, str):
         raise ValidationError(f"database_url in {path} is {url!r}, not a string")
     return url and url.strip()
-
-
-def _bad_url(message: str) -> ValidationError:
-    return ValidationError(
-        message,
-        hint="expected postgresql://user:password@host:5432/database",
-        fields=(FieldProblem("database_url", message),),
-    )

@@ -135,7 +135,7 @@ def run(
 
 def _client(methods: Callable[[str], C], url: str) -> C:
     client = methods(url)
-    client._private_pool = True
+    client._connector.private = True
     return client
 
 

@@ -1,0 +1,74 @@
+"""Check database URLs, and translate those that were written for other libraries.
+
+libpq's errors repeat the URL with its password, so they are neither quoted nor chained.
+"""
+
+import re
+from contextlib import suppress
+from typing import Any, Final
+from urllib.parse import unquote
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict
+
+from awa.core.errors import FieldProblem, ValidationError, nearest
+
+_SCHEME: Final = re.compile(r"([a-z][a-z0-9+.:_-]*)://", re.IGNORECASE)
+_POSTGRESQL: Final = re.compile(r"(jdbc:)?(postgres|postgresql|postgis)(\+\w+)?", re.IGNORECASE)
+# As in libpq, a question mark before the @ belongs to the password.
+_QUERY: Final = re.compile(r"((?:[^@/]*@)?[^?]*)\??(.*)", re.DOTALL)
+_CUT_PASSWORD: Final = re.compile(r"[^@/:\[]*:(?![\d]+,|\d*/[^?]*\?[^@]*=)[^@/]*/.*@")
+_SSL_MODES: Final = {"true": "require", "1": "require", "false": "disable", "0": "disable"}
+# Prisma's and Supabase's marks of a pooler. Awa works behind one without being told.
+_IGNORED: Final = frozenset({"pgbouncer", "supa"})
+_EXAMPLE: Final = "expected postgresql://user:password@host:5432/database"
+
+
+def checked(url: str) -> str:
+    """Return a URL or connection string as libpq accepts it. Raises ValidationError."""
+    url = url.strip()
+    if scheme := _SCHEME.match(url):
+        if not _POSTGRESQL.fullmatch(scheme[1]):
+            raise _invalid(f"the database URL must start with postgresql://, not {scheme[0]}")
+        parts = _QUERY.fullmatch(url, scheme.end())
+        assert parts is not None
+        if _CUT_PASSWORD.match(url, scheme.end()):
+            raise _invalid("the database URL is invalid", "write / in a password as %2F")
+        query = "&".join(filter(None, map(_parameter, parts[2].split("&"))))
+        start = "postgres://" if scheme[0] == "postgres://" else "postgresql://"
+        url = f"{start}{parts[1]}{'?' if query else ''}{query}"
+    given: dict[str, Any] | None = None
+    with suppress(psycopg.ProgrammingError, UnicodeError):
+        given = conninfo_to_dict(url)
+    if given is None:
+        raise _invalid("the database URL is invalid")
+    # Connection errors name the host and the port, which would contain a part of the password.
+    hosts = given.get("host", "").split(",")
+    if any("@" in host[1:] and host[0] != "/" for host in hosts):
+        raise _invalid("the database URL is invalid", "write @ in a password as %40")
+    if not re.fullmatch(r"[\d\s,]*", given.get("port", "")):
+        raise _invalid("the port of the database URL isn't a number")
+    return url
+
+
+def _parameter(text: str) -> str:
+    """Return a parameter of the query as libpq names it, or nothing if it isn't needed."""
+    name, equals, value = text.partition("=")
+    name = unquote(name)
+    if name == "ssl":
+        return f"sslmode={_SSL_MODES.get(value.lower(), value)}"
+    if name in _IGNORED:
+        return ""
+    known = [option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()]
+    # With an @, the text may be the end of a password.
+    if equals and name not in (*known, "requiressl") and "@" not in text:
+        close = nearest(name, known)
+        raise _invalid(
+            f"the database URL has the unknown parameter {name!r}",
+            f"did you mean {close!r}?" if close else "remove it; Awa accepts those of libpq",
+        )
+    return text
+
+
+def _invalid(message: str, hint: str = _EXAMPLE) -> ValidationError:
+    return ValidationError(message, hint=hint, fields=(FieldProblem("database_url", message),))

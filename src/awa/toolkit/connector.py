@@ -1,0 +1,274 @@
+"""The owner of a client's connections.
+
+A pool works on one event loop of one process, so each of them gets its own. It is closed when its
+loop ends. A forked process never touches what its parent has opened, and needs no hook to know it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+from asyncio import AbstractEventLoop, _get_running_loop
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import cached_property, partial
+from typing import Any, Final, Literal, TypeAlias, TypeVar
+from weakref import WeakSet
+
+from psycopg_pool import AsyncConnectionPool
+
+from awa.core.db.errors import mapped_errors
+from awa.core.db.listener import Connect
+from awa.core.db.own_pool import OwnPool
+from awa.core.db.pool import Pool, Url, connect, connect_like, connection, make_pool, pool_like
+from awa.core.db.run import Connection
+from awa.core.db.urls import checked
+from awa.core.errors import Conflict, invalid_field, no_database
+from awa.core.settings import Settings
+from awa.toolkit.portal import Portal
+
+T = TypeVar("T")
+Scope: TypeAlias = Literal["plain", "atomic", "read"]
+"""On a framework's connection: run as it is, in a transaction, or in one that is rolled back."""
+
+_with_portals: Final[WeakSet[Connector]] = WeakSet()
+
+
+class _Loop:
+    """The pool of one event loop, and the objects of `Connector.per_loop`."""
+
+    def __init__(self, pool: Pool, *, is_for_blocking: bool) -> None:
+        self.pool = pool
+        self.is_for_blocking = is_for_blocking
+        self.is_open = self.has_opened = False
+        self.opening = asyncio.Lock()
+        self.attached: dict[object, Any] = {}
+        self._lifetime = self._until_the_loop_ends()
+
+    async def open(self) -> None:
+        if self.pool.closed and not self.has_opened:  # the application closes what it has opened
+            self.has_opened = True
+            await anext(self._lifetime)
+        if isinstance(self.pool, OwnPool) and self.pool.closed:
+            await self.pool.start()
+        elif self.pool.closed:
+            await (await connect_like(self.pool)).close()  # the pool would only report a timeout
+            with mapped_errors():
+                await self.pool.open(wait=True, timeout=self.pool.timeout)
+        self.is_open = True
+
+    async def close(self) -> None:
+        while self.attached:
+            await self.attached.popitem()[1].close()
+        if self.has_opened:
+            self.is_open = False
+            await self.pool.close()
+
+    async def _until_the_loop_ends(self) -> AsyncGenerator[None, None]:
+        try:
+            yield  # `asyncio.run` closes generators after all tasks have ended
+        finally:
+            await self.close()
+
+
+class Connector:
+    """Connections to one database, by process and event loop. The options are the client's."""
+
+    closed = False
+    private = False
+    """Only Awa's own statements use the connections."""
+    fail_fast = False
+    """Callers don't wait for a server that is down, as in a fleet."""
+    is_blocking = False
+    """It belongs to a blocking client."""
+    worker_loop: AbstractEventLoop | None = None
+    """The event loop of the client's worker, while it runs."""
+    producer: Any = None
+    """Another client that enqueues the calls of function tasks, until it is closed."""
+
+    def __init__(
+        self,
+        database: Url | Pool | None = None,
+        *,
+        settings: Settings | None = None,
+        pool_max_size: int | None = None,
+        listen_url: Url | None = None,
+        listen: bool = True,
+        prepare: bool = False,
+    ) -> None:
+        for field, given in (("database", database), ("listen_url", listen_url)):
+            if isinstance(given, str):
+                checked(given)  # raises the error here instead of at the first call
+            elif not (given is None or callable(given) or isinstance(given, AsyncConnectionPool)):
+                expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
+                raise invalid_field(field, f"expected {expected}, got {type(given).__name__}")
+        self.database, self.given_settings, self.pool_max_size = database, settings, pool_max_size
+        self.listen, self.prepare = listen, prepare
+        self._listen_url = listen_url
+        self._loops: dict[tuple[int, AbstractEventLoop | None], _Loop] = {}
+        self._portals: dict[tuple[int, bool], Portal] = {}
+        # A pool that the application knows. The next event loop takes it.
+        self._unclaimed = [database] if isinstance(database, AsyncConnectionPool) else []
+
+    @cached_property
+    def settings(self) -> Settings:
+        """The given settings, or those of the environment at the first use."""
+        return Settings.from_env() if self.given_settings is None else self.given_settings
+
+    @property
+    def url(self) -> Url:
+        """The URL, unless a pool was given. Raises NoDatabase."""
+        url = self.database or self.settings.database_url
+        if url is None or isinstance(url, AsyncConnectionPool):
+            raise no_database()
+        return url
+
+    @property
+    def pool(self) -> Pool:
+        """The pool of the running event loop. Outside of one, that of the first or next loop."""
+        if _get_running_loop() is not None:
+            return self._here().pool
+        for _, state in self._of_this_process():
+            if not state.is_for_blocking:
+                return state.pool
+        if not self._unclaimed:
+            self._unclaimed.append(self._new_pool())
+        return self._unclaimed[0]
+
+    @property
+    def is_open(self) -> bool:
+        """True if the running event loop has connected."""
+        return self._here().is_open
+
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        """Borrow a connection in autocommit mode. Its errors are AwaErrors."""
+        state = self._loops.get((os.getpid(), _get_running_loop()))
+        return connection(state.pool) if state and state.is_open else self._open_and_borrow()
+
+    @property
+    def connect_listener(self) -> Connect | None:
+        """Opens a connection for notifications. None if the client only polls."""
+        if not self.listen:
+            return None
+        if self._listen_url is None and isinstance(self.database, AsyncConnectionPool):
+            return partial(connect_like, self.database)
+        url = self._listen_url or self.url
+        return partial(connect, url, application_name="awa listener", private=True)
+
+    def per_loop(self, create: Callable[..., T], *args: Any) -> T:
+        """Return the object that `create` makes for this event loop. It needs `async close()`."""
+        attached = self._here().attached
+        made: T = attached.get(create) or attached.setdefault(create, create(*args))
+        return made
+
+    async def open(self) -> None:
+        """Connect on this event loop. Raises DatabaseError with the server's reason."""
+        state = self._here()
+        async with state.opening:
+            if not self.closed and not state.is_open:
+                await state.open()
+            if self.closed:  # perhaps while it was connecting
+                await state.close()
+                raise invalid_field("client", "is closed", hint="make a new one")
+
+    async def close(self) -> None:
+        """Close the connections and threads of this process."""
+        self.closed = True
+        portals = {one.loop: one for one in self._portals_of_this_process()}
+        for loop, state in self._of_this_process():
+            if loop is _get_running_loop():
+                await state.close()
+            elif not loop.is_running():
+                state.attached.clear()
+                await state.close()
+            elif loop in portals:
+                await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(state.close(), loop))
+            else:  # it may be waiting for this call
+                asyncio.run_coroutine_threadsafe(state.close(), loop)
+        for loop, portal in portals.items():
+            if loop is not _get_running_loop():
+                portal.close()
+
+    def reopen(self) -> None:
+        """Allow new connections after `close`."""
+        for loop, state in self._of_this_process():
+            del self._loops[os.getpid(), loop]
+            if state.pool is self.database and not state.has_opened:
+                self._unclaimed.append(state.pool)
+        self.closed = False
+
+    def call(self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
+        """Run a call about single jobs. A web framework runs it on its own connection."""
+        return work
+
+    def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
+        """As `call`, for blocking code, even if that runs on the loop of `portal()`."""
+        loop, portal = _get_running_loop(), self._portal()
+        return (self._portal(second=True) if loop and loop is portal.loop else portal).run(work)
+
+    def portal(self) -> Portal:
+        """Return the thread of a blocking client. Raises Conflict if the caller would block it."""
+        loop, portal = _get_running_loop(), self._portal()
+        if loop is not None and loop in (portal.loop, self.worker_loop):
+            raise Conflict(
+                "a blocking call from the client's own event loop would deadlock",
+                hint="in an async handler, use the async client: await client.aio.insert(…)",
+            )
+        return portal
+
+    def _portal(self, *, second: bool = False) -> Portal:
+        key = os.getpid(), second
+        if key not in self._portals:
+            self._portals.setdefault(key, Portal())
+            _with_portals.add(self)
+        return self._portals[key]
+
+    @asynccontextmanager
+    async def _open_and_borrow(self) -> AsyncIterator[Connection]:
+        await self.open()
+        async with connection(self.pool) as conn:
+            yield conn
+
+    def _here(self) -> _Loop:
+        key = pid, loop = os.getpid(), asyncio.get_running_loop()
+        if key in self._loops:
+            return self._loops[key]
+        for other, _ in self._of_this_process():
+            if other.is_closed():
+                self._loops.pop((pid, other), None)
+        is_portal = any(one.loop is loop for one in self._portals_of_this_process())
+        is_for_blocking, pool = is_portal and not self.is_blocking, None
+        with suppress(IndexError):  # atomic, because threads can race
+            pool = None if is_for_blocking else self._unclaimed.pop()
+        self._loops[key] = _Loop(pool or self._new_pool(), is_for_blocking=is_for_blocking)
+        return self._loops[key]
+
+    def _new_pool(self) -> Pool:
+        if isinstance(self.database, AsyncConnectionPool):
+            return pool_like(self.database, self.database.max_size, private=False)
+        return make_pool(
+            self.url,
+            max_size=self.pool_max_size or self.settings.pool_max_size,
+            timeout_s=self.settings.pool_timeout_s,
+            prepare=self.prepare,
+            private=self.private,
+            fail_fast=self.fail_fast,
+            connect_timeout_s=self.settings.fleet_timeout_s if self.fail_fast else None,
+        )
+
+    def _of_this_process(self) -> list[tuple[AbstractEventLoop, _Loop]]:
+        pid, known = os.getpid(), self._loops.copy()
+        return [(loop, state) for (owner, loop), state in known.items() if owner == pid and loop]
+
+    def _portals_of_this_process(self) -> list[Portal]:
+        return [one for (pid, _), one in self._portals.copy().items() if pid == os.getpid()]
+
+
+@atexit.register
+def _close_idle_portals() -> None:
+    """End the event loops that a program has left open. Otherwise asyncio reports their tasks."""
+    for connector in list(_with_portals):
+        for portal in connector._portals_of_this_process():
+            if portal.loop is not connector.worker_loop:
+                portal.close()

@@ -1,0 +1,153 @@
+"""An event loop in its own thread, which runs coroutines for a blocking caller."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Future
+from contextlib import AbstractAsyncContextManager, contextmanager
+from contextvars import copy_context
+from typing import Any, TypeVar
+
+from awa.core.caller import BLOCKED_CALLER, find_caller
+
+T = TypeVar("T")
+
+
+class Portal:
+    """Runs coroutines in a thread, which starts with the first call and ends with `close`."""
+
+    def __init__(self) -> None:
+        self.loop: asyncio.AbstractEventLoop | None = None
+        self._join: Callable[[], object] = lambda: None
+        self._lock = threading.Lock()
+
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the portal's thread and wait for its result.
+
+        Ctrl-C cancels the coroutine and waits until it has ended, so that nothing is left half
+        done.
+        """
+        result = self.submit(work)
+        try:
+            return _result(result)
+        except BaseException:
+            if not result.done():
+                result.cancel()
+                _result(self.submit(_let_cancelled_tasks_end()))
+            raise
+
+    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        """Start a coroutine in the portal's thread."""
+        loop, context = self.loop or self._start(), copy_context()
+        context.run(BLOCKED_CALLER.set, find_caller())
+        return context.run(asyncio.run_coroutine_threadsafe, work, loop)
+
+    @contextmanager
+    def entered(self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
+        """Use an async context manager in a `with` block."""
+        entered = self.run(_enter(manager))
+        try:
+            yield entered
+        except BaseException as error:
+            if not self.run(_leave(manager, error)):
+                raise
+        else:
+            self.run(_leave(manager, None))
+
+    def close(self) -> None:
+        """Stop the event loop and wait for its thread."""
+        with self._lock:
+            loop, join, self.loop = self.loop, self._join, None
+        if loop is not None:
+            loop.call_soon_threadsafe(loop.stop)
+            join()
+
+    def _start(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self.loop is None:
+                started: Future[asyncio.AbstractEventLoop] = Future()
+                self._join = _in_thread(lambda: _serve(started))
+                self.loop = _result(started)
+            return self.loop
+
+
+def _gevent() -> Any:
+    """Return the module gevent if it has replaced threads with greenlets."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey and monkey.is_module_patched("threading") and sys.modules["gevent"]
+
+
+def _result(future: Future[T]) -> T:
+    """Wait for a result from another thread. Other greenlets run meanwhile."""
+    if gevent := _gevent():
+        hub = gevent.get_hub()
+        with hub.loop.async_() as watcher:  # without it, gevent would report a deadlock
+            waiter = gevent.hub.Waiter(hub)
+            watcher.start(waiter.switch, None)
+            future.add_done_callback(lambda _: watcher.active and watcher.send())
+            waiter.get()
+    return future.result()
+
+
+def _in_thread(function: Callable[[], None]) -> Callable[[], object]:
+    """Call a function in a thread of the operating system. Returns a function that waits for it.
+
+    gevent's threads are greenlets. All of them would see the event loop as their own, and it would
+    continue in a forked process.
+    """
+    if not (gevent := _gevent()):
+        thread = threading.Thread(target=function, name="awa-portal", daemon=True)
+        thread.start()
+        return thread.join
+    start, new_lock = gevent.monkey.get_original("_thread", ["start_new_thread", "allocate_lock"])
+    running = new_lock()
+    running.acquire()
+
+    def run() -> None:
+        try:
+            function()
+        finally:
+            running.release()
+
+    start(run, ())
+    join: Callable[[], object] = running.acquire
+    return join
+
+
+def _serve(started: Future[asyncio.AbstractEventLoop]) -> None:
+    """Run a new event loop. gevent ties it to the thread that creates it."""
+    try:
+        # psycopg doesn't accept the default event loop of Windows.
+        loop = asyncio.SelectorEventLoop() if sys.platform == "win32" else asyncio.new_event_loop()
+    except Exception as error:  # such as too many open files
+        started.set_exception(error)
+        return
+    started.set_result(loop)
+    asyncio.set_event_loop(loop)
+    try:
+        loop.run_forever()
+        left = asyncio.all_tasks(loop)
+        for task in left:
+            task.cancel()
+        loop.run_until_complete(asyncio.gather(*left, return_exceptions=True))
+        loop.run_until_complete(loop.shutdown_asyncgens())
+    finally:
+        loop.close()
+
+
+async def _enter(manager: AbstractAsyncContextManager[T]) -> T:
+    return await manager.__aenter__()
+
+
+async def _leave(manager: AbstractAsyncContextManager[Any], error: BaseException | None) -> bool:
+    if error is None:
+        return bool(await manager.__aexit__(None, None, None))
+    return bool(await manager.__aexit__(type(error), error, error.__traceback__))
+
+
+async def _let_cancelled_tasks_end() -> None:
+    for _ in range(3):
+        await asyncio.sleep(0)

@@ -1,0 +1,118 @@
+"""Views read and change jobs on Django's connection, in its transaction."""
+
+from contextlib import nullcontext
+from datetime import UTC, datetime
+from typing import Any
+
+import psycopg
+import pytest
+from asgiref.sync import async_to_sync
+from django.db import transaction
+
+import awa
+from awa.contrib.django import apps
+from awa.testing import assert_enqueued_sync, copy_client, use_database_sync
+
+LATER = datetime(2099, 1, 1, tzinfo=UTC)
+
+
+@pytest.fixture
+def client(django_db: Any) -> Any:
+    from awa.contrib.django.clients import make_client
+
+    return make_client()
+
+
+@pytest.fixture
+def task(client: Any) -> Any:
+    return client.task(kind="mail")(lambda: None)
+
+
+def ask(django_db: Any, query: str) -> Any:
+    with django_db.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchone()
+
+
+@pytest.mark.parametrize("blocking", [True, False])
+def test_calls_are_part_of_the_transaction(
+    client: Any, task: Any, django_db: Any, *, blocking: bool
+) -> None:
+    def call(name: str, *args: Any, **named: Any) -> Any:
+        method = getattr(client, f"{name}_sync" if blocking else name)
+        return (method if blocking else async_to_sync(method))(*args, **named)
+
+    settings = "SELECT current_schemas(false), nullif(current_setting('awa.omit_large', true), '')"
+    with transaction.atomic():
+        before, job = ask(django_db, settings), task.enqueue_sync()
+        assert call("get_job", job.id).created_at == job.created_at
+        assert [one.id for one in call("list_jobs", kind="mail")] == [job.id]
+        assert call("set_job_priority", job.id, 1).priority == 1
+        assert call("move_job", job.id, "email").queue == "email"
+        assert call("reschedule_job", job.id, LATER).run_at == LATER
+        assert call("cancel", job.id, reason="refunded").state == "cancelled"
+        with pytest.raises(awa.Conflict):
+            call("cancel", job.id)
+        with pytest.raises(awa.NotFound):
+            call("get_job", job.id + 100)
+        assert call("retry", job.id).state == "available"
+        unique = task.options(unique_opts={"key": "order-1"}).enqueue_sync()
+        assert call("cancel_by_unique_key", key="order-1", kind="mail").id == unique.id
+        assert ask(django_db, settings) == before
+        transaction.set_rollback(True)
+    assert call("list_jobs") == []
+    sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
+    assert ask(django_db, sessions) == (1,)
+
+
+@pytest.mark.parametrize("block", [transaction.atomic, nullcontext])
+def test_move_can_be_the_first_statement(client: Any, task: Any, block: Any) -> None:
+    job = task.enqueue_sync()
+    with block():
+        assert client.move_job_sync(job.id, "email").queue == "email"
+
+
+def test_cancel_retries_a_locked_job(
+    client: Any, task: Any, django_db: Any, database_url: str
+) -> None:
+    job = task.options(run_at=LATER).enqueue_sync()
+
+    def unlock_at_the_pause(execute: Any, text: str, *rest: Any) -> Any:
+        if "pg_sleep" in text:
+            other.rollback()
+        return execute(text, *rest)
+
+    with psycopg.connect(database_url) as other, django_db.execute_wrapper(unlock_at_the_pause):
+        other.execute("SELECT FROM awa.deferred_jobs FOR UPDATE")
+        assert client.cancel_sync(job.id).state == "cancelled"
+
+
+def test_test_helpers_redirect_blocking_calls(
+    client: Any, task: Any, django_db: Any, database_url: str
+) -> None:
+    with transaction.atomic():
+        with use_database_sync(client, database_url):
+            assert client.get_job_sync(task.enqueue_sync().id)
+        copy = copy_client(client, database_url)
+        task.enqueue_sync()
+        async_to_sync(copy.close)()
+        task.enqueue_sync()
+        transaction.set_rollback(True)
+    assert_enqueued_sync(django_db, count=2)
+
+
+async def test_parameters_are_read_for_each_new_connection(
+    client: Any, django_db: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with client, client.connection():
+        monkeypatch.setitem(django_db.settings_dict["OPTIONS"], "application_name", "rotated")
+        async with client.connection() as conn:
+            assert conn.info.parameter_status("application_name") == "rotated"
+
+
+def test_system_check_warns_about_psycopg2(django_db: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    from django.core.checks import Tags, run_checks
+
+    assert "awa.W001" in [one.id for one in run_checks(tags=[Tags.compatibility])]
+    monkeypatch.setattr(apps, "find_spec", lambda _: None)
+    assert apps.check_driver() == []
