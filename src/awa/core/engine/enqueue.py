@@ -139,9 +139,6 @@ def fits_one_statement(sizes: Iterable[int], jobs: int) -> bool:
 
 def _chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[J]]:
     """Yield parts of at most 10,000 jobs and 16 MiB of arguments; a single job may be larger."""
-    if jobs and fits_one_statement(map(size_of, jobs), len(jobs)):
-        yield jobs
-        return
     chunk: list[J] = []
     size = 0
     for job in jobs:
