@@ -13,7 +13,6 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.errors import is_unstorable
 from awa.core.db.run import Connection, Row
-from awa.core.db.spare import for_this_loop
 from awa.core.errors import AwaError, Conflict, DatabaseError, invalid_field
 from awa.core.fleet.config import choose
 from awa.core.fleet.gather import Databases, Gathered, gather
@@ -186,7 +185,7 @@ class Placement:
 
     async def close(self) -> None:
         """End the probes of databases that haven't responded."""
-        probes = for_this_loop(self._probes, dict).values()
+        probes = self._own_probes().values()
         for probe in probes:
             probe.cancel()
         await asyncio.gather(*probes, return_exceptions=True)
@@ -196,17 +195,24 @@ class Placement:
             return False
         await self._probe(until=lambda: bool(self._groups if self._table is None else self._nodes))
         if not self._has_waited:
-            if probes := for_this_loop(self._probes, dict).values():
+            if probes := self._own_probes().values():
                 await asyncio.wait(probes, timeout=DETECT_WAIT_S)
             self._has_waited, self._ask_again_s = True, monotonic() + DETECT_AGAIN_S
         if self._table is not None and not self._nodes:
             raise invalid_field("citus_table", "the databases don't have the extension citus")
         return bool(self._nodes)
 
+    def _own_probes(self) -> dict[str, asyncio.Task[Gathered[None]]]:
+        """Return the probes of the running event loop, and forget those of closed ones."""
+        for loop in list(self._probes):
+            if loop.is_closed():
+                self._probes.pop(loop, None)
+        return self._probes.setdefault(asyncio.get_running_loop(), {})
+
     def _start_probes(self) -> set[asyncio.Task[Gathered[None]]]:
         """Ask the databases that haven't responded yet for their Citus groups."""
         unknown = [name for name in self._databases if name not in self._groups]
-        probes = for_this_loop(self._probes, dict)
+        probes = self._own_probes()
         for name in unknown:
             if name not in probes or probes[name].done():
                 asking = gather({name: self._databases[name]}, self._read_group)
