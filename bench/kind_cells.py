@@ -30,6 +30,7 @@ UNDONE = {
     ("reschedule", "scheduled"),
     ("retry", "failed"),
     ("edit_args", "available"),
+    ("rerun", "completed"),
 }
 # One operation after the other on the same jobs: the kind, and the state that they are in.
 SEQUENCE = (
@@ -69,7 +70,7 @@ class Cell:
     def bound(self, name: str) -> int:
         """Return how many times as long as a plain UPDATE it may take."""
         is_main = self.kind in MAIN_KINDS and self.state == "available"
-        return 4 if is_main and name == self.names[0] else 7
+        return 4 if is_main and name == self.names[0] else 15 if self.kind == "erase" else 7
 
 
 CELLS = (

@@ -41,6 +41,7 @@ EARLIER_JOBS = 20
 UPDATES = 3
 LEASE_S = 3_600
 OUTCOMES = {
+    "completed": "completed",
     "retryable": "retried",
     "failed": "failed",
     DEAD_LETTER: "failed",

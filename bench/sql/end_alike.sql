@@ -2,7 +2,8 @@
 -- params: runtime_id, lanes, claims, seqs, outcome
 select count(*)
   from (select array_agg(%(outcome)s::text) as outcomes, array_agg(86400::float8) as delays,
-               array_agg(case when %(outcome)s <> 'waiting' then jsonb_build_object(
+               array_agg(case when %(outcome)s not in ('waiting', 'completed')
+                         then jsonb_build_object(
                    'error', 'the mailbox is full', 'kind', 'MailboxFull') end) as errors,
                array_agg((select c.callback_id
                             from awa.register_callback(%(runtime_id)s, lane, claim, seq, 86400) c)

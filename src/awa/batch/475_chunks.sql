@@ -1,8 +1,8 @@
 -- Takes the next pending items of an operation and locks their jobs.
 -- index: batch_operation_items primary key; those of awa.lock_jobs_set
 -- bound: reads up to p_walk items, and takes up to p_rows of them
--- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
---         ends a pass
+-- params: the operation and its cursor; whether to lock ended jobs, too (null: no job is locked);
+--         the wait if this chunk ends a pass
 -- Leaves the chunk in an SQL cursor of the transaction, so that the next statement gets it without
 -- a round trip or a conversion to text. A new pass begins at the first item that couldn't be
 -- locked.
@@ -30,7 +30,8 @@ BEGIN
     upto := coalesce(s.ids[p_rows], (SELECT i.job_id FROM awa.batch_operation_items i
                                       WHERE i.operation_id = p_id AND i.job_id > after
                                       ORDER BY i.job_id OFFSET p_walk - 1 LIMIT 1));
-    k := awa.lock_jobs_set(s.ids, s.lanes, s.seqs, s.slots, p_ended);
+    k := CASE WHEN p_ended IS NULL THEN awa.lock_jobs_set('{}', '{}', '{}', '{}', false)
+              ELSE awa.lock_jobs_set(s.ids, s.lanes, s.seqs, s.slots, p_ended) END;
     again := least(again, k.rest[1]);
     OPEN chunk NO SCROLL FOR
     SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots, k.rest,

@@ -6,23 +6,24 @@
 -- Jobs in lanes are slow to look up, so they are sampled. `weight` is the number of jobs that a
 -- sampled one represents. Running jobs are too few for a sample. Those that a worker has claimed
 -- beyond its slots count as waiting.
-WITH claimed AS MATERIALIZED (
-    SELECT r.id, r.runtime_id, r.queue, i.processed_at,
-           row_number() OVER (PARTITION BY r.runtime_id, r.queue) AS position
-      FROM awa.running_jobs r
-     CROSS JOIN LATERAL (SELECT x.state, x.processed_at FROM awa.batch_operation_items x
-                          WHERE x.operation_id = %(id)s AND x.job_id = r.id OFFSET 0) i
-     WHERE i.state = 'processed'
+WITH changed AS MATERIALIZED (  -- of a rerun, the copies
+    SELECT coalesce((x.before -> 'copy_id')::bigint, x.job_id) AS job_id, x.processed_at
+      FROM awa.batch_operation_items x WHERE x.operation_id = %(id)s AND x.state = 'processed'
+), claimed AS MATERIALIZED (
+    SELECT k.*, row_number() OVER (PARTITION BY k.runtime_id, k.queue) AS position
+      FROM (SELECT r.id, r.runtime_id, r.queue, i.processed_at
+              -- A full join is never a nested loop.
+              FROM awa.running_jobs r FULL JOIN changed i ON i.job_id = r.id OFFSET 0) k
+     WHERE k.id IS NOT NULL AND k.processed_at IS NOT NULL
 ), placed AS MATERIALIZED (
     SELECT i.job_id, i.processed_at, coalesce(d.state, f.state) AS state,
            coalesce(d.errors, f.errors) -> -1 AS error, d.queue
-      FROM awa.batch_operation_items i
+      FROM changed i
       LEFT JOIN LATERAL (SELECT x.state, x.errors, x.queue FROM awa.deferred_jobs x
                           WHERE x.job_id = i.job_id OFFSET 0) d ON true
       LEFT JOIN LATERAL (SELECT x.state, x.errors FROM awa.finished_jobs x
                           WHERE x.job_id = i.job_id OFFSET 0) f ON true
-     WHERE i.operation_id = %(id)s AND i.state = 'processed'
-       AND i.job_id NOT IN (SELECT c.id FROM claimed c)
+     WHERE i.job_id NOT IN (SELECT c.id FROM claimed c)
 ), sample AS MATERIALIZED (
     SELECT p.job_id, p.processed_at FROM placed p WHERE p.state IS NULL
      ORDER BY hashint8(p.job_id) LIMIT %(sample_max)s

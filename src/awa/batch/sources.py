@@ -28,8 +28,8 @@ class JobSource:
     by_id: sql.Composable
     by_walk: sql.Composable
     phases: Callable[[JobFilter], tuple[str, ...]]
-    ended: bool = False
-    """True if some of the jobs may have ended."""
+    ended: bool | None = False
+    """True if some of the jobs may have ended. None if they don't change, and need no lock."""
     letters: bool | None = False
     """True for only dead letters, false for none of them, None for both."""
 
@@ -118,9 +118,15 @@ EDITABLE: Final = JobSource(
     ended=True,
     letters=None,
 )
+COMPLETED: Final = JobSource(
+    _statement("batch/completed", jobs=sql.SQL("awa.job_places")),
+    _statement("batch/completed", jobs=sql.SQL("awa.jobs")),
+    lambda _: ("stored",),
+    ended=None,
+)
 
 
-def _undone(name: str, source: JobSource) -> JobSource:
+def _undone(name: str, source: JobSource, *, ended: bool = True) -> JobSource:
     """Return the jobs that an operation changed, with their current values from `source`."""
     items = _statement("batch/undone_items")
     by_id = _statement("batch/undone_by_id", jobs=source.by_id)
@@ -129,9 +135,10 @@ def _undone(name: str, source: JobSource) -> JobSource:
         _statement(name, items=items, current=by_id),
         _statement(name, items=items, current=by_walk),
         lambda _: ("undone",),
-        ended=True,
+        ended=ended,
     )
 
 
 UNDONE: Final = _undone("batch/undone", WAITING)
 UNDONE_EDITS: Final = _undone("kinds/undone_edits", EDITABLE)
+UNDONE_COPIES: Final = _undone("kinds/undone_copies", WAITING, ended=False)

@@ -1,3 +1,9 @@
+-- name: completed
+-- Returns the completed jobs of {jobs}.
+-- bound: the ring, and the ended jobs that are kept
+SELECT * FROM {jobs} k WHERE k.state = 'completed'
+
+
 -- name: ended
 -- Returns the ended jobs in {states} that are dead letters, or with {negation} those that aren't.
 -- index: finished_jobs and dlq_entries primary keys

@@ -118,6 +118,7 @@ class Kind(BaseModel):
     undo_sql: ClassVar[str] = "undo"
     """The name of the statement that restores the jobs."""
     undo_source: ClassVar[JobSource] = UNDONE
+    undo_verb: ClassVar[tuple[str, str, str]] = ("Restore", "Restoring", "restored")
     changes_args: ClassVar[bool] = False
     """If true, previews show the new arguments, and the server requires the role admin."""
     has_noops: ClassVar[bool] = True
@@ -150,6 +151,11 @@ class Kind(BaseModel):
         """Where this operation finds its jobs."""
         return self.source
 
+    @property
+    def verbs(self) -> tuple[str, str, str]:
+        """The verb of this operation."""
+        return self.verb
+
     def warnings(self) -> list[str]:
         """Return what an operator must know before submitting."""
         return [] if self.undoable else ["This can't be undone."]
@@ -179,15 +185,15 @@ class Kind(BaseModel):
 
     def command(self, jobs: int | None) -> str:
         """Return the operation as a command: "Move 47,000 jobs to escalations"."""
-        return f"{self.verb[0]} {number_of_jobs(jobs)} {self.target()}".rstrip()
+        return f"{self.verbs[0]} {number_of_jobs(jobs)} {self.target()}".rstrip()
 
     def progress(self, jobs: int | None) -> str:
         """Return what is happening: "Moving 47,000 jobs to escalations"."""
-        return f"{self.verb[1]} {number_of_jobs(jobs)} {self.target()}".rstrip()
+        return f"{self.verbs[1]} {number_of_jobs(jobs)} {self.target()}".rstrip()
 
     def result(self) -> str:
         """Return what becomes of the jobs: "moved to escalations"."""
-        return f"{self.verb[2]} {self.target()}".rstrip()
+        return f"{self.verbs[2]} {self.target()}".rstrip()
 
     @classmethod
     def example(cls) -> dict[str, Any]:

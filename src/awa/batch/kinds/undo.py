@@ -29,7 +29,7 @@ class Undo(Kind):
 
     name = UNDO
     title = "Undo"
-    verb = ("Restore", "Restoring", "restored")
+    verb = Kind.undo_verb
     icon = "retry"
     sql = "undo"
 
@@ -45,6 +45,10 @@ class Undo(Kind):
     @property
     def jobs(self) -> JobSource:
         return get(self.op_kind).undo_source
+
+    @property
+    def verbs(self) -> tuple[str, str, str]:
+        return get(self.op_kind).undo_verb
 
     @property
     def statement(self) -> str:
@@ -67,11 +71,13 @@ class Undo(Kind):
         return {"undo_of": UUID(self.operation_id)}
 
     def target(self) -> str:
-        return ""
+        return "of a rerun" if self.op_kind == "rerun" else ""
 
 
 def undo_spec(operation: Mapping[str, Any]) -> dict[str, Any]:
     """Return the spec of the undo of an operation, given as its row."""
     kind, spec = operation["op_kind"], operation["spec"]
     changed = spec.get("op_kind") if kind == UNDO and isinstance(spec, dict) else kind
+    if (kind, changed) == (UNDO, "rerun"):  # which has cancelled the copies
+        changed = "cancel"
     return {"operation_id": str(operation["id"]), "op_kind": changed}

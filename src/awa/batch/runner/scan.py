@@ -14,7 +14,7 @@ phase `ruled` looks up the jobs that rules have held.
 
 Some operations also list ended jobs (`ended`), or running ones before and after the waiting ones
 (`running`, `started`). An undo has a single phase, `undone`: the items that the other operation
-changed.
+changed. Kinds that select completed jobs read all places at once, by job id (`stored`).
 """
 
 from collections.abc import Mapping
@@ -110,6 +110,8 @@ class Scan:
                 return await self._ruled(cursor)
             case "undone":
                 return await self._undone(cursor, rows)
+            case "stored":
+                return await self._stored(cursor, rows)
             case "deferred":
                 parked_only = self._given.state is JobState.AVAILABLE
                 return await self._by_id(
@@ -130,14 +132,33 @@ class Scan:
             begun["until"] = await run.value(self._conn, "runner/snapshot")
         return begun
 
-    async def _ids(self, cursor: Cursor) -> Walked:
+    def _next_ids(self, cursor: Cursor) -> list[int]:
         after = cursor.get("id", 0)
         left = sorted({job_id for job_id in self._given.ids or () if job_id > after})
-        page = left[:IDS_PAGE_ROWS]
+        return left[:IDS_PAGE_ROWS]
+
+    async def _ids(self, cursor: Cursor) -> Walked:
+        page = self._next_ids(cursor)
         if not page:
             return Walked(0, 0, None)
         found = await self._list("runner/scan_ids", {"ids": page})
         return Walked(len(page), found["listed"], {**cursor, "id": page[-1]})
+
+    async def _stored(self, cursor: Cursor, rows: int) -> Walked:
+        given = self._given
+        ids = None if given.ids is None else self._next_ids(cursor)
+        params = {
+            "after": cursor.get("id", 0),
+            "ids": ids,
+            "rows": rows if ids is None else 0,
+            "queues": given.queues if given.queue is None else [given.queue],
+            "states": sorted(self._spec.states),
+        }
+        found = await self._list("runner/scan_stored", params)
+        if ids is not None:
+            return Walked(len(ids), found["listed"], cursor | {"id": ids[-1]} if ids else None)
+        following = cursor | {"id": found["last_id"]} if found["walked"] == rows else None
+        return Walked(found["walked"], found["listed"], following)
 
     async def _ruled(self, cursor: Cursor) -> Walked:
         page = await self._held_ids(cursor.get("id", 0))
@@ -204,6 +225,7 @@ class Scan:
     ) -> dict[str, Any]:
         """Run a statement that adds the jobs that match the filter."""
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
+        holes["lane_rows"] = run.statement("runner/lane_rows")
         if walk is not None:
             holes["walk"] = run.statement(walk)
         statement = run.statement(name).format(**holes, unlisted=run.statement("runner/unlisted"))

@@ -161,16 +161,17 @@ SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) A
 -- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
 --         still be listed; null: any number)
 -- The operation has ended, so its items don't change, and the statement runner/expire keeps them
--- while the undo is active.
+-- while the undo is active. Of a rerun, the copies are added.
 WITH page AS MATERIALIZED (
-    SELECT i.job_id AS id, i.lane_id, i.lane_seq, i.slot,
+    SELECT i.job_id, i.id, i.lane_id, i.lane_seq, i.slot,
            i.state = 'processed' AND NOT EXISTS (
                SELECT FROM awa.batch_operation_items k
                 WHERE k.operation_id = ANY (ARRAY(SELECT u.id FROM awa.batch_operations u
                                                    WHERE u.undo_of = %(undo_of)s
                                                        AND u.id <> %(id)s))
-                  AND k.job_id = i.job_id AND k.state = 'processed' OFFSET 0) AS matches
-      FROM (SELECT x.* FROM awa.batch_operation_items x
+                  AND k.job_id = i.id AND k.state = 'processed' OFFSET 0) AS matches
+      FROM (SELECT x.*, coalesce((x.before -> 'copy_id')::bigint, x.job_id) AS id
+              FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
              ORDER BY x.job_id LIMIT %(rows)s) i
 ), listed AS (
@@ -179,7 +180,7 @@ WITH page AS MATERIALIZED (
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
-SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed
+SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM listed) AS listed
   FROM page p
 
 

@@ -1,0 +1,55 @@
+"""The kind `rerun`: run completed jobs again, as new jobs."""
+
+from typing import Any
+
+from pydantic import Field
+
+from awa.batch.kinds.base import Kind, Priority, QueueName, Spread, register, spread_words
+from awa.batch.sources import COMPLETED, UNDONE_COPIES
+from awa.core.states import JobState
+
+
+@register
+class Rerun(Kind):
+    """Completed jobs run again, as new jobs with the same arguments, tags and keys."""
+
+    name = sql = "rerun"
+    title = "Rerun"
+    verb = ("Rerun", "Rerunning", "copied")
+    icon = "retry"
+    eligible = frozenset({JobState.COMPLETED})
+    source = COMPLETED
+    undo_source = UNDONE_COPIES
+    undo_sql = "undo_rerun"
+    undo_verb = ("Cancel", "Cancelling", "cancelled")
+    has_noops = False
+    expects_conflicts = True
+
+    queue: QueueName | None = Field(
+        default=None,
+        title="Queue of the new jobs",
+        description="Leave it empty for each job's own queue.",
+        examples=["backfill"],
+    )
+    priority: Priority | None = Field(default=None, title="Priority of the new jobs")
+    spread_seconds: Spread | None = Field(
+        default=None,
+        title="Seconds over which to distribute the jobs",
+        description="Leave it empty to run all jobs at once.",
+        examples=[600],
+    )
+
+    def params(self) -> dict[str, Any]:
+        return {
+            "to_queue": self.queue,
+            "to_priority": self.priority,
+            "spread_s": self.spread_seconds,
+        }
+
+    def warnings(self) -> list[str]:
+        return ["The handlers run again, with all their effects."]
+
+    def target(self) -> str:
+        queue = f" in {self.queue}" if self.queue else ""
+        priority = f" with priority {self.priority}" if self.priority else ""
+        return f"as new jobs{queue}{priority}{spread_words(self.spread_seconds)}"

@@ -1,0 +1,27 @@
+-- name: rerun
+-- Enqueues a copy of each job of the chunk. The operation's lock and the item that this
+-- transaction records keep a job from being copied twice.
+-- moves: nothing -> available | scheduled
+-- params: to_queue, to_priority and spread_s (null: not given)
+SELECT r.*
+  FROM picked s
+ CROSS JOIN progress p
+ CROSS JOIN LATERAL awa.rerun_jobs(s.items, %(to_queue)s::text, %(to_priority)s::int,
+                                   %(spread_s)s::float8, p.done, p.total, p.started_at) r
+
+
+-- name: undo_rerun
+-- Cancels the selected copies that haven't started.
+-- moves: available | scheduled -> cancelled
+SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.cancel_copies(s.ids, s.lanes, s.seqs, s.slots) r
+
+
+-- name: undone_copies
+-- Returns the copies of a rerun that no undo has cancelled, as batch/undone does.
+-- index: batch_operation_items primary key; that of {current}
+-- params: undo_of, undos (the earlier ones)
+SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args,
+       jsonb_build_object('state', 'cancelled') AS before,
+       CASE WHEN j.id IS NULL THEN 'not_waiting' WHEN j.attempt > 0 THEN 'changed_since' END AS why
+  FROM {items} i
+  LEFT JOIN LATERAL {current} j ON j.id = i.job_id

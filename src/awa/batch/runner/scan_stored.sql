@@ -1,0 +1,64 @@
+-- name: scan_stored
+-- Adds a page of matching jobs in any place, by job id. Also returns the other jobs with an older
+-- copy in the ring that matches.
+-- index: ready_entries (job_id); deferred_jobs, finished_jobs and batch_operation_items primary
+--        keys; those of {lane_rows}
+-- bound: `rows` rows of all places together, and the other rows of their jobs
+-- params: id (operation), after (job id), bound (greatest job id), ids (the page; null: the next
+--         `rows`), queues (null: any), states (eligible ones), left (items that may still be
+--         listed; null: any number), and those of the filter
+-- One snapshot shows a job in exactly one place, so a job can't escape by moving.
+WITH walked AS MATERIALIZED (
+    (SELECT e.job_id AS id, e.lane_id IN (SELECT l.lane_id FROM awa.lanes l
+                                           WHERE l.queue = ANY (%(queues)s::text[])) AS in_queue
+       FROM awa.ready_entries e WHERE e.job_id > %(after)s AND e.job_id <= %(bound)s
+      ORDER BY e.job_id LIMIT %(rows)s)
+    UNION ALL
+    (SELECT d.job_id, d.queue = ANY (%(queues)s::text[]) FROM awa.deferred_jobs d
+      WHERE d.job_id > %(after)s AND d.job_id <= %(bound)s ORDER BY d.job_id LIMIT %(rows)s)
+    UNION ALL
+    (SELECT f.job_id, f.queue = ANY (%(queues)s::text[]) FROM awa.finished_jobs f
+      WHERE f.job_id > %(after)s AND f.job_id <= %(bound)s ORDER BY f.job_id LIMIT %(rows)s)
+    ORDER BY id LIMIT %(rows)s
+), wanted AS MATERIALIZED (  -- the last job may have more rows than the page shows
+    SELECT coalesce(%(ids)s::bigint[], ARRAY(
+               SELECT w.id FROM walked w
+                WHERE %(queues)s::text[] IS NULL OR w.in_queue
+                   OR w.id = (SELECT max(id) FROM walked))) AS ids
+), matching AS MATERIALIZED (
+    SELECT j.id, j.state, j.lane_id, j.lane_seq, j.slot
+      FROM ({lane_rows}
+            UNION ALL
+            SELECT k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.created_at, k.run_at,
+                   k.args, k.tags, k.errors, k.finalized_at, NULL, NULL, NULL
+              FROM (SELECT * FROM awa.deferred_places UNION ALL SELECT * FROM awa.finished_places) k
+             WHERE k.id = ANY ((SELECT ids FROM wanted)::bigint[])
+            OFFSET 0) j
+     WHERE j.id <= %(bound)s AND {filter}
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM matching p
+     WHERE p.state = ANY (%(states)s) AND {unlisted}
+     ORDER BY p.id LIMIT %(left)s
+    RETURNING job_id
+)
+SELECT (SELECT count(*) FROM walked) AS walked, (SELECT max(id) FROM walked) AS last_id,
+       (SELECT count(*) FROM listed) AS listed,
+       ARRAY(SELECT m.id FROM matching m
+              WHERE m.state IN ('left', 'recorded')
+                AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers
+
+
+-- name: lane_rows
+-- Returns the rows in lanes of the jobs in `wanted`, with the columns that filters read.
+-- index: those of awa.lane_states_of; lanes primary key
+SELECT s.job_id AS id, r.kind, l.queue, s.state, l.priority,
+       (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
+       coalesce(r.run_at, r.created_at) AS run_at, r.args,
+       coalesce(r.tags, ARRAY[]::text[]) AS tags,
+       coalesce(r.errors, jsonb_build_array()) AS errors, s.closed_at AS finalized_at,
+       s.lane_id, s.lane_seq, s.slot
+  FROM awa.lane_states_of((SELECT ids FROM wanted)) s
+  JOIN awa.lanes l ON l.lane_id = s.lane_id
+ CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                      WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r
