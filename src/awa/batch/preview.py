@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from awa.batch import plan
+from awa.batch import lists, plan
 from awa.batch.arguments import shown_sample
 from awa.batch.kinds.base import Read
 from awa.batch.plan import Count, PlanSubject
@@ -23,7 +23,7 @@ from awa.core.db import run
 from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, TooSlow
-from awa.core.query import remarks
+from awa.core.query import causes, remarks
 from awa.core.query.secrets import masked_spec
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.settings import PlanLimits
@@ -137,7 +137,14 @@ async def preview(
     operation = ParsedOperation.parse(op_kind, filter, spec)
     predicate = compile_filter(operation.filter)
     unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
-    jobs = candidates(operation, predicate)
+    unknown += await causes.merged_errors(conn, operation.filter)
+    jobs, listed = candidates(operation, predicate), {}
+    if operation.filter.has_list:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
+        jobs = candidates(ParsedOperation(operation.spec, given), compile_filter(given))
+        listed = {"unmatched": report}
+        unknown += [] if is_part else lists.warnings(operation.filter, report)
     found = await preview_candidates(
         conn,
         operation.subject,
@@ -152,6 +159,7 @@ async def preview(
     ]
     order = await _order_warnings(conn, found)
     return found | {
+        **listed,
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),

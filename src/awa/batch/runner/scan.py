@@ -17,6 +17,7 @@ Some operations also list ended jobs (`ended`), or running ones before and after
 changed. Kinds that select completed jobs read all places at once, by job id (`stored`).
 """
 
+from bisect import bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -24,6 +25,7 @@ from typing import Any, Final
 from psycopg import sql
 
 from awa.batch.operation import BatchOperation
+from awa.batch.runner import unmatched
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -81,6 +83,7 @@ class Scan:
         self._operation = operation
         self._given = parsed.filter
         self._spec = parsed.spec
+        self._sorted_ids = sorted(set(self._given.ids or ()))
         self._listed = 0
         self._phases, self._predicate = _search(operation, parsed)
 
@@ -94,13 +97,14 @@ class Scan:
         """Read up to `rows` rows from the cursor on. Returns a cursor of None at the end, or after
         `max_jobs` jobs.
         """
+        if cursor["phase"] == unmatched.PHASE:
+            rest = await unmatched.page(self._conn, self._operation, self._given, cursor, rows)
+            return Walked(rows if rest else 0, 0, rest)
         walked = await self._walk(cursor, rows)
         self._listed += walked.listed
-        if self.left == 0:
-            return Walked(walked.rows, walked.listed, None)
-        if walked.cursor is not None:
-            return walked
-        return Walked(walked.rows, walked.listed, await self._next_phase(cursor))
+        following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
+        following = following or await unmatched.begin(self._conn, self._operation, self._given)
+        return Walked(walked.rows, walked.listed, following)
 
     async def _walk(self, cursor: Cursor, rows: int) -> Walked:
         match cursor["phase"]:
@@ -133,15 +137,16 @@ class Scan:
         return begun
 
     def _next_ids(self, cursor: Cursor) -> list[int]:
-        after = cursor.get("id", 0)
-        left = sorted({job_id for job_id in self._given.ids or () if job_id > after})
-        return left[:IDS_PAGE_ROWS]
+        first = bisect_right(self._sorted_ids, cursor.get("id", 0))
+        return self._sorted_ids[first : first + IDS_PAGE_ROWS]
 
     async def _ids(self, cursor: Cursor) -> Walked:
         page = self._next_ids(cursor)
         if not page:
             return Walked(0, 0, None)
         found = await self._list("runner/scan_ids", {"ids": page})
+        if found["listed"] < len(page):
+            await unmatched.note_ids(self._conn, self._operation, self._given, page)
         return Walked(len(page), found["listed"], {**cursor, "id": page[-1]})
 
     async def _stored(self, cursor: Cursor, rows: int) -> Walked:
@@ -156,6 +161,8 @@ class Scan:
         }
         found = await self._list("runner/scan_stored", params)
         if ids is not None:
+            if found["listed"] < len(ids):
+                await unmatched.note_ids(self._conn, self._operation, given, ids)
             return Walked(len(ids), found["listed"], cursor | {"id": ids[-1]} if ids else None)
         following = cursor | {"id": found["last_id"]} if found["walked"] == rows else None
         return Walked(found["walked"], found["listed"], following)
