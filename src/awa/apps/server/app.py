@@ -13,8 +13,9 @@ from starlette.exceptions import HTTPException
 from starlette.routing import BaseRoute
 
 from awa.apps.server import reference, session_api, session_pages
+from awa.batch import lists_api
 from awa.batch.api import items, operations
-from awa.batch.pages import missing, new, undo
+from awa.batch.pages import lists, missing, new, undo
 from awa.batch.pages import operation as pages
 from awa.callbacks import api as callbacks
 from awa.core.callback import Signer
@@ -54,6 +55,7 @@ _API = (
     *monitoring.ROUTERS,
     operations.router,
     items.router,
+    lists_api.router,
     rules.router,
     jobs_api.router,
     callbacks.router,
@@ -73,6 +75,7 @@ _PAGES = (
     cron_pages.router,
     dead_letters_pages.router,
     new.router,  # before /operations/{id}
+    lists.router,
     undo.router,
     missing.router,
     pages.router,
