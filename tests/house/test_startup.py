@@ -12,6 +12,7 @@ import awa
 
 SOURCE = Path(awa.__file__).parent
 PACKAGES = [path for path in sorted(SOURCE.rglob("__init__.py")) if "lazy." in path.read_text()]
+MAKERS = ("lazy.module", "lazy.name", "lazy.hint")
 
 
 def loaded_by(program: str) -> set[str]:
@@ -28,19 +29,23 @@ def lazy_blocks(tree: ast.Module) -> list[ast.If]:
 def mistakes(source: str) -> list[str]:
     """Return the lazy names that differ from their import, or whose use wouldn't load them."""
     tree = ast.parse(source)
-    imported, deferred = {}, {}
+    imported, deferred, hints = {}, {}, set()
     for block in lazy_blocks(tree):
         for line in block.body:
             for one in getattr(line, "names", ()):
                 path = f"{line.module}.{one.name}" if hasattr(line, "module") else one.name
                 imported[one.asname or one.name] = path
         for line in block.orelse:
-            if ast.unparse(line).partition(" = ")[2].startswith(("lazy.module", "lazy.name")):
+            if ast.unparse(line).partition(" = ")[2].startswith(MAKERS):
+                if line.value.func.attr == "hint":
+                    hints.add(line.targets[0].id)
                 deferred[line.targets[0].id] = ".".join(one.value for one in line.value.args)
     loading, annotations = set(), {one for block in lazy_blocks(tree) for one in ast.walk(block)}
     for node in ast.walk(tree):
         if isinstance(node, ast.Call | ast.Attribute):
             loading.add(node.func if isinstance(node, ast.Call) else node.value)
+        if isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias":
+            annotations.update(ast.walk(node.value))
         for field in ("annotation", "returns"):
             if annotation := getattr(node, field, None):
                 annotations.update(ast.walk(annotation))
@@ -48,7 +53,7 @@ def mistakes(source: str) -> list[str]:
         f"{node.id} in line {node.lineno}"
         for node in ast.walk(tree)
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load) and node.id in imported
-        if node not in annotations and (node.id not in deferred or node not in loading)
+        if node not in annotations and not (node.id in deferred.keys() - hints and node in loading)
     ]
 
 

@@ -14,7 +14,7 @@ import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from typing import Any, Final
+from typing import Any, Final, ForwardRef
 
 # Threads that import parts of one package at the same time can see half-loaded modules, so they
 # take turns. The limit ends a deadlock with the lock of an ordinary import.
@@ -41,6 +41,11 @@ def module(path: str) -> Any:
 def name(path: str, attribute: str) -> Any:
     """Return a placeholder for a function or class of a module."""
     return _Placeholder(sys._getframe(1).f_globals, path, attribute)
+
+
+def hint(path: str, attribute: str) -> Any:
+    """Return a placeholder for a type in annotations, which `typing.get_type_hints` resolves."""
+    return ForwardRef(f"lazy.load({path!r}, {attribute!r})")
 
 
 class _Placeholder:
