@@ -6,17 +6,19 @@
 --         reason; the priority of the operation, 1 (first) to 4; max_rows_per_second (null: no
 --         limit); an idempotency key, with which a repeated call returns the first operation;
 --         not_before (null: now); max_jobs (null: no limit); hold_jobs (the jobs don't start before
---         the operation reaches them)
+--         the operation reaches them); a trial, such as {"jobs": 50, "min_success": 0.9}
 -- Checks the kind and the names in the filter. The runner checks the rest before it changes a job:
 -- an invalid operation ends as failed, with last_error.
 DROP FUNCTION IF EXISTS awa.submit_batch_operation(
     text, jsonb, jsonb, boolean, text, int, int, text, timestamptz, bigint);
+DROP FUNCTION IF EXISTS awa.submit_batch_operation(
+    text, jsonb, jsonb, boolean, text, int, int, text, timestamptz, bigint, boolean);
 CREATE OR REPLACE FUNCTION awa.submit_batch_operation(
     op_kind text, filter jsonb, spec jsonb, allow_all boolean DEFAULT false,
     reason text DEFAULT NULL,
     priority int DEFAULT 2, max_rows_per_second int DEFAULT NULL, idempotency_key text DEFAULT NULL,
     not_before timestamptz DEFAULT NULL, max_jobs bigint DEFAULT NULL,
-    hold_jobs boolean DEFAULT false) RETURNS uuid
+    hold_jobs boolean DEFAULT false, trial jsonb DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_variable
 DECLARE
@@ -31,9 +33,10 @@ BEGIN
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
                (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs, hold_jobs)
+                idempotency_key, not_before, max_jobs, hold_jobs, trial)
         VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs, coalesce(hold_jobs, false))
+                idempotency_key, not_before, max_jobs, coalesce(hold_jobs, false),
+                awa.new_trial(op_kind, trial))
         ON CONFLICT DO NOTHING RETURNING o.id
     )
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)

@@ -5,35 +5,44 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
+    from awa.batch.approval import in_words as approval_in_words
     from awa.batch.control import update_gauges
     from awa.batch.direct import Bulk, Result
     from awa.batch.kinds import KINDS, Kind
     from awa.batch.operation import throttle_in_words
-    from awa.batch.service import preview as preview_operation
+    from awa.batch.runner.trial import FLEET
+    from awa.batch.service import plain_preview as preview_operation
+    from awa.batch.trial import in_words as trial_in_words
     from awa.batch.wording import headline, reason_in_words, result, why_not
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
+            "awa.batch.approval": ["in_words as approval_in_words"],
             "awa.batch.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
             "awa.batch.kinds": ["KINDS", "Kind"],
             "awa.batch.operation": ["throttle_in_words"],
-            "awa.batch.service": ["preview as preview_operation"],
+            "awa.batch.runner.trial": ["FLEET"],
+            "awa.batch.service": ["plain_preview as preview_operation"],
+            "awa.batch.trial": ["in_words as trial_in_words"],
             "awa.batch.wording": ["headline", "reason_in_words", "result", "why_not"],
         },
     )
 
 __all__ = [
+    "FLEET",
     "KINDS",
     "Bulk",
     "Kind",
     "Result",
+    "approval_in_words",
     "headline",
     "preview_operation",
     "reason_in_words",
     "result",
     "throttle_in_words",
+    "trial_in_words",
     "update_gauges",
     "why_not",
 ]

@@ -5,14 +5,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from math import inf
 from time import monotonic
 from typing import Any, Final, TypeAlias, Unpack
 from uuid import UUID
 
-from awa.batch import control, service
+from awa.batch import approval, control, service
 from awa.batch.operation import (
     OperationOptions,
     OperationState,
@@ -24,6 +25,7 @@ from awa.batch.runner import retention
 from awa.batch.shorthands import Shorthands
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import Conflict
+from awa.core.fleet.gather import gather
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
@@ -201,8 +203,58 @@ class BatchMethods(ClientBase):
     async def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row:
-        """Resume a paused operation where it stopped. Raises NotFound, Conflict."""
+        """Resume a paused operation where it stopped. After a failed trial, it changes all jobs.
+
+        Raises NotFound, Conflict.
+        """
         return await service.resume(self._databases, operation_id, reason=reason)
+
+    async def approve_batch_operation(
+        self, operation_id: UUID | str, *, reason: str | None = None
+    ) -> Row:
+        """Approve an operation that another database user has submitted, so that it starts.
+
+        Raises NotFound, and Conflict if it doesn't wait for an approval, is your own, has expired,
+        or matches many more jobs than its preview.
+        """
+        return await service.approve(self._databases, operation_id, reason=reason)
+
+    async def reject_batch_operation(
+        self, operation_id: UUID | str, *, reason: str | None = None
+    ) -> Row:
+        """Reject and cancel an operation that waits for an approval. Raises NotFound, Conflict."""
+        days = self.settings.batch_op_retention_days
+        return await service.reject(
+            self._databases, operation_id, reason=reason, retention_days=days
+        )
+
+    async def set_approval_policy(
+        self,
+        *,
+        irreversible: bool = False,
+        kinds: Sequence[str] = (),
+        more_than: int | None = None,
+        expiry_seconds: float = approval.EXPIRY_DEFAULT_S,
+        trusted_roles: Sequence[str] = (),
+        reason: str | None = None,
+    ) -> None:
+        """Require an approval for operations that are `irreversible`, have one of these `kinds`, or
+        select `more_than` so many jobs. Without a condition, the policy is off.
+
+        `trusted_roles` may name their callers, as `awa serve` does. Raises ValidationError, and
+        Forbidden unless the role owns the schema.
+        """
+        change = partial(
+            approval.set_policy,
+            irreversible=irreversible,
+            kinds=kinds,
+            more_than=more_than,
+            expiry_seconds=expiry_seconds,
+            trusted_roles=trusted_roles,
+            reason=reason,
+        )
+        found = await gather(self._databases, lambda _, conn: change(conn))
+        found.check_all("repeat the call when all databases are reachable")
 
     async def change_batch_operation(
         self,

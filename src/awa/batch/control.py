@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any
 from uuid import UUID
 
-from awa.batch import metrics, read
+from awa.batch import metrics, read, trial
 from awa.batch.operation import (
     BatchOperation,
     OperationState,
@@ -67,7 +67,14 @@ async def pause(
     who = _who(actor, reason)
     wanted = as_uuid(operation_id)
     async with conn.transaction():
-        await move(conn, await _held(conn, wanted), OperationState.PAUSED, **who)
+        operation = await _held(conn, wanted)
+        if operation.approval.get("state") == "requested":
+            raise Conflict(
+                "an operation that waits for an approval can't be paused",
+                hint="it changes nothing until it is approved; reject or cancel it to end it",
+                details={"state": operation.state.value},
+            )
+        await move(conn, operation, OperationState.PAUSED, **who)
     return await read.get(conn, wanted)
 
 
@@ -78,7 +85,10 @@ async def resume(
     actor: str | None = None,
     reason: str | None = None,
 ) -> dict[str, Any]:
-    """Resume a paused operation, and return it. Raises `NotFound`, `Conflict`."""
+    """Resume a paused operation, and return it. After a failed trial, it then changes all jobs.
+
+    Raises `NotFound`, `Conflict`.
+    """
     who = _who(actor, reason)
     wanted = as_uuid(operation_id)
     async with conn.transaction():
@@ -86,6 +96,8 @@ async def resume(
         check_resumable(operation.state)
         assert operation.paused_from is not None, "a check of the table"
         await move(conn, operation, operation.paused_from, **who)
+        if operation.trial.get("state") == "failed":
+            await trial.override(conn, operation, who["actor"])
     return await read.get(conn, wanted)
 
 

@@ -13,11 +13,10 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID, uuid4
 
-from awa.batch import control, metrics, read
+from awa.batch import approval, control, read
 from awa.batch.operation import FINAL_OPERATION_STATES
-from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit_params
+from awa.batch.submit import Submission, submission_of
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Row
@@ -67,17 +66,24 @@ class Bulk:
         """Change the matching jobs. Cancelling the call cancels the operation.
 
         An operation that an earlier call left unfinished is continued first. Raises
-        `ValidationError`, `Conflict` if somebody cancels the operation, and `DatabaseError` if it
-        fails.
+        `ValidationError`, `Conflict` if the operation needs an approval or somebody cancels it, and
+        `DatabaseError` if it fails.
         """
-        subject = ParsedOperation.parse(op_kind, filter, spec).subject
-        params = submit_params(subject, self.actor, {"reason": reason})
         async with connection(self.pool) as conn:
-            warnings = await remarks.about(conn, subject.filter, subject.spec)
-        return replace(await self._run(params), warnings=warnings)
+            request = await submission_of(
+                conn,
+                op_kind,
+                filter,
+                spec,
+                allow_all=True,
+                actor=self.actor,
+                options={"reason": reason},
+            )
+            warnings = await remarks.about(conn, request.subject.filter, request.subject.spec)
+        return replace(await self._run(request), warnings=warnings)
 
-    async def _run(self, params: Row) -> Result:
-        until_s, changed = monotonic() + self.max_s, 0
+    async def _run(self, request: Submission) -> Result:
+        until_s, changed, params = monotonic() + self.max_s, 0, request.params
         async with connection(self.pool) as conn:
             earlier = await run.row(conn, "batch/same_active", params)
         if earlier is not None:
@@ -85,17 +91,17 @@ class Bulk:
             changed = row["processed"] - earlier["processed"]
             if row["state"] != "completed":
                 return _result(row, changed)
-        row = await self._submit(params, until_s)
+        row = await self._submit(request, until_s)
         if row["state"] == "failed" and row["started_at"] is None:
             # The operation is valid, so the leader that rejected it has an older version.
             reserved = {"not_before": row["finalized_at"] + RESERVED}
-            row = await self._submit(params | reserved, until_s)
+            row = await self._submit(replace(request, params=params | reserved), until_s)
         return _result(row, changed + row["processed"])
 
-    async def _submit(self, params: Row, until_s: float) -> Row:
+    async def _submit(self, request: Submission, until_s: float) -> Row:
         async with connection(self.pool) as conn:
-            operation_id = await run.value(conn, "batch/submit", params)
-        metrics.submitted(params["op_kind"])
+            operation_id = await request.record(conn, None)
+        assert operation_id is not None, "it has no idempotency key"
         try:
             return await self._follow(operation_id, until_s)
         except asyncio.CancelledError:
@@ -110,6 +116,13 @@ class Bulk:
             async with connection(self.pool) as conn:
                 row = await read.get(conn, operation_id)
                 is_led = row["not_before"] is None and await runtimes.leader(conn) is not None
+            if approval.is_requested(row["approval"]):
+                raise Conflict(
+                    f"operation {operation_id} waits for an approval, because "
+                    f"{row['approval']['why']}; nothing has been changed yet",
+                    hint=f"somebody else can start it with: awa batch-ops approve {operation_id}",
+                    details={"id": str(operation_id), "state": row["state"]},
+                )
             if self.on_progress is not None:
                 self.on_progress(row["processed"])
             if row["state"] in FINAL_OPERATION_STATES or monotonic() >= until_s:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar
@@ -193,6 +193,8 @@ OPERATION_COLUMNS: Final = (
     "purge_began_at",
     "throttle",
     "hold_jobs",
+    "trial",
+    "approval",
 )
 ITEM_COLUMNS: Final = (
     "operation_id",
@@ -212,6 +214,7 @@ EVENT_COLUMNS: Final = (
     "to_state",
     "reason",
     "changes",
+    "action",
 )
 
 
@@ -224,6 +227,7 @@ class OperationOptions(TypedDict, total=False):
     not_before: datetime | None  # with a time zone
     max_jobs: int | None
     hold_jobs: bool | None  # matching jobs don't start before the operation reaches them
+    trial: Mapping[str, float] | None  # {"jobs": 50, "min_success": 0.9}: a sample runs first
     plan_token: str | None  # from a preview: refuse if the number of jobs has changed
 
 
@@ -256,8 +260,11 @@ class BatchOperation:
     max_jobs: int | None
     paused_from: OperationState | None
     started_at: datetime | None
+    updated_at: datetime
     undo_of: UUID | None = None
     hold_jobs: bool = False
+    trial: Mapping[str, Any] = field(default_factory=dict)
+    approval: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def pending(self) -> int:
@@ -287,6 +294,9 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
         started_at=row["started_at"],
         undo_of=row["undo_of"],
         hold_jobs=bool(row.get("hold_jobs")),
+        updated_at=row["updated_at"],
+        trial=row["trial"] or {},
+        approval=row["approval"] or {},
     )
 
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import read, service
+from awa.batch import approval, read, service, trial
 from awa.batch.operation import (
     ACTIVE_OPERATION_STATES,
     FINAL_OPERATION_STATES,
@@ -132,13 +132,19 @@ def operation_status(
     left = pending / rate if rate and pending and state is OperationState.RUNNING else None
     held: str | None = None
     if state is OperationState.PAUSED:
-        held = _by_whom("Paused by", operation["paused_by"], operation["paused_reason"])
+        by_trial = (operation.get("trial") or {}).get("state") == "failed"
+        who = "the trial" if by_trial else operation["paused_by"]
+        held = _by_whom("Paused by", who, operation["paused_reason"])
+    elif approval.is_requested(operation.get("approval")):
+        held = "Waiting for an approval."
     elif not led:
         held = _NO_LEADER_TEXT
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
         held = _by_whom("All operations are on hold by", hold["held_by"], hold["reason"])
     elif state is OperationState.PENDING:
         held = _not_begun(operation, now, ahead, side_by_side)
+    elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
+        rate, left, held = None, None, "Waiting for the result of the trial."
     else:
         held = _held(operation, state, now)
     return OperationStatus(True, rate, left, held)

@@ -71,7 +71,7 @@ SELECT id, op_kind = %(op_kind)s AND filter = %(filter)s::jsonb AND spec = %(spe
 -- index: batch_operation_events (operation_id, id)
 -- bound: one row per transition
 -- params: id
-SELECT id, operation_id, at, actor, login, from_state, to_state, reason, changes
+SELECT id, operation_id, at, actor, login, from_state, to_state, reason, changes, action
   FROM awa.batch_operation_events
  WHERE operation_id = %(id)s
  ORDER BY id
@@ -253,18 +253,18 @@ RETURNING held_at, held_by, reason, released_at, released_by, released_reason
 -- Stores an operation and its first event.
 -- index: batch_operations (idempotency_key)
 -- params: op_kind, filter, spec, actor (null: the database's session_user), reason, priority,
---         max_rows_per_second, idempotency_key, not_before, max_jobs and undo_of (null: none);
+--         max_rows_per_second, idempotency_key, not_before, max_jobs, undo_of, trial (null: none);
 --         hold_jobs; new_id and submitted_at, which the parts of a fleet's operation share (or null)
 -- Returns no row if the id or the idempotency key was used before.
 WITH submitted AS (
     INSERT INTO awa.batch_operations
            (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
             idempotency_key,
-            not_before, max_jobs, undo_of, hold_jobs, id, submitted_at)
+            not_before, max_jobs, undo_of, hold_jobs, trial, id, submitted_at)
     VALUES (%(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
             %(priority)s,
             %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
-            %(hold_jobs)s, coalesce(%(new_id)s::uuid, gen_random_uuid()),
+            %(hold_jobs)s, %(trial)s::jsonb, coalesce(%(new_id)s::uuid, gen_random_uuid()),
             coalesce(%(submitted_at)s::timestamptz, clock_timestamp()))
     ON CONFLICT DO NOTHING
     RETURNING id, submitted_by, reason
@@ -294,11 +294,11 @@ WITH counted AS MATERIALIZED (
     INSERT INTO awa.batch_operations
            (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
             idempotency_key,
-            not_before, max_jobs, undo_of, hold_jobs)
+            not_before, max_jobs, undo_of, hold_jobs, trial)
     SELECT %(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
            %(priority)s,
            %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
-           %(hold_jobs)s
+           %(hold_jobs)s, %(trial)s::jsonb
       FROM counted c
      WHERE c.dimension = 'all'
     ON CONFLICT (idempotency_key) WHERE idempotency_key IS NOT NULL DO NOTHING

@@ -10,14 +10,18 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import control, fleet, plan, read
+from awa.batch import approval, control, fleet, plan, read
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
 from awa.batch.fleet.previews import _packed, tokens_in
 from awa.batch.fleet.submissions import refuse_stopped
-from awa.batch.fleet.totals import jobs_left, total
+from awa.batch.fleet.totals import grouped, jobs_left, total
 from awa.batch.plan import Count, Plan, PlanSubject
+from awa.batch.short_ids import by_short_id, resolve
+from awa.batch.since import Since, since
+from awa.batch.trial import KINDS_WITHOUT_RUNS
+from awa.core import formatting
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes
@@ -28,18 +32,61 @@ from awa.core.settings import PlanLimits
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each, either
 
-preview: Final = either(previews.preview, fleet.preview)
+plain_preview: Final = either(previews.preview, fleet.preview)
 submit: Final = either(submissions.submit, fleet.submit)
 confirm_hold: Final = submissions.confirm_hold
-preview_undo: Final = either(undos.preview_undo, fleet.preview_undo)
-undo: Final = either(undos.undo, fleet.undo)
-get: Final = either(read.get, fleet.get)
+_preview_undo: Final = by_short_id(either(undos.preview_undo, fleet.preview_undo))
+undo: Final = by_short_id(either(undos.undo, fleet.undo))
+get: Final = by_short_id(either(read.get, fleet.get))
 operations_page: Final = either(read.operations_page, fleet.operations_page)
-items_page: Final = either(read.items_page, fleet.items_page)
-pause: Final = either(control.pause, fleet.pause)
-resume: Final = either(control.resume, fleet.resume)
-cancel: Final = either(control.cancel, fleet.cancel)
-change: Final = either(control.change, fleet.change)
+items_page: Final = by_short_id(either(read.items_page, fleet.items_page))
+pause: Final = by_short_id(either(control.pause, fleet.pause))
+resume: Final = by_short_id(either(control.resume, fleet.resume))
+cancel: Final = by_short_id(either(control.cancel, fleet.cancel))
+change: Final = by_short_id(either(control.change, fleet.change))
+approve: Final = by_short_id(either(approval.approve, fleet.approve))
+reject: Final = by_short_id(either(approval.reject, fleet.reject))
+counted: Final = by_short_id(either(approval.counted, fleet.counted))
+
+
+async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
+    """Preview an operation, with a warning if it would wait for an approval."""
+    return await _with_policy(target, await plain_preview(target, op_kind, filter, spec, **limits))
+
+
+async def preview_undo(target: Target, operation_id: UUID | str, **limits: Any) -> Row:
+    """Preview an undo, with a warning if it would wait for an approval."""
+    return await _with_policy(target, await _preview_undo(target, operation_id, **limits))
+
+
+async def _with_policy(target: Target, seen: Row) -> Row:
+    away = seen.get("unreachable", ())
+    reachable = {name: one for name, one in as_databases(target).items() if name not in away}
+    if why := await approval.reason_for(reachable, seen, seen["total_matched"]):
+        warning = f"Somebody else must approve this operation, because {why}."
+        return seen | {"warnings": [*seen["warnings"], warning]}
+    return seen
+
+
+def is_followed(operation: Row) -> bool:
+    """Return whether it is of interest if the jobs of an operation have run since."""
+    return operation["op_kind"] not in KINDS_WITHOUT_RUNS
+
+
+async def fates(target: Target, operation: Row) -> Since:
+    """Return what became of the jobs that an operation changed. Raises `TooSlow`."""
+    parts = operation.get("databases", (SOLE,))
+    databases = {name: one for name, one in as_databases(target).items() if name in parts}
+    found = list((await each(databases, lambda conn: since(conn, operation["id"]))).values())
+    causes = [
+        same[0] | {"jobs": formatting.total(cause["jobs"] for cause in same)}
+        for same in grouped((cause for part in found for cause in part.causes), "fingerprint")
+    ]
+    return Since(
+        formatting.totals_by_key(part.jobs for part in found),
+        sorted(causes, key=lambda cause: -cause["jobs"].jobs),
+        sorted({queue for part in found for queue in part.paused}),
+    )
 
 
 async def _events(databases: Databases, operation_id: UUID | str) -> list[Row]:
@@ -64,7 +111,7 @@ async def _switch(action: Callable[..., Awaitable[Row]], databases: Databases, *
     return {**await _present_hold(databases), "unreachable": found.unreachable}
 
 
-events: Final = either(read.events, _events)
+events: Final = by_short_id(either(read.events, _events))
 present_hold: Final = either(control.present_hold, _present_hold)
 hold_all: Final = either(control.hold_all, partial(_switch, control.hold_all))
 release_all: Final = either(control.release_all, partial(_switch, control.release_all))
@@ -146,7 +193,9 @@ def with_limit(seen: Row, max_jobs: int | None) -> Row:
 
 async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Row:
     """Submit the parts of an operation for the databases that were unreachable."""
-    return await fleet.submit_missing(_fleet(target), operation_id, **options)
+    return await fleet.submit_missing(
+        _fleet(target), await resolve(target, operation_id), **options
+    )
 
 
 def _fleet(target: Target) -> Databases:

@@ -11,12 +11,13 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import metrics, plan, read
+from awa.batch import approval, metrics, plan, read
 from awa.batch.drift import PlanDrifted, drift_between
-from awa.batch.operation import SubmitOptions
+from awa.batch.operation import SubmitOptions, operation_from_row
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
 from awa.batch.runner.chunk import ParsedOperation
+from awa.batch.trial import new_trial
 from awa.core.checks import (
     JOB_ID_MAX,
     PRIORITY_DEFAULT,
@@ -126,17 +127,28 @@ class Submission:
         async with self.candidates.reading(conn, self.plan_max_ms, "nothing was submitted"):
             return count_of(await self.candidates.read(conn, self.candidates.counts))[0].jobs
 
-    async def record(self, conn: Connection, plan_token: str | None) -> UUID | None:
-        """Record the operation and return its id, or None if its idempotency key was used
-        before.
+    async def record(
+        self, conn: Connection, plan_token: str | None, why: str | None = None
+    ) -> UUID | None:
+        """Record the operation and return its id, or None if its idempotency key was used before.
+
+        Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         """
-        submitted: UUID | None
-        if plan_token is None:
-            submitted = await run.value(conn, "batch/submit", self.params)
+        if why is None and await approval.policy(conn) is None:
+            submitted = await self._insert(conn, plan_token)
         else:
-            submitted = await self.record_as_planned(conn, plan_token)
+            async with conn.transaction():
+                if submitted := await self._insert(conn, plan_token):
+                    operation = operation_from_row(await read.hold(conn, submitted))
+                    await approval.note_preview(conn, operation, why)
         if submitted is not None:
             metrics.submitted(self.subject.op_kind)
+        return submitted
+
+    async def _insert(self, conn: Connection, plan_token: str | None) -> UUID | None:
+        if plan_token is not None:
+            return await self.record_as_planned(conn, plan_token)
+        submitted: UUID | None = await run.value(conn, "batch/submit", self.params)
         return submitted
 
     async def record_as_planned(self, conn: Connection, token: str) -> UUID | None:
@@ -165,8 +177,10 @@ def submit_params(
     key, not_before = options.get("idempotency_key"), options.get("not_before")
     if not isinstance(hold := options.get("hold_jobs"), bool | None):
         raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
+    trial = new_trial(subject.op_kind, options.get("trial"))
     return {
         "hold_jobs": bool(hold),
+        "trial": trial and Jsonb(trial),
         "new_id": None,
         "submitted_at": None,
         "op_kind": subject.op_kind,

@@ -1,4 +1,4 @@
-"""Post a notice to AWA_OPERATION_WEBHOOK_URL when a batch operation has ended.
+"""Post a notice to AWA_OPERATION_WEBHOOK_URL when a batch operation has ended or needs a person.
 
 The maintenance leader sends notices outside of any transaction, so a slow receiver delays nothing
 else. Each attempt is recorded first, so delivery is at-least-once, also when the leader changes.
@@ -11,7 +11,7 @@ from typing import Final
 from urllib.error import HTTPError
 from urllib.request import HTTPRedirectHandler, Request, build_opener
 
-from awa.batch import wording
+from awa.batch import approval, wording
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Row
@@ -29,8 +29,17 @@ AGE_MAX_S: Final = 3600.0
 # The filter is left out, because it may contain secrets.
 FIELDS: Final = (
     *("id", "op_kind", "spec", "state", "submitted_by", "reason", "undo_of", "finalized_at"),
-    *("total_matched", "processed", "skipped", "errored"),
+    *("total_matched", "processed", "skipped", "errored", "trial", "approval"),
 )
+_ACTIONS: Final = {
+    "approval_requested": "{actor} asks for an approval",
+    "approved": "{actor} has approved",
+    "rejected": "{actor} has rejected",
+    "approval_expired": "The request has expired",
+    "trial_failed": "Paused after a failed trial",
+    "trial_stalled": "The trial has no result yet",
+    "failure_rate_rose": "Paused because the failure rate rose",
+}
 
 log = Log("awa.operations")
 
@@ -50,7 +59,8 @@ async def send_next(pool: Pool, settings: Settings) -> bool:
     """Send the oldest notice that is due. Returns whether there was one."""
     async with connection(pool) as conn:
         times = {"age_max_s": AGE_MAX_S, "retry_s": RETRY_FIRST_S}
-        row = await run.row(conn, "batch/begin_notice", times)
+        row = await run.row(conn, "batch/begin_event_notice", times)
+        row = row or await run.row(conn, "batch/begin_notice", times)
     if row is None:
         return False
     error = await asyncio.to_thread(_post, settings, _notice(row))
@@ -62,17 +72,27 @@ async def send_next(pool: Pool, settings: Settings) -> bool:
             error,
         )
     async with connection(pool) as conn:
-        await run.count(conn, "batch/end_notice", {"id": row["id"], "error": error})
+        statement = "batch/end_event_notice" if "event_id" in row else "batch/end_notice"
+        await run.count(conn, statement, {"id": row.get("event_id", row["id"]), "error": error})
     return True
 
 
+def _text(row: Row) -> str:
+    if "action" not in row:
+        return (
+            f"{wording.headline(row)} ({row['state']}, {row['skipped']:,} skipped, "
+            f"{row['errored']:,} with errors)"
+        )
+    why = f" ({row['event_reason'].rstrip('.')})" if row["event_reason"] else ""
+    what = _ACTIONS[row["action"]].format(actor=row["actor"])
+    return f"{what}: {approval.title(row)}{why}. See awa batch-ops show {row['id']}"
+
+
 def _notice(row: Row) -> bytes:
-    text = (
-        f"{wording.headline(row)} ({row['state']}, {row['skipped']:,} skipped, "
-        f"{row['errored']:,} with errors)"
-    )
+    text = _text(row)
     operation = {name: row[name] for name in FIELDS}
-    notice: Row = {"event": "batch_operation.ended", "text": text, "operation": operation}
+    event = f"batch_operation.{row.get('action', 'ended')}"
+    notice: Row = {"event": event, "text": text, "operation": operation}
     if row["database"] or row["databases"]:
         # No database knows the totals of a fleet, so each reports its own part.
         name, names = row["database"], sorted(row["databases"] or [row["database"]])

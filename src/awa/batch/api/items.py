@@ -11,7 +11,7 @@ from pydantic import BaseModel, Field
 from awa.batch import progress, report, service
 from awa.batch.operation import ItemState
 from awa.batch.progress import Progress
-from awa.batch.read import as_uuid
+from awa.batch.short_ids import resolve
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.run import Row
 from awa.toolkit.http.access import Right, needs
@@ -72,7 +72,8 @@ async def watch_operation(
     All clients share one query per second. `transition` events have ids, so a reconnecting browser
     gets what it missed.
     """
-    operation_id = as_uuid(id)
+    async with reading_all(request) as target:
+        operation_id = await resolve(target, id)
     if last_event_id and last_event_id.endswith(_DONE):
         return Response(status_code=204)
 

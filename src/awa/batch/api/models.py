@@ -24,6 +24,7 @@ from pydantic import (
 
 from awa.batch.kinds.base import KINDS, UNDO, Kind
 from awa.batch.operation import OperationState, SubmitOptions
+from awa.batch.trial import JOBS_DEFAULT, MIN_SUCCESS_DEFAULT, SAMPLE_MAX_JOBS
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query.filter import aware_datetime
 from awa.core.states import JobState
@@ -147,6 +148,15 @@ class Options(BaseModel):
         return cast("SubmitOptions", self.model_dump(include=set(Options.model_fields)))
 
 
+class Trial(BaseModel):
+    """The size of a sample, and the share of it that must succeed."""
+
+    model_config = ConfigDict(extra="forbid", strict=True)
+
+    jobs: int = Field(default=JOBS_DEFAULT, ge=1, le=SAMPLE_MAX_JOBS)
+    min_success: float = Field(default=MIN_SUCCESS_DEFAULT, ge=0, le=1)
+
+
 class SubmitRequest(PreviewRequest, Options):
     """The operation to submit."""
 
@@ -154,10 +164,15 @@ class SubmitRequest(PreviewRequest, Options):
         default=False,
         description="matching jobs don't start until the operation has reached them or has ended",
     )
+    trial: Trial | None = Field(
+        default=None,
+        description="changes a sample first, and continues only if enough of its jobs succeed",
+    )
 
     def options(self) -> SubmitOptions:
         """Return the options as `submit` takes them."""
-        return super().options() | {"hold_jobs": self.hold_jobs}
+        trial = None if self.trial is None else self.trial.model_dump()
+        return super().options() | {"hold_jobs": self.hold_jobs, "trial": trial}
 
 
 class UndoRequest(Options):
@@ -290,6 +305,12 @@ class Operation(BaseModel):
         default=None,
         description="set while the dispatch guard acts: `action` (slowed or held), `signal`, "
         "`reason` and `since`",
+    )
+    trial: dict[str, Any] | None = Field(
+        default=None, description="its `state`, the ids of the `sample`, and their results"
+    )
+    approval: dict[str, Any] | None = Field(
+        default=None, description="under an approval policy: its `state`, the `jobs`, and `why`"
     )
 
 

@@ -3,8 +3,8 @@
 Each command waits for the current chunk.
 """
 
+import re
 from typing import Annotated
-from uuid import UUID
 
 import typer
 
@@ -17,7 +17,21 @@ from awa.core.options import UNCHANGED
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import wrong
 
-OperationId = Annotated[UUID, typer.Argument(metavar="ID", help="The operation's id.")]
+
+def _check_id(text: str) -> str:
+    if not re.fullmatch("[0-9a-fA-F]{4,32}", text.replace("-", "")):
+        raise typer.BadParameter(
+            f"expected a UUID or at least its first 4 characters, got {text!r}"
+        )
+    return text
+
+
+OperationId = Annotated[
+    str,
+    typer.Argument(
+        metavar="ID", help="The operation's id, or its first characters.", callback=_check_id
+    ),
+]
 
 
 def add_to(app: typer.Typer) -> None:
@@ -44,7 +58,7 @@ def pause(context: typer.Context, operation_id: OperationId, reason: Reason = No
 
 
 def resume(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
-    """Resume a paused operation where it stopped."""
+    """Resume a paused operation where it stopped. After a failed trial, it changes all jobs."""
 
     async def work(session: Session[BatchMethods]) -> None:
         row = await session.call(service.resume, operation_id, reason=reason)

@@ -1,16 +1,14 @@
 """The options that all commands for submitting an operation share."""
 
-import inspect
-from collections.abc import Callable
 from dataclasses import dataclass
-from functools import wraps
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from awa.batch.operation import SubmitOptions
+from awa.batch.trial import SAMPLE_MAX_JOBS, read_trial
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
-from awa.toolkit.cli.values import aware_time
+from awa.toolkit.cli.values import aware_time, wrong
 
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
 Follow = Annotated[
@@ -78,23 +76,22 @@ class SubmitFlags(Flags):
         typer.Option("--hold-jobs", help="Keep the jobs from starting until they are changed."),
     ] = False
 
+    trial: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=SAMPLE_MAX_JOBS,
+            metavar="N",
+            help="Change a sample of N jobs first, and continue only if enough of them succeed.",
+        ),
+    ] = None
+    min_success: Annotated[
+        str | None,
+        typer.Option(metavar="SHARE", help="How many must succeed: 0.9 (the default) or 90%."),
+    ] = None
+
     def options(self) -> SubmitOptions:
-        return Flags.options(self) | {"hold_jobs": self.hold_jobs}
-
-
-def with_flags(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace a command's parameter `flags` with one option for each field of its class."""
-    signature = inspect.signature(command)
-    own = dict(signature.parameters)
-    flags = own.pop("flags").annotation
-    shared = inspect.signature(flags).parameters
-
-    @wraps(command)
-    def spread(*args: Any, **given: Any) -> None:
-        chosen = flags(**{name: given.pop(name) for name in shared})
-        command(*args, flags=chosen, **given)
-
-    parameters = [*own.values(), *shared.values()]
-    vars(spread)["__signature__"] = signature.replace(parameters=parameters)
-    spread.__annotations__ = {one.name: one.annotation for one in parameters}
-    return spread
+        if self.trial is None and self.min_success is not None:
+            raise wrong("--min-success", "--min-success needs --trial N")
+        trial = None if self.trial is None else read_trial(self.trial, self.min_success)
+        return Flags.options(self) | {"hold_jobs": self.hold_jobs, "trial": trial}

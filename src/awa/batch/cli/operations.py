@@ -1,14 +1,15 @@
 """`awa batch-ops …`: list, show, watch, undo and purge operations."""
 
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
 from awa.batch import service
-from awa.batch.cli import control, render
+from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
-from awa.batch.cli.flags import Flags, Follow, Yes, with_flags
+from awa.batch.cli.flags import Flags, Follow, Yes
 from awa.batch.cli.render import (
     ITEM_COLUMNS,
     held_words,
@@ -22,6 +23,7 @@ from awa.batch.client import BatchMethods
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
 from awa.core.formatting import quantity
+from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
 from awa.toolkit.cli.session import Scope, Session, run
@@ -92,15 +94,16 @@ def list_operations(
 
 @app.command("show")
 def show(context: typer.Context, operation_id: OperationId) -> None:
-    """Show an operation with its progress and totals by reason."""
+    """Show an operation with its progress, its totals by reason, and what became of its jobs."""
 
     async def work(session: Session[BatchMethods]) -> None:
         row = await session.call(service.get, operation_id)
-        events = await session.call(service.events, operation_id)
+        events = await session.call(service.events, row["id"])
+        fates = await render.read_fates(session, row)
         if session.out.as_json:
-            session.out.json({**row, "events": events})
+            session.out.json({**row, "events": events, "since": fates and asdict(fates)})
         else:
-            session.out.show(operation_page(row, events))
+            session.out.show(operation_page(row, events, fates))
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 
@@ -135,6 +138,9 @@ def watch(context: typer.Context, operation_id: OperationId) -> None:
 
 
 control.add_to(app)
+app.command("approve")(approvals.approve)
+app.command("reject")(approvals.reject)
+app.command("policy")(approvals.policy)
 app.command("undo")(undo)
 
 

@@ -10,7 +10,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import service, wording
+from awa.batch import approval, service, trial, wording
 from awa.batch.client import BatchMethods
 from awa.batch.fleet.totals import as_known, stopped
 from awa.batch.kinds.base import UNDO, number_of_jobs
@@ -20,7 +20,9 @@ from awa.batch.operation import (
     changes_in_words,
     throttle_in_words,
 )
-from awa.core.errors import AwaError
+from awa.batch.short_ids import short
+from awa.batch.since import Since
+from awa.core.errors import AwaError, TooSlow
 from awa.core.formatting import format_span, quantity, rate, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
@@ -47,7 +49,7 @@ _WIDE_COLUMNS: Final = (
     Column("submitted_by", "BY", elastic=True),
 )
 _PART_COLUMNS: Final = (DATABASE_COLUMN, *_WIDE_COLUMNS[2:7])
-WIDE_COLUMNS: Final = 110
+WIDE_COLUMNS: Final = 90
 ITEM_COLUMNS: Final = (
     Column("job_id", "JOB", right=True, plain=True),
     Column("state", "OUTCOME"),
@@ -83,7 +85,7 @@ def preview_page(preview: Mapping[str, Any]) -> RenderableType:
 
 
 def operation_columns(width: int) -> tuple[Column, ...]:
-    """Return the columns of the list that fit. An id takes 36 of 80 characters."""
+    """Return the columns of the list that fit."""
     return _WIDE_COLUMNS if width >= WIDE_COLUMNS else _NARROW_COLUMNS
 
 
@@ -93,19 +95,21 @@ def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
     accounted = row["processed"] + row["skipped"] + row["errored"]
     share = None if total is None else f"{100 * accounted // total if total else 100} %"
     times = {"submitted": short_time(row["submitted_at"]), "since": short_day(row["submitted_at"])}
-    return {**row, "state": _known_state(row), "share": share, **times}
+    return {**row, "id": short(row["id"]), "state": _known_state(row), "share": share, **times}
 
 
 def _known_state(row: Mapping[str, Any]) -> str:
     known = as_known(dict(row))
     if "unknown" in known:
         return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
+    if approval.is_requested(row.get("approval")):
+        return f"{row['state']} (approval)"
     missing = ", ".join(row.get("missing", ()))
     return f"{row['state']} (without {missing})" if missing else str(row["state"])
 
 
 def operation_page(
-    row: Mapping[str, Any], events: Sequence[Mapping[str, Any]] = ()
+    row: Mapping[str, Any], events: Sequence[Mapping[str, Any]] = (), fates: Since | None = None
 ) -> RenderableType:
     """Show an operation with its totals by reason and its events."""
     facts = {
@@ -117,7 +121,9 @@ def operation_page(
         "state": _known_state(row),
         "undone by": _undos(row),
         "paused": _paused(row),
-        "holds jobs": row.get("hold_jobs") and "until it has reached them or has ended",
+        "approval": approval.in_words(row.get("approval")),
+        "trial": trial.of_operation(row),
+        "holds jobs": "until it has reached them or has ended" if row.get("hold_jobs") else None,
         "guard": row.get("throttle") and throttle_in_words(row["throttle"]),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
@@ -131,8 +137,38 @@ def operation_page(
     }
     known = {name: value for name, value in facts.items() if value is not None}
     return Group(
-        fields_table(known), counts_table(row), *_accounting(row), *_parts(row), *_history(events)
+        fields_table(known),
+        counts_table(row),
+        *_accounting(row),
+        *_fates(fates),
+        *_parts(row),
+        *_history(events),
     )
+
+
+async def read_fates(session: Session[BatchMethods], row: dict[str, Any]) -> Since | None:
+    """Return what became of the changed jobs, or None if there are none or too many."""
+    if not row["processed"] or not service.is_followed(row):
+        return None
+    try:
+        return await session.call(service.fates, row)
+    except TooSlow as error:
+        session.out.warn([f"{error.message}; {error.hint}"])
+        return None
+
+
+def _fates(fates: Since | None) -> list[RenderableType]:
+    if fates is None:
+        return []
+    counts = ", ".join(f"{count.words()} {fate}" for fate, count in fates.jobs.items())
+    return [
+        Text(f"What became of the jobs: {counts}"),
+        *(
+            Text(f"  {cause['jobs'].words()}: {cell(cause['error'] or 'no error recorded')}")
+            for cause in fates.causes
+        ),
+        *(Text(f"The queue {cell(name)} is paused.", "yellow") for name in fates.paused),
+    ]
 
 
 def _parts(row: Mapping[str, Any]) -> list[RenderableType]:
@@ -214,7 +250,7 @@ def _accounting(row: Mapping[str, Any]) -> list[RenderableType]:
 def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
     lines = [
         f"{cell(event['at'])}  {event['database'] + ': ' if 'database' in event else ''}"
-        f"{changes_in_words(event['changes']) or event['to_state']} by "
+        f"{changes_in_words(event['changes']) or event['action'] or event['to_state']} by "
         f"{with_login(event['actor'], event['login'])}"
         + (f": {event['reason']}" if event["reason"] else "")
         for event in events
@@ -258,9 +294,9 @@ class OperationFailed(AwaError):
     code = "operation_failed"
 
 
-async def watch(session: Session[BatchMethods], operation_id: UUID) -> None:
+async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> None:
     """Show the progress of an operation until it ends, then its result. Raises an error if it
-    failed.
+    or its trial has failed.
     """
     again = f"awa batch-ops watch {operation_id}"
     session.if_interrupted = (
@@ -270,7 +306,15 @@ async def watch(session: Session[BatchMethods], operation_id: UUID) -> None:
     if session.out.as_json:
         session.out.json(row)
     else:
-        session.out.show(operation_page(row))
+        fates = await read_fates(session, row) if row["trial"] else None
+        session.out.show(operation_page(row, fates=fates))
+    if row["state"] == OperationState.PAUSED:
+        name = short(row["id"])
+        raise OperationFailed(
+            f"the trial has paused the operation: {row['trial']['verdict']}",
+            hint=f"end it with awa batch-ops cancel {name}, or change all other jobs with "
+            f"awa batch-ops resume {name}",
+        )
     if row["state"] == OperationState.FAILED:
         raise OperationFailed(
             f"the operation failed: {row['last_error'] or 'no error was recorded'}",
@@ -283,7 +327,7 @@ def accounted(row: Mapping[str, Any]) -> int:
     return int(row["processed"] + row["skipped"] + row["errored"])
 
 
-async def _until_ended(session: Session[BatchMethods], operation_id: UUID) -> dict[str, Any]:
+async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str) -> dict[str, Any]:
     row = await _read(session, operation_id)
     with progress(session.out, row["op_kind"], None, "jobs") as bar:
         while True:
@@ -292,7 +336,8 @@ async def _until_ended(session: Session[BatchMethods], operation_id: UUID) -> di
             phases = {part["paused_from"] or part["state"] for part in parts}
             total = None if phases & _BEFORE_THE_FIRST_CHANGE else row["total_matched"]
             bar.at(accounted(row), total=total, label=_doing(row), **facts)
-            if row["state"] in FINAL_OPERATION_STATES:
+            has_failed = row["state"] == "paused" and (row["trial"] or {}).get("state") == "failed"
+            if has_failed or row["state"] in FINAL_OPERATION_STATES:
                 return row
             await asyncio.sleep(POLL_INTERVAL_S)
             row = await _read(session, operation_id)
@@ -310,6 +355,10 @@ def _doing(row: Mapping[str, Any]) -> str:
         case _ if throttle := row["throttle"]:
             signal = throttle["signal"].replace("_", " ")
             return f"{row['op_kind']}: {throttle['action']} ({signal})"
+        case OperationState.PENDING if approval.is_requested(row["approval"]):
+            return f"{row['op_kind']}: waiting for an approval"
+        case OperationState.RUNNING if trial.is_undecided(row["trial"]):
+            return f"{row['op_kind']}: {trial.in_words(row['trial'])}"
         case OperationState.PENDING:
             names = [n for n, part in row.get("databases", {}).items() if not part["started_at"]]
             where = f" of {', '.join(names)}" if names else ""
@@ -321,7 +370,7 @@ def _doing(row: Mapping[str, Any]) -> str:
     return str(row["op_kind"])
 
 
-async def _read(session: Session[BatchMethods], operation_id: UUID) -> dict[str, Any]:
+async def _read(session: Session[BatchMethods], operation_id: UUID | str) -> dict[str, Any]:
     hold = await session.call(service.present_hold)
     row = await session.call(service.get, operation_id)
     return {**row, "held": hold if hold["held"] else None}

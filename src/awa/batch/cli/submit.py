@@ -13,18 +13,21 @@ from typing import Annotated, Any, Final
 import orjson
 import typer
 
-from awa.batch import kinds, service, wording
+from awa.batch import approval, kinds, service, wording
 from awa.batch import submit as batch
-from awa.batch.cli.flags import All, Flags, SubmitFlags, with_flags
+from awa.batch.cli.flags import All, Flags, SubmitFlags
 from awa.batch.cli.render import missing_lines, preview_page, watch
 from awa.batch.client import BatchMethods
 from awa.batch.drift import PlanDrifted, offer_rest
 from awa.batch.kinds.base import KINDS, number_of_jobs
 from awa.batch.plan import Count
 from awa.batch.runner.chunk import ParsedOperation
+from awa.batch.short_ids import short
+from awa.batch.trial import new_trial
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
+from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
@@ -112,6 +115,7 @@ def submit_operation(
     if operation.filter.is_empty() and not flags.all_:
         raise batch.empty_filter(operation.filter)
     options = flags.options()
+    new_trial(operation.spec.name, options["trial"])  # before anything is counted
     if not flags.yes:
         refuse_unattended(context, preview_command)
 
@@ -174,6 +178,9 @@ async def confirm_and_submit(
             row = await send(_confirm(out, await preview(), planned, max_jobs))
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."
+    if approval.is_requested(row["approval"]):
+        submitted += f"\n{approval.in_words(row['approval'])}"
+        submitted += f"\nTo approve it: awa batch-ops approve {short(row['id'])}"
     if flags.follow:
         out.say(submitted)
         if out.as_json and "warnings" in row:  # people have seen them in the preview

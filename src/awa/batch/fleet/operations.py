@@ -2,21 +2,23 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Annotated, Any, Final, NoReturn
+from typing import Annotated, Any, Final
 from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch import control, read
+from awa.batch import approval, control, read
 from awa.batch.fleet.totals import operation_of
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import Conflict, NotFound
+from awa.core.errors import Conflict, DatabaseError, NotFound
 from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
 from awa.core.query.secrets import mask_filters
+from awa.toolkit import merge
 
+_MAY_RUN: Final = (None, "not_needed", "approved")
 _BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
     tuple[Annotated[int, Field(ge=1, le=JOB_ID_MAX)], str]
 )
@@ -38,14 +40,13 @@ def whole(found: Gathered[Row | None], operation_id: UUID) -> Row:
     """Return the operation with these parts."""
     parts = {name: part for name, part in found.check().results.items() if part is not None}
     if not parts:
-        not_found(found, operation_id)
+        found.check_all(_may_be_there(operation_id))
+        raise read.no_such_operation(operation_id)
     return operation_of(parts, found.unreachable, {*found.results, *found.errors})
 
 
-def not_found(found: Gathered[Any], operation_id: object) -> NoReturn:
-    """Raise NotFound, or the error of a database that may have the operation."""
-    found.check_all(f"operation {operation_id} may be there; try again later")
-    raise read.no_such_operation(operation_id)
+def _may_be_there(operation_id: object) -> str:
+    return f"operation {operation_id} may be there; try again later"
 
 
 async def _control(
@@ -82,6 +83,31 @@ cancel = partial(_control, control.cancel)
 pause = partial(_control, control.pause)
 resume = partial(_control, control.resume)
 change = partial(_control, control.change)
+reject = partial(_control, approval.reject)
+counted = partial(_control, approval.counted)
+
+
+async def approve(databases: Databases, operation_id: UUID, **who: Any) -> Row:
+    """Approve all waiting parts. If one of them refuses or can't be reached, none is approved."""
+    operation = await get(databases, operation_id)
+    if unknown := sorted(operation["unreachable"].keys() - operation["missing"]):
+        raise DatabaseError(
+            f"{', '.join(unknown)} can't be reached, so nothing was approved",
+            hint="try again when all parts of the operation are reachable",
+        )
+    parts = operation["databases"]
+    # Parts that were approved earlier stay so. A rejection of one part counts for all.
+    asked = [n for n in parts if (parts[n]["approval"] or {}).get("state") not in _MAY_RUN]
+    waiting = {name: databases[name] for name in asked or parts}
+
+    async def rehearse(_: str, conn: Connection) -> None:
+        async with conn.transaction(force_rollback=True):
+            await approval.approve(conn, operation_id, **who)
+
+    (await gather(waiting, rehearse)).check_all("nothing was approved; try again")
+    done = await gather(waiting, lambda _, conn: approval.approve(conn, operation_id, **who))
+    done.check_all("the other parts are approved; repeat the approval")
+    return await get(databases, operation_id)
 
 
 async def operations_page(
@@ -132,25 +158,13 @@ async def items_page(
     """Return the items in the reachable databases by job id, each with its `database`."""
     last_id, last_name = _BY_JOB_AND_DATABASE.decode(cursor) or (0, "")
 
-    async def page(name: str, conn: Connection) -> read.Page | None:
+    async def page(name: str, conn: Connection) -> read.Page:
         # Ids from before the databases joined the fleet can repeat.
         after = last_id - (name > last_name)
         own = BY_JOB.encode(after) if after > 0 else None
-        try:
-            return await read.items_page(
-                conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=own
-            )
-        except NotFound:
-            return None
+        return await read.items_page(
+            conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=own
+        )
 
-    found = (await gather(databases, page)).check()
-    pages = {name: one for name, one in found.results.items() if one is not None}
-    if not pages:
-        not_found(found, operation_id)
-    items = {(row["job_id"], name): row for name, (rows, _) in pages.items() for row in rows}
-    shown = sorted(items)[:limit]
-    has_more = len(items) > limit or any(more for _, more in pages.values())
-    return (
-        [items[key] | {"database": key[1]} for key in shown],
-        _BY_JOB_AND_DATABASE.encode(shown[-1]) if has_more else None,
-    )
+    found = (await gather(databases, page)).check(NotFound, _may_be_there(operation_id))
+    return merge.page(_BY_JOB_AND_DATABASE, "job_id", "database")(found, limit)

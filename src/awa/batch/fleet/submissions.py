@@ -6,14 +6,16 @@ even if the submitting process died in between.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from itertools import accumulate, pairwise
 from typing import Any, Final, TypeAlias, Unpack
 from uuid import UUID, uuid4, uuid5
 
-from awa.batch import read
+from psycopg.types.json import Jsonb
+
+from awa.batch import approval, read
 from awa.batch.fleet.operations import get, read_part, whole
 from awa.batch.fleet.previews import (
     has_nothing_to_undo,
@@ -26,6 +28,7 @@ from awa.batch.fleet.totals import jobs_left, stopped
 from awa.batch.operation import SubmitOptions
 from awa.batch.preview import PREVIEW_MAX_MS
 from awa.batch.submit import Submission, confirm_hold, existing, submission_of
+from awa.batch.trial import JOBS_DEFAULT
 from awa.batch.undo import undo_submission
 from awa.core.checks import check_idempotency_key
 from awa.core.db import run
@@ -115,6 +118,8 @@ async def submit_missing(
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
     options: Any = {name: operation[name] for name in (*_COPIED, "max_jobs")}
+    if trial := operation["trial"]:
+        options["trial"] = {"min_success": trial["min_success"]}
     if operation["undo_of"] is None:
         subject = {name: stored[name] for name in ("op_kind", "filter", "spec")}
         of_kind = partial(submission_of, **subject, allow_all=True)
@@ -151,6 +156,16 @@ class _Checked:
     exists: bool = False
     is_planned: bool = True
     jobs: int = 0
+    subject: Row = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class _Parts:
+    """Each part's share of max_jobs and of the trial, and why all parts wait for an approval."""
+
+    shares: Mapping[str, int | None]
+    samples: Mapping[str, int | None]
+    why: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +203,12 @@ class _Request:
             "max_jobs": options.get("max_jobs"),
         }
         now = min(one.now for one in checked.results.values())
-        stored = await gather(self.only(checked.results), partial(self._store, shares, note, now))
+        trial = options.get("trial")
+        sample = None if trial is None else int(trial.get("jobs", JOBS_DEFAULT))
+        jobs = {name: min(ready[name], share or ready[name]) for name, share in shares.items()}
+        parts = _Parts(shares, _shares(sample, jobs), await self._why(checked, sum(jobs.values())))
+        store = partial(self._store, parts, note, now)
+        stored = await gather(self.only(checked.results), store)
         operation = whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
         return await confirm_hold(self.only(stored.results), operation)
 
@@ -214,12 +234,25 @@ class _Request:
             "left_out": left_out,
             "max_jobs": operation["max_jobs"],
         }
-        store = partial(self._store, shares, note, operation["submitted_at"])
+        # The other parts have the sample, and nobody has approved these jobs.
+        request = operation["approval"] or {}
+        jobs = (request.get("jobs") or 0) + sum(ready.values())
+        parts = _Parts(shares, {}, request.get("why") or await self._why(checked, jobs))
+        store = partial(self._store, parts, note, operation["submitted_at"])
         return whole(await gather(self.databases, store), self.id)
+
+    async def _why(self, checked: Gathered[_Checked], jobs: int) -> str | None:
+        """Return why the policy of a database requires an approval of the whole operation."""
+        subjects = [one.subject for one in checked.results.values() if one.subject]
+        if not subjects:
+            return None
+        return await approval.reason_for(self.only(checked.results), subjects[0], jobs)
 
     async def check(self, targets: Databases, plan_token: str | None) -> Gathered[_Checked]:
         """Run the first round, which changes nothing."""
         tokens = {} if plan_token is None else tokens_in(plan_token, self.databases)
+        policies = await gather(targets, lambda _, conn: approval.policy(conn))
+        has_policy = any(policies.results.values())
 
         async def check_one(name: str, conn: Connection) -> _Checked:
             async with conn.transaction(force_rollback=True):
@@ -237,20 +270,36 @@ class _Request:
                     await submission.record_as_planned(conn, tokens[name])
                 elif tokens:
                     return replace(checked, is_planned=False)
-                if submission.params["max_jobs"] is not None:
+                params = submission.params
+                if has_policy:
+                    subject = {**params, "spec": submission.subject.spec}
+                    checked = replace(checked, subject=subject)
+                if has_policy or params["max_jobs"] is not None or params["trial"]:
                     checked = replace(checked, jobs=await submission.count(conn))
             return checked
 
-        return await gather(targets, check_one)
+        found = await gather({name: targets[name] for name in policies.results}, check_one)
+        return Gathered(found.results, policies.errors | found.errors)
 
     async def _store(
-        self, shares: Mapping[str, int | None], note: Row, at: datetime, name: str, conn: Connection
+        self,
+        parts: _Parts,
+        note: Row,
+        at: datetime,
+        name: str,
+        conn: Connection,
     ) -> Row | None:
         async with conn.transaction():
-            if name in shares:
+            if name in parts.shares:
                 submission = await self.prepare(conn)
-                submission.params.update(new_id=self.id, submitted_at=at, max_jobs=shares[name])
-                if not await submission.record(conn, None) and submission.params["idempotency_key"]:
+                submission.params.update(
+                    new_id=self.id, submitted_at=at, max_jobs=parts.shares[name]
+                )
+                if trial := submission.params["trial"]:
+                    share = {"jobs": parts.samples.get(name, 0), "shared": True}
+                    submission.params["trial"] = Jsonb(trial.obj | share)
+                is_new = await submission.record(conn, None, parts.why)
+                if not is_new and submission.params["idempotency_key"]:
                     await existing(conn, submission.params)
             await run.count(conn, "fleet/note_parts", {"id": self.id, **note})
         return await read_part(conn, self.id)

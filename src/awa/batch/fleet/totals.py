@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from awa.batch import trial
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.core.db.run import Row
 from awa.toolkit.merge import values
@@ -45,12 +46,22 @@ def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names
         "started_at": min(values(rows, "started_at"), default=None),
         "updated_at": max(values(rows, "updated_at")),
         "last_error": "; ".join(errors) or None,
+        "trial": trial.combined(trials) if (trials := values(rows, "trial")) else None,
+        "approval": _approval(values(rows, "approval")),
         "throttle": next(iter(values(rows, "throttle")), None),
         "max_jobs": (notes[0] if notes else whole)["max_jobs"],
         "databases": dict(parts),
         "unreachable": {name: why for name, why in unreachable.items() if name in absent},
         "missing": sorted(absent - unknown),
     }
+
+
+def _approval(parts: list[Row]) -> Row | None:
+    """Return the sum of the parts that wait for an answer, or else of all parts."""
+    parts = [part for part in parts if part["state"] == "requested"] or parts
+    if not parts:
+        return None
+    return parts[0] | {name: total(parts, name) for name in ("jobs", "breakdown", "limit")}
 
 
 def as_known(operation: Row) -> Row:

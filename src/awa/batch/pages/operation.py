@@ -1,12 +1,13 @@
 """The console pages of one operation, and of the list."""
 
-from collections.abc import Mapping
+import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import service, wording
+from awa.batch import approval, service, trial, wording
+from awa.batch.api.approvals import approve_operation, reject_operation
 from awa.batch.api.operations import check_may_continue
 from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import KINDS
@@ -14,9 +15,8 @@ from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, operati
 from awa.batch.pages.check import Command, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.progress import OperationStatus, fleet_status, operation_status
-from awa.batch.since import since
 from awa.batch.undo import why_not_undoable
-from awa.core.db.run import Connection
+from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
@@ -29,6 +29,7 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import changing_all, reading_all
 from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.openapi import ReasonBody
 
 PAGE_ROWS: Final = 25
 ACTIVE_MAX_ROWS: Final = 20
@@ -59,7 +60,7 @@ async def operations(
     return render(
         request,
         "batch/operations.html" if part is None else "batch/operation/active.html",
-        **wording.TEMPLATE_FUNCTIONS,
+        **wording.TEMPLATE_FUNCTIONS | {"headline": approval.title},
         active=active,
         hold=hold,
         history=[as_known(row) for row in rows if row["id"] not in shown],
@@ -117,8 +118,7 @@ def _runs_before(other: dict[str, Any], operation: dict[str, Any]) -> bool:
 
 
 ITEMS_PAGE_ROWS: Final = 25
-# For these operation kinds, the page also shows whether the jobs have run since.
-_FOLLOWED: Final = ("retry", "retry_from_dlq", "reschedule", "move_queue", "set_priority")
+_RUNTIME: Final = re.compile("runtime [0-9a-f-]{36}")
 
 
 @router.get("/operations/{operation_id}")
@@ -134,8 +134,7 @@ async def operation(
     async with reading_all(request) as target:
         shown = await _live(request, target, operation_id)
         part = request.query_params.get("part")
-        is_followed = shown["operation"]["op_kind"] in _FOLLOWED
-        if part in (None, "since") and is_followed and not isinstance(target, Mapping):
+        if part in (None, "since") and service.is_followed(shown["operation"]):
             shown |= await _since(target, shown["operation"])
             if part:
                 return render(request, "batch/operation/since.html", **shown)
@@ -176,12 +175,16 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
             active += rows
     led = await service.leaders(target)
     held = await service.present_hold(target)
+    events = await service.events(target, found["id"])
     return {
         "operation": found,
         "hold": held,
         "op_status": status_of(request, found, led, active, held),
-        "events": await service.events(target, operation_id),
-        "title": wording.headline(found),
+        "events": events,
+        "runtimes": sorted({one["actor"] for one in events if _RUNTIME.fullmatch(one["actor"])}),
+        "title": approval.title(found),
+        "approval_words": approval.in_words(found["approval"]),
+        "trial_words": trial.of_operation(found),
         "deletes": found["op_kind"] in KINDS and not KINDS[found["op_kind"]].undoable,
         "why_not_undoable": why_not_undoable(found, found["undos"]),
         "redone": {undo["id"]: await _redone(target, undo["id"]) for undo in found["undos"]},
@@ -193,9 +196,9 @@ async def _redone(target: Target, undo_id: str) -> int:
     return sum(one["processed"] for one in (await service.get(target, undo_id))["undos"])
 
 
-async def _since(conn: Connection, operation: dict[str, Any]) -> dict[str, Any]:
+async def _since(target: Target, operation: dict[str, Any]) -> dict[str, Any]:
     try:
-        return {"since": await since(conn, operation["id"]), "since_slow": None}
+        return {"since": await service.fates(target, operation), "since_slow": None}
     except TooSlow as error:
         return {"since": None, "since_slow": error}
 
@@ -275,6 +278,17 @@ async def resume(request: Request, operation_id: str) -> Response:
         await check_may_continue(request, target, operation_id)
         after = await service.resume(target, operation_id, **_who(request, form))
     return go(request, "/operations/{}", operation_id, notice=_GOES_ON[after["state"]])
+
+
+@router.post("/operations/{operation_id}/answer")
+@needs(Right.CHANGE)
+async def answer(request: Request, operation_id: str) -> Response:
+    """Approve or reject a request."""
+    form = await read_form(request)
+    body = ReasonBody(reason=check_reason(form.get("reason") or None))
+    action = approve_operation if form.get("answer") == "approve" else reject_operation
+    state = (await action(request, operation_id, body))["approval"]["state"]
+    return go(request, "/operations/{}", operation_id, notice=f"The operation is {state}.")
 
 
 @router.post("/operations/{operation_id}/pace")

@@ -17,7 +17,7 @@ from uuid import UUID
 from awa.batch import metrics
 from awa.batch.kinds.base import KINDS
 from awa.batch.operation import BatchOperation, OperationState
-from awa.batch.runner import steps
+from awa.batch.runner import steps, trial
 from awa.batch.runner.chunk import ChunkDone
 from awa.batch.runner.dispatch_guard import CHECK_INTERVAL_S, DispatchGuard
 from awa.batch.runner.pace import CHUNK_START_ROWS, Pace, chunk_pace, page_pace
@@ -43,6 +43,7 @@ BUSY_WAIT_MAX_S: Final = 2.0
 BUSY_LOG_STEPS: Final = 5
 TROUBLE_WAIT_MAX_S: Final = 10.0
 REST_MAX_S: Final = 2.0
+OUTAGE_REST_FACTOR: Final = 10
 REMEMBERED_MAX: Final = 200
 
 
@@ -74,7 +75,7 @@ class Runner:
         self._busy: dict[UUID, int] = defaultdict(int)
         self._only = only
         self._dispatch = DispatchGuard(settings)
-        self._check_at_s = 0.0
+        self._check_at_s = self._judge_at_s = 0.0
 
     async def run(self, stop: asyncio.Event, due: asyncio.Event | None = None) -> None:
         """Run until `stop` is set. Raises the guard's error when the lease is lost.
@@ -134,7 +135,23 @@ class Runner:
                 await self._serve(conn, operation, context)
             except AwaError as error:
                 await self._settle(conn, operation.id, context, self._explained(operation, error))
+        await self._judge_parts(operation, context)
         return True
+
+    async def _judge_parts(self, operation: BatchOperation, context: StepContext) -> None:
+        """After counting the results of a fleet's trial, decide for all its parts."""
+        databases = trial.FLEET.get()
+        if (
+            databases is not None
+            and trial.is_shared(operation)
+            and trial.is_due(operation)
+            and operation.trial["state"] != "sampling"
+            and time.monotonic() >= self._judge_at_s
+        ):
+            began_s = time.monotonic()
+            if not await trial.judge_parts(databases, operation.id, context):
+                # Waiting for an unreachable database must not hold up other operations.
+                self._judge_at_s = began_s + OUTAGE_REST_FACTOR * (time.monotonic() - began_s)
 
     async def _serve(
         self, conn: Connection, operation: BatchOperation, context: StepContext
@@ -146,6 +163,9 @@ class Runner:
                 await steps.begin(conn, operation, context)
             case OperationState.SCANNING:
                 await steps.scan(conn, operation, context, self._pages[operation.id])
+            case OperationState.RUNNING if trial.is_due(operation):
+                self._chunks[operation.id].next_rows(1)
+                done = await trial.step(conn, operation, context)
             case OperationState.RUNNING:
                 rows = self._chunks[operation.id].next_rows(operation.max_rows_per_second)
                 done = await steps.change(conn, operation, context, rows)

@@ -15,7 +15,7 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import metrics
+from awa.batch import approval, metrics
 from awa.batch import read as batch
 from awa.batch.kinds import KINDS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
@@ -85,11 +85,20 @@ async def enter(
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:
-    """Start a pending operation: store the limits of its scan, or fail it if it is invalid."""
+    """Start a pending operation: store the limits of its scan, or fail it if it is invalid.
+
+    A request for an approval is due only when it has expired.
+    """
+    if approval.is_requested(operation.approval):
+        await context.move(conn, operation, OperationState.CANCELLED, reason="not approved in time")
+        return
     try:
         parsed = ParsedOperation.of(operation)
     except ValidationError as problem:
         await context.fail(conn, operation, problem.message)
+        return
+    if operation.approval and operation.approval["jobs"] is None:  # submitted with SQL
+        await approval.note_preview(conn, operation)
         return
     await context.move(conn, operation, OperationState.SCANNING)
     params = {

@@ -1,0 +1,122 @@
+"""`awa batch-ops approve`, `reject` and `policy`."""
+
+from typing import Annotated
+
+import typer
+from rich.console import Group
+from rich.text import Text
+
+from awa.batch import approval, service, wording
+from awa.batch.cli.control import OperationId
+from awa.batch.cli.flags import Follow, Reason, Yes
+from awa.batch.cli.render import watch
+from awa.batch.client import BatchMethods
+from awa.core import times
+from awa.core.formatting import format_span
+from awa.toolkit.cli.output import confirm, fields_table
+from awa.toolkit.cli.preview import breakdown_lines
+from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.values import wrong
+
+
+def approve(
+    context: typer.Context,
+    operation_id: OperationId,
+    *,
+    reason: Reason = None,
+    yes: Yes = False,
+    follow: Follow = False,
+) -> None:
+    """Approve an operation that somebody else has submitted. At a terminal, it asks first."""
+
+    async def work(session: Session[BatchMethods]) -> None:
+        row, out = await session.call(service.counted, operation_id), session.out
+        request = row["approval"]
+        if approval.is_requested(request) and not out.as_json:
+            facts = {
+                "jobs": wording.selection(row),
+                "requested by": request["requested_by"],
+                "reason": row["reason"],
+                "needs approval": f"because {request['why']}",
+            }
+            breakdown = breakdown_lines(request["breakdown"] or {})
+            out.show(Group(Text(approval.title(row), "bold"), fields_table(facts), *breakdown))
+            if out.can_ask and not yes:
+                confirm(out, "Approve?")
+        row = await session.call(service.approve, row["id"], reason=reason)
+        if follow:
+            await watch(session, row["id"])
+        else:
+            out.result(row, f"Approved. To watch it: awa batch-ops watch {operation_id}")
+
+    run(context, work, BatchMethods, Scope.TOGETHER)
+
+
+def reject(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
+    """Reject and cancel an operation that waits for an approval."""
+
+    async def work(session: Session[BatchMethods]) -> None:
+        days = session.client.settings.batch_op_retention_days
+        row = await session.call(service.reject, operation_id, reason=reason, retention_days=days)
+        session.out.result(row, f"Operation {operation_id} is rejected.")
+
+    run(context, work, BatchMethods, Scope.TOGETHER)
+
+
+def policy(
+    context: typer.Context,
+    *,
+    irreversible: Annotated[
+        bool, typer.Option("--irreversible", help="For operations that can't be undone.")
+    ] = False,
+    kinds: Annotated[
+        list[str] | None,
+        typer.Option("--op-kind", metavar="KIND", help="For this kind. Repeat it for several."),
+    ] = None,
+    more_than: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="For operations of more than N jobs.")
+    ] = None,
+    expire_after: Annotated[
+        str | None, typer.Option(metavar="DURATION", help="How long a request lasts. Default: 24h.")
+    ] = None,
+    trusted_roles: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--trust-role",
+            metavar="ROLE",
+            help="A database role that may name its callers: that of awa serve.",
+        ),
+    ] = None,
+    off: Annotated[bool, typer.Option("--off", help="Require no approvals.")] = False,
+    reason: Annotated[str | None, typer.Option(help="The reason for the change.")] = None,
+) -> None:
+    """Show which operations need a second approver. With options, the owner replaces the policy."""
+    has_condition = bool(irreversible or kinds or more_than is not None)
+    if off and has_condition:
+        raise wrong("--off", "--off can't be combined with a condition")
+    if not has_condition and (expire_after or trusted_roles or (reason and not off)):
+        message = "the options replace the policy; add --irreversible, --op-kind or --more-than"
+        raise wrong("--irreversible", message)
+    expiry = times.duration(expire_after or "24h")
+    if expiry is None:
+        raise wrong("--expire-after", f"--expire-after is {expire_after!r}, expected 30m or 24h")
+
+    async def work(session: Session[BatchMethods]) -> None:
+        if off or has_condition:
+            await session.client.set_approval_policy(
+                irreversible=irreversible,
+                kinds=kinds or (),
+                more_than=more_than,
+                expiry_seconds=expiry.total_seconds(),
+                trusted_roles=trusted_roles or (),
+                reason=reason,
+            )
+        async with session.client.connection() as conn:
+            found = await approval.policy(conn)
+        words = approval.policy_in_words(found)
+        if found is not None:
+            words += f"\nRequests expire after {format_span(found['expiry_seconds'])}."
+            words += f" Trusted roles: {', '.join(['the owner', *found['trusted_roles']])}."
+        session.out.result({"enabled": found is not None, **(found or {})}, words)
+
+    run(context, work, BatchMethods)

@@ -1,0 +1,67 @@
+"""Short ids of operations: the first characters of the UUID, which are random."""
+
+import re
+from collections.abc import Awaitable, Callable
+from typing import Concatenate, Final, ParamSpec, TypeVar
+from uuid import UUID
+
+from awa.batch.read import as_uuid, no_such_operation
+from awa.core.db import run
+from awa.core.errors import ValidationError
+from awa.core.fleet.gather import gather
+from awa.toolkit.fleet import Target
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+SHOWN_CHARS: Final = 8
+CANDIDATES_MAX_COUNT: Final = 10
+PREFIX: Final = re.compile(r"[0-9a-fA-F]{4,31}")
+
+
+def short(operation_id: UUID | str) -> str:
+    """Return the id as lists show it."""
+    return str(operation_id)[:SHOWN_CHARS]
+
+
+async def resolve(target: Target, given: UUID | str) -> UUID:
+    """Return the id that begins with at least four given characters.
+
+    Raises `NotFound`, and `ValidationError` with the candidates if there are several.
+    """
+    prefix = given.replace("-", "") if isinstance(given, str) else ""
+    if not PREFIX.fullmatch(prefix):
+        return as_uuid(given)
+    params = {
+        "low": UUID(prefix.ljust(32, "0")),
+        "high": UUID(prefix.ljust(32, "f")),
+        "limit": CANDIDATES_MAX_COUNT,
+    }
+    found = await gather(target, lambda _, conn: run.rows(conn, "batch/in_range", params))
+    rows = {row["id"]: row for rows in found.check().results.values() for row in rows}
+    if len(rows) > 1:
+        candidates = "; ".join(
+            f"{row['id']} ({row['op_kind']}, {row['state']}, {row['submitted_at']:%Y-%m-%d %H:%M})"
+            for row in rows.values()
+        )
+        raise ValidationError(
+            f"several operations begin with {given}: {candidates}",
+            hint="give more characters of the id",
+            details={"candidates": [str(one) for one in rows]},
+        )
+    if not rows:
+        found.check_all(f"operation {given} may be there; try again later")
+        raise no_such_operation(given)
+    (operation_id,) = rows
+    return as_uuid(operation_id)
+
+
+def by_short_id(
+    service: Callable[Concatenate[Target, UUID, P], Awaitable[T]],
+) -> Callable[Concatenate[Target, UUID | str, P], Awaitable[T]]:
+    """Return a service that also accepts a short id."""
+
+    async def call(target: Target, given: UUID | str, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await service(target, await resolve(target, given), *args, **kwargs)
+
+    return call
