@@ -1,0 +1,55 @@
+"""A trial and an approval are one decision for all parts of an operation."""
+
+from typing import Any
+
+import pytest
+
+import awa
+from awa.batch import service
+from tests.apps.fleet.conftest import Line, fill
+from tests.apps.fleet.test_fleet_operations import MAIL, by_database
+from tests.batch.test_trial import work
+from tests.fixtures.site import eventually
+
+
+@pytest.mark.parametrize(("min_success", "state"), [(0.7, "completed"), (0.9, "paused")])
+async def test_all_parts_follow_the_verdict_on_the_whole_sample(
+    fleet: awa.Fleet, min_success: float, state: str
+) -> None:
+    await fill(fleet, eu=20, us=80)
+    trial = {"jobs": 10, "min_success": min_success}
+    wanted = (await fleet.move_queue("new", filter=MAIL, trial=trial))["id"]
+    await fleet.start()
+
+    async def has(column: str, value: Any) -> bool:
+        return by_database(await fleet.get_batch_operation(wanted), column) == value
+
+    await eventually(lambda: has("processed", {"eu": 2, "us": 8}))
+    for name, results in (("eu", {"fail": 2}), ("us", {"succeed": 8})):
+        async with fleet[name].connection() as conn:
+            await work(conn, **results)
+    await eventually(lambda: has("state", {"eu": state, "us": state}))
+    if state == "paused":
+        assert await has("processed", {"eu": 2, "us": 8})
+        await fleet.resume_batch_operation(wanted)
+    assert (await fleet.wait_batch_operation(wanted))["processed"] == 100
+
+
+async def test_policy_counts_all_parts_and_one_approval_starts_them(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    await fill(fleet, eu=15, us=15)
+    await fleet["us"].set_approval_policy(more_than=20)
+    operation = await fleet.move_queue("new", filter=MAIL)
+    assert operation["approval"]["jobs"] == 30
+    assert {one["state"] for one in by_database(operation, "approval").values()} == {"requested"}
+    short = str(operation["id"])[:8]
+    with pytest.raises(awa.Conflict, match="somebody else"):
+        await fleet.approve_batch_operation(short)
+    line.cut()
+    with pytest.raises(awa.DatabaseError, match="nothing was approved"):
+        await service.approve(fleet._databases, short, actor="bob")
+    line.repair()
+    await service.approve(fleet._databases, short, actor="bob")
+    await fleet.start()
+    assert (await fleet.wait_batch_operation(short))["processed"] == 30

@@ -1,0 +1,180 @@
+"""Trials: the sample, the verdict, and what happens when the sample can't run."""
+
+import json
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import psycopg
+import pytest
+
+import awa
+from awa.batch import control, read, trial, webhook
+from awa.batch.kinds import KINDS
+from awa.batch.runner import trial as steps
+from awa.batch.runner.runner import Runner
+from awa.batch.submit import submit
+from awa.core.db.pool import Pool
+from awa.monitoring.diagnosis import examine
+from tests.batch.kit import (
+    LATER,
+    Conn,
+    Row,
+    add_jobs,
+    check_sums,
+    new_runner,
+    run_to_end,
+    value,
+)
+from tests.fixtures.engine import World
+
+OLD = {"queue": "old"}
+
+
+async def advance(conn: Conn, runner: Runner, operation: Row, steps: int = 60) -> Row:
+    """Run steps, and stop after one that has counted the results of the sample."""
+    for _ in range(steps):
+        before = await read.get(conn, operation["id"])
+        await runner.step(now=datetime.now(UTC) + LATER)
+        if before["trial"]["state"] == "watching":
+            break
+    return await check_sums(conn, operation["id"])
+
+
+async def sampled(conn: Conn, runner: Runner, jobs: int = 300, **options: Any) -> Row:
+    await add_jobs(conn, jobs, queue="old", max_attempts=1)
+    options.setdefault("trial", {"jobs": 10, "min_success": 0.8})
+    operation = await submit(conn, "move_queue", OLD, {"queue": "new"}, **options)
+    return await advance(conn, runner, operation)
+
+
+async def work(conn: Conn, succeed: int = 0, fail: int = 0) -> None:
+    engine = await World.on(conn)
+    jobs = await engine.claim(succeed + fail, "new")
+    assert len(jobs) == succeed + fail
+    await engine.finish(jobs[:succeed])
+    await engine.finish(jobs[succeed:], "failed", error="gateway is down")
+
+
+async def actions(conn: Conn, operation: Row) -> list[str]:
+    return [
+        event["action"] for event in await read.events(conn, operation["id"]) if event["action"]
+    ]
+
+
+async def notices(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> list[Row]:
+    """Return what the webhook would receive now."""
+    sent: list[Row] = []
+    monkeypatch.setattr(webhook, "_post", lambda _, body: sent.append(json.loads(body)))
+    while await webhook.send_next(pool, awa.Settings()):
+        pass
+    return sent
+
+
+@pytest.mark.parametrize("hold_jobs", [False, True])
+async def test_operation_continues_after_a_sample_from_across_its_jobs_has_succeeded(
+    conn: Conn, pool: Pool, runner: Runner, hold_jobs: bool
+) -> None:
+    operation = await sampled(conn, runner, hold_jobs=hold_jobs)
+    sample = operation["trial"]["sample"]
+    assert (operation["processed"], len(set(sample))) == (10, 10)
+    assert max(sample) - min(sample) > 30
+    await work(conn, succeed=7, fail=2)
+    assert (await advance(conn, runner, operation))["trial"]["state"] == "watching"
+    await work(conn, succeed=1)
+    await run_to_end(await new_runner(conn, pool))  # another leader
+    operation = await check_sums(conn, operation["id"])
+    assert (operation["state"], operation["processed"]) == ("completed", 300)
+    assert await actions(conn, operation) == ["trial_started", "trial_passed"]
+
+
+async def test_failed_trial_pauses_and_notifies_until_somebody_resumes(
+    conn: Conn, pool: Pool, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    operation = await sampled(conn, runner)
+    await control.pause(conn, operation["id"])
+    assert (await control.resume(conn, operation["id"]))["trial"]["state"] == "watching"
+    await work(conn, fail=3)
+    operation = await advance(conn, runner, operation)
+    assert (operation["state"], operation["processed"]) == ("paused", 10)
+    assert "trial_failed" in {finding.code for finding in await examine(conn)}
+    (notice,) = await notices(pool, monkeypatch)
+    assert notice["event"] == "batch_operation.trial_failed"
+    assert "3 of 10" in notice["text"]
+    await control.resume(conn, operation["id"], actor="ada")
+    await run_to_end(runner)
+    assert (await check_sums(conn, operation["id"]))["processed"] == 300
+    assert (await actions(conn, operation))[-1] == "trial_overridden"
+
+
+async def test_operation_pauses_if_the_failure_rate_rises_later(
+    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    operation = await sampled(conn, runner, 1_000)
+    await work(conn, succeed=10)
+    await advance(conn, runner, operation)
+    for failures, state in ((2, "running"), (40, "paused")):
+        monkeypatch.setattr(steps, "RECHECK_AFTER", timedelta(days=1))
+        changed = (await advance(conn, runner, operation, steps=1))["processed"]
+        await work(conn, succeed=changed - operation["processed"] - failures, fail=failures)
+        monkeypatch.setattr(steps, "RECHECK_AFTER", timedelta(0))
+        operation = await advance(conn, runner, operation, steps=1)
+        assert operation["state"] == state
+    assert (await actions(conn, operation))[-1] == "failure_rate_rose"
+
+
+async def test_sample_that_cannot_run_is_explained_and_reported_once(
+    conn: Conn, pool: Pool, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    operation = await sampled(conn, runner)
+    assert "no worker" in operation["trial"]["why"]
+    await (await World.on(conn)).pause("new")
+    monkeypatch.setattr(steps, "STALLED_AFTER", timedelta(0))
+    for _ in range(2):
+        operation = await advance(conn, runner, operation)
+    assert (operation["state"], operation["processed"]) == ("running", 10)
+    assert "paused" in operation["trial"]["why"]
+    assert [one["event"] for one in await notices(pool, monkeypatch)] == [
+        "batch_operation.trial_stalled"
+    ]
+    assert "trial_stalled" in {finding.code for finding in await examine(conn)}
+    await control.cancel(conn, operation["id"])
+    later = await submit(conn, "reschedule", OLD, {"shift_seconds": 86_400}, trial={"jobs": 2})
+    assert "due at" in (await advance(conn, runner, later))["trial"]["why"]
+
+
+async def test_skipped_jobs_are_replaced_and_a_sample_of_all_jobs_completes(
+    conn: Conn, runner: Runner
+) -> None:
+    await add_jobs(conn, 5, priority=1)
+    await add_jobs(conn, 5, priority=3)
+    wanted = ("set_priority", {"queue": "default"}, {"priority": 1})
+    first = await submit(conn, *wanted, trial={"jobs": 4})
+    assert (await advance(conn, runner, first))["processed"] == 4
+    await control.cancel(conn, first["id"])
+    second = await submit(conn, *wanted, trial={})
+    assert (await advance(conn, runner, second))["state"] == "completed"
+
+
+async def test_leader_that_knows_no_trials_fails_the_operation_without_a_change(
+    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(steps, "is_due", lambda _: False)
+    operation = await sampled(conn, runner, 30)
+    assert (operation["state"], operation["processed"]) == ("failed", 0)
+    assert "too old" in operation["last_error"]
+
+
+async def test_python_and_sql_accept_and_refuse_the_same_trials(conn: Conn) -> None:
+    wrong = [50, {"job": 5}, {"jobs": 0}, {"jobs": 1.5}, {"jobs": 1001}, {"min_success": 90}]
+    cases = [("retry", one) for one in wrong] + [(kind, {"jobs": 5}) for kind in (*KINDS, "undo")]
+    call = "SELECT awa.new_trial(%s, %s::jsonb)"
+    for kind, given in cases:
+        if given in wrong or kind in trial.KINDS_WITHOUT_RUNS:
+            with pytest.raises(awa.ValidationError, match="trial"):
+                trial.new_trial(kind, given)
+            with pytest.raises(psycopg.errors.InvalidParameterValue):
+                await value(conn, call, kind, json.dumps(given))
+        else:
+            assert await value(conn, call, kind, json.dumps(given)) == trial.new_trial(kind, given)
+    call = """SELECT awa.submit_batch_operation('retry', '{"queue": "a"}', '{}', trial => '{}')"""
+    assert (await read.get(conn, await value(conn, call)))["trial"]["jobs"] == 50
