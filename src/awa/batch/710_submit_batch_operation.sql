@@ -43,7 +43,8 @@ BEGIN
     SELECT s.id, session_user, 'pending', reason FROM stored s
     RETURNING operation_id INTO submitted;
     IF submitted IS NOT NULL THEN RETURN submitted; END IF;
-    SELECT o.id, o.op_kind = op_kind AND o.filter = filter AND o.spec = spec AS same INTO existing
+    SELECT o.id, o.op_kind = op_kind AND o.filter = awa.short_filter(filter) AND o.spec = spec
+           AS same INTO existing
       FROM awa.batch_operations o WHERE o.idempotency_key = idempotency_key;
     IF existing.same IS NOT TRUE THEN
         RAISE EXCEPTION 'idempotency key % belongs to another request', idempotency_key
@@ -64,7 +65,7 @@ DECLARE
         := '{kind,queue,ids,tag,state,created_at_gte,created_at_lt,kinds,kind_prefix,queues,'
         'priority,tags_any,tags_all,tags_none,attempt_gte,attempt_lt,run_at_gte,run_at_lt,'
         'finalized_at_gte,finalized_at_lt,error_contains,args_contains,args_match,large_args,'
-        'states,tag_prefix,text,error_fingerprint,'
+        'states,tag_prefix,text,error_fingerprint,args_in,ids_in,'
         'failed_at_gte,failed_at_lt,dlq_reason,dlq_at_gte,dlq_at_lt}';
     unknown text;
 BEGIN

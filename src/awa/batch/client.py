@@ -334,6 +334,14 @@ class BatchMethods(ClientBase):
         )
         return items
 
+    async def get_unmatched_values(self, operation_id: UUID | str) -> Row:
+        """Return the values or ids of an operation's list that matched nothing.
+
+        `no_job` has those without any job, and `not_eligible` those whose jobs the operation
+        doesn't change. Raises Conflict without a list, and before the end of the scan.
+        """
+        return await service.unmatched(self._databases, operation_id)
+
     async def batch_operation_items_page(
         self,
         operation_id: UUID | str,

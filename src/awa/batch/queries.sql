@@ -61,7 +61,8 @@ SELECT set_config('statement_timeout', %(statement_ms)s::text, true)
 -- Returns the operation with this idempotency key, and whether it is the same request.
 -- index: batch_operations (idempotency_key)
 -- params: idempotency_key, op_kind, filter, spec
-SELECT id, op_kind = %(op_kind)s AND filter = %(filter)s::jsonb AND spec = %(spec)s::jsonb AS same
+SELECT id, op_kind = %(op_kind)s AND filter = awa.short_filter(%(filter)s::jsonb)
+           AND spec = %(spec)s::jsonb AS same
   FROM awa.batch_operations
  WHERE idempotency_key = %(idempotency_key)s
 
@@ -116,40 +117,6 @@ INSERT INTO awa.batch_operation_holds (held_by, reason)
 VALUES (coalesce(%(actor)s::text, session_user), %(reason)s)
 ON CONFLICT ((released_at IS NULL)) WHERE released_at IS NULL DO NOTHING
 RETURNING held_at, held_by, reason
-
-
--- name: items
--- Returns a page of an operation's items, by job id.
--- bound: limit rows, and the items of other outcomes that lie between them
--- params: id, outcome and reason (null: any), after (job id), limit
-SELECT operation_id, job_id, state, reason, error, processed_at, before
-  FROM awa.batch_operation_items
- WHERE operation_id = %(id)s AND job_id > %(after)s
-   AND (%(outcome)s::text IS NULL OR state = %(outcome)s)
-   AND (%(reason)s::text IS NULL OR reason = %(reason)s)
- ORDER BY job_id
- LIMIT %(limit)s
-
-
--- name: items_since
--- Returns a page of an operation's items with the current state of their jobs, or nulls for deleted
--- jobs.
--- index: batch_operation_items primary key, then one look-up per job (views/120_find_job.sql)
--- bound: limit rows, and the items of other outcomes that lie between them
--- params: id, outcome and reason (null: any), after (job id), limit
-SELECT i.operation_id, i.job_id, i.state, i.reason, i.error, i.processed_at, i.before,
-       j.state AS job_state, j.queue AS job_queue, j.priority AS job_priority,
-       j.attempt AS job_attempt,
-       j.finalized_at AS job_finalized_at
-  FROM (SELECT operation_id, job_id, state, reason, error, processed_at, before
-          FROM awa.batch_operation_items
-         WHERE operation_id = %(id)s AND job_id > %(after)s
-           AND (%(outcome)s::text IS NULL OR state = %(outcome)s)
-           AND (%(reason)s::text IS NULL OR reason = %(reason)s)
-         ORDER BY job_id
-         LIMIT %(limit)s) i
-  LEFT JOIN LATERAL awa.find_job(i.job_id) j ON true
- ORDER BY i.job_id
 
 
 -- name: list
@@ -213,19 +180,6 @@ SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN '
            AND %(letters)s <> EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id))
  GROUP BY j.state
  ORDER BY j.state
-
-
--- name: preview_sample
--- Returns the first eligible jobs by id.
--- index: that of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to walk
---         through all
--- bound: the backlog; returns `limit` rows
--- params: limit, and those of the filter
-SELECT j.id, j.kind, j.queue, j.state, j.priority
-  FROM {jobs} j
- WHERE {filter}
- ORDER BY j.id
- LIMIT %(limit)s
 
 
 -- name: publish_kinds

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import approval, control, fleet, plan, read
+from awa.batch import approval, control, fleet, lists, plan, read
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
@@ -111,6 +111,15 @@ async def _switch(action: Callable[..., Awaitable[Row]], databases: Databases, *
     return {**await _present_hold(databases), "unreachable": found.unreachable}
 
 
+async def _unmatched(databases: Databases, operation_id: UUID | str) -> Row:
+    operation = await fleet.get(databases, operation_id)
+    parts = {name: databases[name] for name in operation["databases"]}
+    found = await each(parts, lambda conn: lists.of_operation(conn, operation_id))
+    report = lists.merged(list(found.values()), is_complete=len(found) == len(databases))
+    return report | {"unreachable": operation["unreachable"]}
+
+
+unmatched: Final = by_short_id(either(lists.of_operation, _unmatched))
 events: Final = by_short_id(either(read.events, _events))
 present_hold: Final = either(control.present_hold, _present_hold)
 hold_all: Final = either(control.hold_all, partial(_switch, control.hold_all))
@@ -174,6 +183,7 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
+        stored["filter"] = await lists.with_values(conn, stored["filter"])
     seen = await fleet.preview(
         missing, stored["op_kind"], stored["filter"], stored["spec"], **limits
     )

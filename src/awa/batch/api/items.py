@@ -12,6 +12,7 @@ from awa.batch import progress, report, service
 from awa.batch.operation import ItemState
 from awa.batch.progress import Progress
 from awa.batch.short_ids import resolve
+from awa.core import tables
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.run import Row
 from awa.toolkit.http.access import Right, needs
@@ -210,7 +211,7 @@ async def report_csv(
 ) -> Response:
     """Download all items as CSV. Cells that look like formulas begin with an apostrophe."""
     return await _report(
-        request, report.CSV, id, outcome=outcome, reason=reason, with_jobs=with_jobs
+        request, tables.CSV, id, outcome=outcome, reason=reason, with_jobs=with_jobs
     )
 
 
@@ -231,13 +232,13 @@ async def report_ndjson(
 ) -> Response:
     """Download all items as NDJSON."""
     return await _report(
-        request, report.NDJSON, id, outcome=outcome, reason=reason, with_jobs=with_jobs
+        request, tables.NDJSON, id, outcome=outcome, reason=reason, with_jobs=with_jobs
     )
 
 
 async def _report(
     request: Request,
-    form: report.Format,
+    form: tables.Format,
     operation_id: str,
     *,
     outcome: str | None,
@@ -266,7 +267,7 @@ async def _report(
 
 
 async def _body(
-    form: report.Format,
+    form: tables.Format,
     names: Sequence[str],
     rows: list[Row],
     page: Callable[[int], Awaitable[list[Row]]],

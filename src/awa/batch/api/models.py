@@ -267,6 +267,10 @@ class Preview(BaseModel):
         description="jobs that match but can't be changed, by state; null if counting takes too "
         "long"
     )
+    unmatched: dict[str, Any] | None = Field(
+        default=None,
+        description="with a list of values or ids: those that select no job, by reason",
+    )
     estimate: Estimate = Field(description="how long the operation takes")
     warnings: list[str] = Field(
         description="what to know before submitting, such as changes that can't be undone"

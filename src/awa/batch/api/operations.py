@@ -20,6 +20,7 @@ from awa.batch.api.models import (
     UndoRequest,
 )
 from awa.batch.kinds.base import KINDS
+from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
 from awa.batch.runner import retention
 from awa.core.checks import PAGE_DEFAULT_ROWS
@@ -96,14 +97,14 @@ PURGE_MAX_S = 5.0
 
 
 def check_may_submit(request: Request, op_kind: str) -> None:
-    """Raise Forbidden for a kind that can't be undone, unless the caller is an admin."""
-    if not kinds.get(op_kind).undoable:
+    """Raise Forbidden for a kind that deletes jobs or edits arguments, except for admins."""
+    if kinds.get(op_kind).is_for_admins():
         served(request).access.check_right(actor_of(request), Right.ADMIN)
 
 
 async def check_may_continue(request: Request, target: Target, operation_id: str) -> None:
     """Raise Forbidden if the caller may only stop the operation, not resume it or set its pace."""
-    op_kind = (await service.get(target, operation_id))["op_kind"]
+    op_kind = undo_spec(await service.get(target, operation_id))["op_kind"]  # also of an undo
     if op_kind in KINDS:
         check_may_submit(request, op_kind)
 
@@ -314,6 +315,7 @@ async def undo_operation(
     nothing, or was undone, and with a `plan_token` also if the number of jobs has changed.
     """
     async with changing_all(request) as target:
+        await check_may_continue(request, target, id)
         return await service.undo(
             target,
             id,

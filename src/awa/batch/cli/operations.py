@@ -20,6 +20,7 @@ from awa.batch.cli.render import (
 )
 from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_next_command
 from awa.batch.client import BatchMethods
+from awa.batch.lists_cli import unmatched
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
 from awa.core.formatting import quantity
@@ -137,6 +138,7 @@ def watch(context: typer.Context, operation_id: OperationId) -> None:
     run(context, lambda session: render.watch(session, operation_id), BatchMethods, Scope.TOGETHER)
 
 
+app.command("unmatched")(unmatched)
 control.add_to(app)
 app.command("approve")(approvals.approve)
 app.command("reject")(approvals.reject)

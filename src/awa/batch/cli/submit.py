@@ -20,6 +20,7 @@ from awa.batch.cli.render import missing_lines, preview_page, watch
 from awa.batch.client import BatchMethods
 from awa.batch.drift import PlanDrifted, offer_rest
 from awa.batch.kinds.base import KINDS, number_of_jobs
+from awa.batch.lists_cli import save_unmatched
 from awa.batch.plan import Count
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.short_ids import short
@@ -28,6 +29,16 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
+from awa.toolkit.cli.lists import (
+    LIST_OPTIONS,
+    Arg,
+    IdsFrom,
+    ListColumn,
+    UnmatchedFile,
+    ValuesFrom,
+    filter_words,
+    with_list,
+)
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
@@ -62,10 +73,16 @@ def preview(
     op_kind: OpKind,
     spec: Spec = "{}",
     filter_: Filter = "{}",
+    ids_from: IdsFrom = None,
+    values_from: ValuesFrom = None,
+    arg: Arg = None,
+    column: ListColumn = None,
+    unmatched: UnmatchedFile = None,
     all_: All = False,
 ) -> None:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     del all_  # accepted so that the same options work with submit
+    del ids_from, values_from, arg, column, unmatched  # read from the context
     preview_operation(context, _parse(context, op_kind, filter_, spec))
 
 
@@ -75,12 +92,13 @@ def preview_operation(context: typer.Context, operation: ParsedOperation) -> Non
     async def work(session: Session[BatchMethods]) -> None:
         session.if_interrupted = "Interrupted. Nothing was changed."
         seen = await bound(session, service.preview, *_arguments(operation))()
+        save_unmatched(context, session.out, seen)
         if session.out.as_json:
             session.out.json(seen)
         else:
             session.out.show(preview_page(seen))
             words = ["submit", "--op-kind", seen["op_kind"]]
-            words += ["--filter", orjson.dumps(seen["filter"]).decode()]
+            words += filter_words(context, operation.filter)
             words += ["--spec", orjson.dumps(seen["spec"]).decode()]
             show_next_command(
                 session.out, seen, [*words, *(["--all"] if seen["requires_allow_all"] else [])]
@@ -96,12 +114,18 @@ def submit(
     op_kind: OpKind,
     spec: Spec = "{}",
     filter_: Filter = "{}",
+    ids_from: IdsFrom = None,
+    values_from: ValuesFrom = None,
+    arg: Arg = None,
+    column: ListColumn = None,
+    unmatched: UnmatchedFile = None,
     flags: SubmitFlags,
 ) -> None:
     """Show the preview, ask for confirmation, and submit the operation.
 
     The maintenance leader runs it.
     """
+    del ids_from, values_from, arg, column, unmatched  # read from the context
     submit_operation(context, _parse(context, op_kind, filter_, spec), flags)
 
 
@@ -126,7 +150,14 @@ def submit_operation(
             known.check_fresh(now)
             planned = known.count
         arguments = _arguments(operation)
-        preview = bound(session, service.preview, *arguments)
+
+        async def preview() -> dict[str, Any]:
+            seen = await bound(session, service.preview, *arguments)()
+            save_unmatched(context, session.out, seen)
+            return seen
+
+        if context.params.get("unmatched") and flags.yes and session.out.as_json:
+            await preview()  # which isn't shown
         submit = bound(session, service.submit, *arguments, allow_all=flags.all_, **options)
         await confirm_and_submit(session, preview, submit, flags, planned)
 
@@ -241,5 +272,6 @@ def _parse(
     refuse_repeated(context, "--filter", "--spec")
     kind = kinds.get(op_kind)
     filter_ = checked_object(filter_text, "--filter", JobFilter.model_fields, JobFilter.parse)
+    filter_ = with_list(context, filter_, **{name: context.params[name] for name in LIST_OPTIONS})
     spec = checked_object(spec_text, "--spec", kind.model_fields, kind.parse)
     return ParsedOperation.parse(op_kind, filter_, spec.to_json())

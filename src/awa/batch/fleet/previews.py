@@ -9,8 +9,8 @@ from itertools import zip_longest
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
+from awa.batch import lists, undo
 from awa.batch import preview as single
-from awa.batch import undo
 from awa.batch.fleet.operations import get
 from awa.batch.fleet.totals import total
 from awa.batch.operation import ACTIVE_OPERATION_STATES
@@ -38,6 +38,10 @@ async def preview(databases: Databases, op_kind: str, filter: Any, spec: Any, **
         )
     )
     unknown = await remarks.about(databases, filter, seen["spec"], without=seen["unreachable"])
+    if "unmatched" in seen:
+        parts = [part.pop("unmatched") for part in seen["databases"].values()]
+        seen["unmatched"] = lists.merged(parts, is_complete=not seen["unreachable"])
+        unknown += lists.warnings(JobFilter.parse(filter), seen["unmatched"])
     return seen | {"warnings": unknown + seen["warnings"]}
 
 

@@ -15,7 +15,7 @@ from uuid import UUID, uuid4, uuid5
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import approval, read
+from awa.batch import approval, lists, read
 from awa.batch.fleet.operations import get, read_part, whole
 from awa.batch.fleet.previews import (
     has_nothing_to_undo,
@@ -117,6 +117,7 @@ async def submit_missing(
     # `get` may have masked values of the filter.
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
+        stored["filter"] = await lists.with_values(conn, stored["filter"])
     options: Any = {name: operation[name] for name in (*_COPIED, "max_jobs")}
     if trial := operation["trial"]:
         options["trial"] = {"min_success": trial["min_success"]}
