@@ -14,6 +14,7 @@ from awa.core.engine import duties
 from tests.conftest import STORAGE
 from tests.docs.pages import blocks
 from tests.fixtures.commands import Awa
+from tests.fixtures.duties import duty
 from tests.fixtures.refusals import details
 from tests.house.walk import ROOT
 from tests.upgrades.test_upgrades import PROGRAM, newer
@@ -175,7 +176,7 @@ def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:
 
 async def test_runtime_can_delete_expired_sessions(granted: str) -> None:
     async with as_role(granted, "jobs_runtime") as client, client.connection() as conn:
-        assert await duties.delete_expired_sessions(conn) == 0
+        assert await duty("session-retention")(conn) == 0
 
 
 def test_producer_has_no_rights_on_any_table(granted: str) -> None:
