@@ -1,6 +1,8 @@
 """`make bench`: run measurements and print the budget table.
 
 ROWS=drain,wal selects rows, QUICK=1 uses small sizes, and ROUNDS=5 repeats more often.
+PUBLISH=1 writes the results into docs/explain/numbers.md. FROM="a.json b.json" adds the rows of runs
+that were kept in bench/results, and measures only the rows in ROWS.
 """
 
 import argparse
@@ -10,6 +12,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+import psycopg
 from rich.console import Console
 
 from awa.core.errors import AwaError
@@ -18,6 +21,7 @@ from bench import table
 from bench.arena import SERVER_SETTINGS, Arena
 from bench.budget import LINES
 from bench.peers import BenchError
+from bench.publish import PAGE, publish, read_runs
 from bench.rows import ROWS
 from bench.wanted import Figure, Verdict
 
@@ -26,17 +30,34 @@ ROUNDS = 3
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the selected rows. Returns 1 if a budget is missed, otherwise 0."""
+    """Run the selected rows. Returns 1 if a budget is missed, and 2 if nothing can be published."""
     asked = _arguments(argv)
     console = Console() if sys.stdout.isatty() else Console(width=PIPED_COLUMNS)
+    try:
+        read_runs(asked.kept)  # before a long run
+        kept, status = _run(asked, console) if asked.rows else ([], 0)
+        if asked.publish:
+            publish([*asked.kept, *kept])
+            console.print(f"published in {PAGE}", soft_wrap=True)
+    except BenchError as problem:
+        print(problem, file=sys.stderr)
+        return 2
+    return status
+
+
+def _run(asked: argparse.Namespace, console: Console) -> tuple[list[Path], int]:
+    """Measure, print and keep the selected rows. Returns the kept file and the exit code."""
     rounds = 1 if asked.quick else asked.rounds
+    with temporary_server() as server, psycopg.connect(server.url()) as conn:
+        version = str(conn.info.parameter_status("server_version")).split()[0]
     verdicts = measure(asked.rows, quick=asked.quick, rounds=rounds, console=console)
     scale = "scaled down, for a look whether all rows run" if asked.quick else "full size"
     selected = [verdict for verdict in verdicts if verdict.line.row in asked.rows]
     table.show(console, selected, title=f"Budgets, {scale}")
-    console.print(f"kept in {table.keep(verdicts, quick=asked.quick)}", soft_wrap=True)
+    path = table.keep(verdicts, quick=asked.quick, rounds=rounds, server=version)
+    console.print(f"kept in {path}", soft_wrap=True)
     wanted = {"met", "shown", "not run"}
-    return 0 if all(verdict.word in wanted for verdict in verdicts) else 1
+    return [path], 0 if all(verdict.word in wanted for verdict in verdicts) else 1
 
 
 def measure(
@@ -74,17 +95,27 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--rows", type=_rows, default=_rows(os.environ.get("ROWS", "")))
     parser.add_argument("--rounds", type=int, default=int(os.environ.get("ROUNDS") or ROUNDS))
     parser.add_argument("--quick", action="store_true", default=bool(os.environ.get("QUICK")))
-    return parser.parse_args(argv)
+    parser.add_argument("--publish", action="store_true", default=bool(os.environ.get("PUBLISH")))
+    kept = [Path(name) for name in os.environ.get("FROM", "").split()]
+    parser.add_argument("--from", dest="kept", type=Path, nargs="+", default=kept)
+    asked = parser.parse_args(argv)
+    if asked.publish and asked.quick:
+        parser.error("a quick run can't be published, because its sizes are too small")
+    if asked.kept and not asked.publish:
+        parser.error("FROM needs PUBLISH=1")
+    if not asked.rows and not asked.kept:
+        asked.rows = list(ROWS)
+    return asked
 
 
 def _rows(names: str) -> list[str]:
-    """Return the selected rows, or all."""
+    """Return the selected rows."""
     rows = [name.strip() for name in names.split(",") if name.strip()]
     for name in rows:
         if name not in ROWS:
             known = ", ".join(ROWS)
             raise argparse.ArgumentTypeError(f"unknown row {name!r}; there are: {known}")
-    return rows or list(ROWS)
+    return rows
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
 """Print the results as a table, and save them as JSON."""
 
 import json
+import os
 import platform
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,9 +27,9 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
         table.add_row(
             verdict.line.row,
             verdict.line.what,
-            _amount(verdict.figure),
-            _reference(verdict),
-            _ratio(verdict.figure),
+            amount(verdict.figure),
+            reference(verdict),
+            ratio(verdict.figure),
             verdict.line.wanted,
             f"[{colour}]{verdict.word}[/{colour}]",
         )
@@ -37,7 +39,7 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
             console.print(f"{verdict.line.key}: {note}", highlight=False, soft_wrap=True)
 
 
-def keep(verdicts: Sequence[Verdict], *, quick: bool) -> Path:
+def keep(verdicts: Sequence[Verdict], *, quick: bool, rounds: int, server: str) -> Path:
     """Write the results to a new file in bench/results."""
     RESULTS.mkdir(exist_ok=True)
     now = datetime.now(UTC)
@@ -58,24 +60,41 @@ def keep(verdicts: Sequence[Verdict], *, quick: bool) -> Path:
         }
         for v in verdicts
     ]
-    machine = {"system": platform.platform(), "python": platform.python_version()}
-    document = {"at": now.isoformat(), "quick": quick, "machine": machine, "lines": lines}
+    run = {"at": now.isoformat(), "quick": quick, "rounds": rounds}
+    document = run | {"machine": _machine(server), "lines": lines}
     path.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     return path
 
 
-def _amount(figure: Figure | None) -> str:
+def _machine(server: str) -> dict[str, str | int | None]:
+    processors = Path("/proc/cpuinfo")
+    model = processors.exists() and re.search(r"model name\s*: (.+)", processors.read_text())
+    linux = hasattr(os, "sched_getaffinity")
+    return {
+        "system": platform.system(),
+        "processor": model[1] if model else platform.machine(),
+        "cores": len(os.sched_getaffinity(0)) if linux else os.cpu_count(),
+        "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
+        "python": platform.python_version(),
+        "server": server,
+    }
+
+
+def amount(figure: Figure | None) -> str:
+    """Return a value with its unit."""
     return "" if figure is None else f"{_number(figure.value)} {figure.unit}"
 
 
-def _reference(verdict: Verdict) -> str:
+def reference(verdict: Verdict) -> str:
+    """Return the name and the value of the reference."""
     figure = verdict.figure
     if figure is None or figure.reference is None:
         return ""
     return f"{verdict.line.reference} {_number(figure.reference)}"
 
 
-def _ratio(figure: Figure | None) -> str:
+def ratio(figure: Figure | None) -> str:
+    """Return the ratio of a value to its reference."""
     return "" if figure is None or figure.ratio is None else f"{figure.ratio:.2f}"
 
 
