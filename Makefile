@@ -9,6 +9,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.made
 DEMO_STAMP := $(VENV)/.made-demo
+SITE_STAMP := $(VENV)/.made-site
 # Python compiles what it imports, which is a small part of what is installed.
 INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-compile
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
@@ -41,6 +42,10 @@ $(DEMO_STAMP): pyproject.toml constraints.txt | $(BIN)/pip
 $(STAMP): pyproject.toml constraints.txt | $(BIN)/pip
 	$(INSTALL) -e '.[server,embedded,dev]'
 	@touch $@ $(DEMO_STAMP)
+
+$(SITE_STAMP): pyproject.toml constraints.txt | $(BIN)/pip
+	$(INSTALL) -e '.[server,site]'
+	@touch $@
 
 .PHONY: setup
 setup: $(STAMP) ## Create the virtual environment in .venv (takes a minute)
@@ -97,6 +102,11 @@ types: $(STAMP) ## Check the types of src
 docs: $(STAMP) ## Test the documentation
 	$(PYTEST) tests/docs
 
+.PHONY: site
+site: $(SITE_STAMP) ## Build the documentation as a website in build/site
+	$(BIN)/python -m docs.tools.site
+	@echo "To read it, run: $(BIN)/python -m http.server -b 127.0.0.1 -d build/site"
+
 .PHONY: schema
 schema: $(STAMP) ## Update docs/reference/schema.sql
 	AWA_RENEW_SCHEMA=1 $(PYTEST) tests/core/db -k committed_schema
@@ -106,11 +116,12 @@ surface: $(STAMP) ## Add new public names to tests/upgrades/surface.txt
 	$(BIN)/python -m tests.upgrades.surface
 
 .PHONY: wording
-wording: $(STAMP) ## Update tests/house/wording.txt and the documented operation kinds
-	AWA_RENEW_WORDING=1 $(BIN)/python -m pytest -q tests/house/test_wording.py tests/docs/test_operation_kinds.py
+wording: $(STAMP) ## Update tests/house/wording.txt and the generated parts of the documentation
+	AWA_RENEW_WORDING=1 $(BIN)/python -m pytest -q tests/house/test_wording.py
+	$(BIN)/python -m docs.tools.reference
 
 .PHONY: bench
-bench: $(STAMP) ## Run the benchmarks and compare them with the budgets
+bench: $(STAMP) ## Run the benchmarks and compare them with the budgets; PUBLISH=1 updates numbers.md
 	$(BIN)/python -m bench
 
 .PHONY: soak
@@ -123,12 +134,12 @@ variants: unit-canonical ## Test on the canonical storage, PostgreSQL 15 and the
 	@python=$$(.ci/newest-python); $(MAKE) unit-tasks PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 
 .PHONY: ci
-ci: test variants ## Run everything that a change has to pass
+ci: site test variants ## Run everything that a change has to pass
 
 .PHONY: constraints
 constraints: ## Update constraints.txt to the newest versions
 	rm -rf .cache/constraints && $(PYTHON) -m venv .cache/constraints
-	env -u PIP_CONSTRAINT -u PIP_BUILD_CONSTRAINT .cache/constraints/bin/python -m pip install --quiet hatchling editables -e '.[server,embedded,dev]'
+	env -u PIP_CONSTRAINT -u PIP_BUILD_CONSTRAINT .cache/constraints/bin/python -m pip install --quiet hatchling editables -e '.[server,embedded,dev,site]'
 	.cache/constraints/bin/python -m pip list --format=freeze --exclude-editable --exclude pip --exclude setuptools > constraints.txt
 	rm -rf .cache/constraints
 

@@ -82,18 +82,6 @@ def test_dashboard_and_alerts_show_workers_that_cannot_run_jobs(metric: str) -> 
     assert any(metric in rule["expr"] for rule in rules())
 
 
-def test_reference_lists_all_metrics_with_their_labels() -> None:
-    rows = re.findall(
-        r"^\| `(awa_\w+)` \| (?:counter|gauge|histogram) \| ([\w, ]*)\|",
-        text_of("docs/reference/events.md"),
-        re.M,
-    )
-    listed = {name: set(re.findall(r"\w+", labels)) | TARGET_LABELS for name, labels in rows}
-    # The registry also has the names of the samples, such as awa_claim_duration_seconds_bucket.
-    names = {name for name in known() if not re.search(r"_(bucket|count|sum|created)$", name)}
-    assert listed == {name: known()[name] for name in names if f"{name}_total" not in names}
-
-
 def test_alerts_name_the_cause_and_use_existing_labels() -> None:
     assert len({rule["alert"] for rule in rules()}) == len(rules())
     for rule in rules():

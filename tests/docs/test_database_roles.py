@@ -1,4 +1,4 @@
-"""The grants in install.md allow what the guide promises, and nothing more."""
+"""The grants in roles.md allow what the guide promises, and nothing more."""
 
 import re
 from collections import defaultdict
@@ -19,7 +19,7 @@ from tests.fixtures.refusals import details
 from tests.house.walk import ROOT
 from tests.upgrades.test_upgrades import PROGRAM, newer
 
-GUIDE = ROOT / "docs/guide/install.md"
+GUIDE = ROOT / "docs/guide/roles.md"
 FILTER = {"queue": "default"}
 NOTHING: dict[str, str] = {}
 PURPOSES = ("producer", "viewer", "operator", "runtime")
@@ -100,12 +100,12 @@ async def test_table_of_rights_is_true(granted: str) -> None:
         await client.move_queue("b", filter=FILTER)
         await client.hold_batch_operations()
         await client.release_batch_operations()
-    table = re.findall(r"^\| (.+?) \|((?: (?:yes|no) \|){4})$", GUIDE.read_text(), re.M)
+    table = re.findall(r"^\| (.+?) \| ([a-z, ]+) \|$", GUIDE.read_text(), re.M)[1:]
     assert [action for action, _ in table] == list(ACTIONS)
-    for action, cells in table:
+    for action, listed in table:
         for statement in ACTIONS[action]:
-            found = ["yes" if may(granted, purpose, statement) else "no" for purpose in PURPOSES]
-            assert found == cells.replace("|", "").split(), statement
+            found = [purpose for purpose in PURPOSES if may(granted, purpose, statement)]
+            assert (", ".join(found) or "none") == listed, statement
 
 
 async def test_recent_events_outlive_a_purge_and_name_the_real_login(granted: str) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from awa import bridge, testing
+from awa import testing
 from awa.bridge.recognise import ASYNC, BLOCKING
 from awa.contrib import starlette
 from awa.contrib.django.backend import OPTIONS
@@ -16,18 +16,12 @@ from tests.docs.pages import spans, text_of
 BRIDGES = "docs/guide/bridges.md"
 TESTING = "docs/guide/testing.md"
 DJANGO = "docs/guide/django.md"
-PYTHON = "docs/reference/python.md"
-
-
-def test_all_helpers_are_in_the_python_reference() -> None:
-    documented = " ".join(spans(PYTHON))
-    names = {*bridge.__all__, *testing.__all__, "lifespan", "client_of"}
-    assert sorted(name for name in names if name not in documented) == []
+FASTAPI = "docs/guide/fastapi.md"
 
 
 @pytest.mark.parametrize("function", [testing.drain, testing.run_job, starlette.lifespan])
 def test_all_parameters_are_documented(function: Any) -> None:
-    page = BRIDGES if function is starlette.lifespan else TESTING
+    page = FASTAPI if function is starlette.lifespan else TESTING
     signature = next(span for span in spans(page) if f"{function.__name__}(client," in span)
     assert [name for name in inspect.signature(function).parameters if name not in signature] == []
 

@@ -1,77 +1,23 @@
-"""The documentation covers all endpoints, fields, statuses and error codes of the HTTP API."""
+"""The documentation covers all statuses and error codes of the HTTP API."""
 
 import importlib
 import inspect
 import pkgutil
 import re
 
-from fastapi.routing import APIRoute
-
 import awa
 from awa.apps.server.app import create_app
-from awa.batch.operation import OPERATION_COLUMNS
 from awa.core.errors import AwaError
 from awa.toolkit.cli import errors as cli
 from awa.toolkit.http import errors
-from awa.toolkit.http.access import right_of
-from awa.toolkit.http.errors import all_routes
 from tests.docs.pages import spans, text_of
 from tests.house.walk import SOURCE
 
-PAGE = "docs/reference/http.md"
 ERRORS = "docs/reference/errors.md"
 
 
-def test_all_endpoints_are_documented_with_their_role() -> None:
-    page = text_of(PAGE)
-    roles = {
-        "open": "nothing",
-        "log_in": "nothing",
-        "read": "viewer",
-        "preview": "viewer",
-        "change": "operator",
-        "respond": "operator",
-        "admin": "admin",
-    }
-    wrong = []
-    application = create_app("postgresql:///nowhere")
-    routes = [
-        route
-        for route in all_routes(application)
-        if isinstance(route, APIRoute) and re.match(r"/api/|/healthz|/readyz|/metrics", route.path)
-    ]
-    assert {route.path for route in routes} >= {"/healthz", "/api/batch-ops/{id}"}
-    for route in routes:
-        for method in route.methods or ():
-            row = re.search(
-                rf"\| `{method} {re.escape(route.path_format)}` \|.*\| (\w+) \|$", page, re.M
-            )
-            role = roles[right_of(route.endpoint).value]
-            if row is None or row[1] != role:
-                wrong.append((method, route.path, role))
-    assert wrong == []
-
-
-def test_fields_of_requests_and_responses_are_documented() -> None:
-    page = text_of(PAGE)
-    schemas = create_app("postgresql:///nowhere").openapi()["components"]["schemas"]
-    fields = {
-        name
-        for schema in (
-            "PreviewRequest",
-            "SubmitRequest",
-            "Operation",
-            "OperationPage",
-            "OperationChange",
-            "Hold",
-        )
-        for name in schemas[schema]["properties"]
-    } | {*OPERATION_COLUMNS}
-    assert [name for name in sorted(fields) if not re.search(rf"\b{name}\b", page)] == []
-
-
 def test_all_statuses_are_documented() -> None:
-    page = text_of(PAGE)
+    page = text_of(ERRORS)
     described = create_app("postgresql:///nowhere").openapi()["paths"]
     statuses = {
         status
@@ -81,7 +27,7 @@ def test_all_statuses_are_documented() -> None:
     }
     statuses |= {str(status) for status in errors.STATUS_OF_CODE.values()}
     statuses = {status for status in statuses if not status.startswith("2")}
-    assert [status for status in sorted(statuses) if f"\n| {status} |" not in page] == []
+    assert [status for status in sorted(statuses) if status not in page] == []
 
 
 def test_all_error_codes_are_documented() -> None:
@@ -92,7 +38,7 @@ def test_all_error_codes_are_documented() -> None:
     codes |= set(re.findall(r'ErrorReport\(\s*"(\w+)"', cli_errors))
     codes |= set(re.findall(r'\d+: "(\w+)"', inspect.getsource(errors)))
     codes |= set(re.findall(r'problem\(\s*\d+,\s*"(\w+)"', inspect.getsource(errors)))
-    documented = re.findall(r"^\| `(\w+)` \|", text_of(ERRORS), re.M)
+    documented = spans(ERRORS)
     assert sorted(codes - set(documented)) == []
 
 

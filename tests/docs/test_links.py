@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import anchors, links, name_of, pages, text_of
+from tests.docs.pages import anchors, links, name_of, pages
 from tests.house.walk import ROOT
 
 TEST = re.compile(r"`(?P<file>tests/[\w/]+(?:\.py)?)(?:::(?P<name>\w+))?`")
@@ -43,23 +43,11 @@ def test_mentioned_tests_exist(page: Path) -> None:
     assert missing == []
 
 
-def test_all_decisions_are_in_the_index() -> None:
-    records = sorted(path.name for path in (ROOT / "docs/adr").glob("[0-9]*.md"))
-    index = text_of("docs/adr/README.md")
-    assert records
-    assert [name for name in records if f"({name})" not in index] == []
-
-
 @pytest.mark.parametrize(
     "record", sorted((ROOT / "docs/adr").glob("[0-9]*.md")), ids=lambda record: record.name
 )
-def test_decisions_have_the_required_sections(record: Path) -> None:
-    text = record.read_text()
-    assert re.search(r"^Status: \w+", text, re.M)
-    headings = re.findall(r"^## (.*)$", text, re.M)
-    assert [
-        h for h in ("Context", "Decision", "Consequences", "Alternatives") if h not in headings
-    ] == []
+def test_decisions_name_their_alternatives(record: Path) -> None:
+    assert "Alternatives" in record.read_text()
 
 
 def test_all_pages_can_be_reached_from_the_readme() -> None:

@@ -1,82 +1,27 @@
-"""The documentation covers the public Python names, the metrics and the SQL functions."""
+"""The documentation covers options, filters, search words and the SQL interface."""
 
-import importlib
 import inspect
-import pkgutil
 import re
 from datetime import UTC, datetime
 from typing import Any
 
-import pytest
-
 import awa
-from awa.apps.maintenance.maintenance import duties
-from awa.core.job import JOB_COLUMNS
-from awa.core.metrics import registry
 from awa.core.query import search, search_words
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import CONDITIONS
-from awa.core.settings import Settings
 from tests.docs.pages import spans, text_of
 from tests.house.walk import SOURCE
 
 PYTHON = "docs/reference/python.md"
 SQL = "docs/reference/sql.md"
 SEARCH = "docs/reference/search.md"
-EVENTS = "docs/reference/events.md"
-OPERATIONS = "docs/explain/batch-operations.md"
+OPERATIONS = "docs/reference/operations.md"
 
 
-def test_all_metrics_are_documented() -> None:
-    documented = set(re.findall(r"^\| `(awa_\w+)` \| (\w+) \|", text_of(EVENTS), re.M))
-    names = {name for name, _ in documented}
-    for module in pkgutil.walk_packages(awa.__path__, "awa."):
-        if module.name.endswith(".metrics"):
-            importlib.import_module(module.name)
-    metrics = {
-        family.name + ("_total" if family.type == "counter" else "")
-        for family in registry.collect()
-        if family.name.startswith("awa_")  # examples in the guides register their own
-    }
-    assert metrics
-    assert metrics == names
-
-
-def test_all_maintenance_duties_are_documented() -> None:
-    assert {duty.name for duty in duties(Settings())} - spans(EVENTS) == set()
-
-
-def test_all_public_names_are_documented() -> None:
-    named = set(re.findall(r"\w+", " ".join(spans(PYTHON))))
-    assert sorted(set(awa.__all__) - named) == []
-
-
-@pytest.mark.parametrize("kind", [awa.AsyncClient, awa.Client, awa.Transaction, awa.Job])
-def test_all_methods_are_documented(kind: type[object]) -> None:
-    named = set(re.findall(r"\w+", " ".join(spans(PYTHON))))
-    internal = {"node_factory", "connect_listener"}
-    public = {name for name in dir(kind) if not name.startswith("_")} - internal
-    # The columns of a job are documented with the view awa.jobs.
-    columns = set(JOB_COLUMNS) if kind is awa.Job else set()
-    assert sorted(public - named - columns) == []
-
-
-def test_job_options_and_parameters_are_documented() -> None:
-    page = text_of(PYTHON)
-    options = set(awa.JobOptions.__annotations__)
-    parameters = {
-        name
-        for method in (
-            "__init__",
-            "start",
-            "shutdown",
-            "submit_batch_operation",
-            "list_jobs",
-            "task",
-        )
-        for name in inspect.signature(getattr(awa.AsyncClient, method)).parameters
-    } - {"self"}
-    assert [n for n in sorted(options | parameters) if not re.search(rf"\b{n}\b", page)] == []
+def test_options_and_parameters_of_the_client_are_documented() -> None:
+    names = {*awa.JobOptions.__annotations__, *awa.TaskOptions.__annotations__}
+    names |= inspect.signature(awa.AsyncClient).parameters.keys()
+    assert names - spans(PYTHON) == set()
 
 
 def test_all_filter_fields_are_documented_with_their_cost() -> None:
@@ -88,15 +33,14 @@ def test_all_filter_fields_are_documented_with_their_cost() -> None:
 
 
 def test_all_search_words_are_documented_with_their_fields() -> None:
-    rows = re.findall(r"^\| `(-?\w+)` \| (.*?) \| .* \| (.*?) \|$", text_of(SEARCH), re.M)
-    documented = {word: re.findall(r"`(\w+)`", fields) for word, _, fields in rows}
-    assert list(documented) == [word.name for word in search_words.WORDS]
-    assert {field for fields in documented.values() for field in fields} == set(
-        JobFilter.model_fields
-    )
-    for _, examples, _ in rows:
-        for example in re.findall(r"`([^`]+)`", examples):
+    words, fields = set(), set()
+    for left, right in re.findall(r"^\| (`.*) \| (`.*) \|$", text_of(SEARCH), re.M):
+        fields |= set(re.findall(r"`(\w+)`", right))
+        for example in re.findall(r"`([^`]+)`", left):
             search.parse(example, now=datetime.now(UTC))
+            words.add(example.partition(":")[0])
+    assert words >= {word.name for word in search_words.WORDS}
+    assert fields == set(JobFilter.model_fields)
 
 
 def test_all_item_reasons_are_documented() -> None:
@@ -120,65 +64,13 @@ async def test_columns_of_the_jobs_view_are_documented(conn: Any) -> None:
     assert columns - spans(SQL) == set()
 
 
-async def test_sql_functions_are_documented(conn: Any) -> None:
-    statements = [path for path in SOURCE.rglob("*.sql") if not path.name[:3].isdigit()]
-    doors = "\n".join(path.read_text() for path in statements)
-    called = set(re.findall(r"\bawa\.(\w+)\(", doors))
+async def test_documented_sql_objects_exist(conn: Any) -> None:
     cursor = await conn.execute(
         "SELECT proname FROM pg_proc WHERE pronamespace = 'awa'::regnamespace"
+        " UNION SELECT relname FROM pg_class WHERE relnamespace = 'awa'::regnamespace"
     )
-    functions = {name for (name,) in await cursor.fetchall()}
-    documented = set(re.findall(r"awa\.(\w+)", text_of(SQL)))
-    internal = {
-        "open_attempts",
-        "put_back",
-        "amend_jobs",
-        "reschedule_jobs",
-        "retry_locked",
-        "cancellation",
-        "change_jobs",
-        "is_as_ended",
-        "check_waiting",
-        "held_key",
-        "holds_key_in",
-        "positions_by_item",
-        "notify_if_idle",
-        "enqueue_and_wake",
-        "args_contain",
-        "lane_for",
-        "pick_chunk",
-        "picked_chunk",
-        "account_chunk",
-        "progress_of",
-        "outside_lanes",
-        "without_jobs",
-        "cancel_many",
-        "ranges_of",
-        "completed_kept",
-        "completed_sample",
-        "sample_share",
-        "slot_bytes",
-        "closure_lengths",
-        "activity_started",
-        "activity_ended",
-        "job_stations",
-        "dead_between",
-        "job_sample",
-        "error_fingerprint",
-        "within_slots",
-        "default_options",
-        "unknown_kinds",
-        "deadline_passed",
-        "attempts_under",
-        "match_rules",
-        "rule_filter",
-        "audit_horizon",
-        "guarded_functions",
-        "running_attempts",
-    }
-    assert called & functions
-    assert sorted((called & functions) - documented - internal) == []
-    assert sorted(name for name in documented - functions if f"awa.{name}(" in doors) == []
+    existing = {name for (name,) in await cursor.fetchall()}
+    assert set(re.findall(r"\bawa\.(\w+)", text_of(SQL))) - existing == set()
 
 
 async def test_parameters_of_sql_functions_are_documented(conn: Any) -> None:

@@ -1,0 +1,1 @@
+"""Programs that derive the reference from the code, and build the site."""

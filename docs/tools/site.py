@@ -1,0 +1,108 @@
+"""`make site`: build the documentation with Zensical into build/site. A broken link is an error.
+
+The pages keep their places, so that the same links work on the site and in the repository. The
+README's table of pages is the navigation. SITE_URL is the address at which you publish the site.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from docs.tools.reference import ROOT, renewed
+
+BUILD = ROOT / "build"
+PAGES = BUILD / "pages"
+LINK = re.compile(r"\[([^\]]+)\]\(([^)]+)\)")
+DOCSTRINGS = {
+    "heading_level": 3,
+    "inherited_members": True,
+    "merge_init_into_class": True,
+    "show_bases": False,
+    "show_if_no_docstring": True,
+    "show_root_full_path": False,
+    "show_root_heading": True,
+    "show_signature_annotations": True,
+    "separate_signature": True,
+    "show_source": False,
+}
+
+
+def sections() -> dict[str, dict[str, str]]:
+    """Return the titles of the pages by topic and path, as the README lists them."""
+    table = (ROOT / "README.md").read_text().partition("## Documentation")[2]
+    found = {
+        topic: {path: title[0].upper() + title[1:] for title, path in LINK.findall(links)}
+        for topic, links in re.findall(r"^\| (.+?) \| (\[.+) \|$", table, re.M)
+    }
+    records = sorted((ROOT / "docs/adr").glob("[0-9]*.md"))
+    found["Decisions"] |= {
+        f"docs/adr/{path.name}": path.read_text().splitlines()[0].removeprefix("# ")
+        for path in records
+    }
+    return found
+
+
+def configuration() -> dict[str, Any]:
+    """Return Zensical's configuration, in the format of mkdocs.yml."""
+    topics = sections()
+    navigation = [
+        {topic: [{title: path} for path, title in pages.items()]} for topic, pages in topics.items()
+    ]
+    palette = [
+        {
+            "media": f"(prefers-color-scheme: {wish})",
+            "scheme": scheme,
+            "toggle": {"icon": f"lucide/{icon}", "name": "Switch between light and dark"},
+        }
+        for wish, scheme, icon in (("light", "default", "sun"), ("dark", "slate", "moon"))
+    ]
+    listed = {"Overview": ["README.md"]} | {topic: list(pages) for topic, pages in topics.items()}
+    return {
+        "site_name": "Awa",
+        "site_description": "A job queue for Python that runs in your PostgreSQL database",
+        "site_url": os.environ.get("SITE_URL") or "http://localhost:8000/",
+        "docs_dir": PAGES.name,
+        "site_dir": "site",
+        "nav": [{"Overview": "README.md"}, *navigation],
+        "extra_css": ["docs/tools/site.css"],
+        "theme": {
+            "font": False,  # it would be loaded from another host
+            "palette": palette,
+            "features": ["content.code.copy", "navigation.footer", "search.highlight"],
+        },
+        "plugins": {
+            "search": {},
+            "llmstxt": {"sections": listed, "full_output": "llms-full.txt"},
+            "mkdocstrings": {
+                "handlers": {"python": {"paths": [str(ROOT / "src")], "options": DOCSTRINGS}}
+            },
+        },
+    }
+
+
+def copy_pages() -> None:
+    """Copy the documentation, with the full form of its generated parts."""
+    shutil.rmtree(PAGES, ignore_errors=True)
+    shutil.copytree(ROOT / "docs", PAGES / "docs", ignore=shutil.ignore_patterns("*.py", "__*"))
+    for page in ROOT.glob("*.md"):
+        shutil.copy(page, PAGES)
+    for page in PAGES.rglob("*.md"):
+        page.write_text(renewed(page.read_text(), full=True))
+
+
+def main() -> int:
+    """Build the site, and return Zensical's exit code."""
+    copy_pages()
+    config = Path(BUILD, "mkdocs.yml")
+    config.write_text(json.dumps(configuration(), indent=2))
+    build = [sys.executable, "-m", "zensical", "build", "--strict", "--clean", "-f", str(config)]
+    return subprocess.call(build, cwd=BUILD)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

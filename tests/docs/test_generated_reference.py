@@ -1,0 +1,63 @@
+"""The generated reference is up to date and has everything public, and the site has every page."""
+
+import inspect
+import re
+
+import pytest
+from docs.tools import reference, site
+
+import awa
+from awa import bridge, testing
+from tests.docs.commands import commands
+from tests.docs.pages import name_of, pages, spans, text_of
+
+GENERATED = [page for page in pages() if reference.PART.search(page.read_text())]
+
+
+@pytest.mark.parametrize("page", GENERATED, ids=name_of)
+def test_generated_parts_are_up_to_date(page):
+    assert page.read_text() == reference.renewed(page.read_text()), "run: make wording"
+
+
+def test_every_generated_part_is_on_a_page():
+    used = [part["name"] for page in pages() for part in reference.PART.finditer(page.read_text())]
+    assert sorted(used) == sorted(reference.PARTS)
+
+
+def test_all_python_names_are_listed():
+    names = {*awa.__all__, *bridge.__all__, *testing.__all__}
+    for kind in (awa.AsyncClient, awa.Client, awa.Fleet, awa.Transaction, awa.Job):
+        names |= {name for name in dir(kind) if not name.startswith("_")}
+    assert names - reference.INTERNAL_MEMBERS - spans("docs/reference/api.md") == set()
+
+
+def test_all_public_functions_and_classes_have_docstrings():
+    things = [getattr(module, n) for module in (awa, bridge, testing) for n in module.__all__]
+    for kind in (awa.AsyncClient, awa.Fleet, awa.FunctionTask, awa.Transaction, awa.Job):
+        things += [getattr(kind, name) for name in dir(kind) if not name.startswith("_")]
+    described = [one for one in things if inspect.isfunction(one) or inspect.isclass(one)]
+    assert [one.__qualname__ for one in described if not inspect.getdoc(one)] == []
+
+
+def test_all_commands_and_options_are_listed_and_have_help():
+    page = " ".join(text_of("docs/reference/cli.md").split())
+    for path, command in commands():
+        options = [one for one in command.params if one.opts[0][0] == "-" and not one.hidden]
+        assert f"`{path}" in page
+        assert command.help, path
+        assert [one.name for one in options if not one.help or one.opts[0] not in page] == [], path
+
+
+def test_all_endpoints_are_described():
+    assert re.findall(r"^\| `(.*)` \| \w+ \| \|$", reference.endpoints(full=True), re.M) == []
+
+
+def test_all_metrics_are_listed():
+    listed = text_of("docs/reference/events.md", "docs/guide/upgrade.md")
+    assert set(re.findall(r"`(awa_\w+)", listed)) >= reference.all_metrics().keys()
+
+
+def test_all_pages_are_in_the_navigation():
+    listed = {path for paths in site.sections().values() for path in paths}
+    wanted = {name_of(page) for page in pages() if "src" not in page.parts}
+    assert listed == wanted - {"README.md"}, "list each page in the table of the README"
