@@ -43,7 +43,6 @@ class Fleet(AsyncClient):
     """
 
     _places_jobs = True
-    _test_database: str | None = None
 
     def __init__(
         self,
@@ -268,10 +267,7 @@ class Fleet(AsyncClient):
             name: self._member(name, url, self._listen_urls.get(name), alone=len(urls) == 1)
             for name, url in urls.items()
         }
-        timeout_s = self.settings.fleet_timeout_s
-        members = FleetMembers(clients, timeout_s, self._citus_table, self._rule)
-        members.stand_in = self._test_database
-        return members
+        return FleetMembers(clients, self.settings.fleet_timeout_s, self._citus_table, self._rule)
 
     @property
     def _served(self) -> Mapping[str, AsyncClient]:

@@ -6,7 +6,6 @@ from typing import Final
 
 from awa.apps.worker.exceptions import only_exceptions
 from awa.core.logs import Log
-from awa.core.waiting import end_tasks as end_tasks  # noqa: PLC0414
 
 RESTART_S: Final = 1.0
 
