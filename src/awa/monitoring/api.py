@@ -20,7 +20,7 @@ from awa.core.metrics import metrics_text, read_metrics, registry
 from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
-from awa.toolkit.http.fleet import databases_of, problem_of, readers
+from awa.toolkit.http.fleet import databases_of, problem_of, reading_each
 from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, page_of, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search
 from awa.toolkit.http.shares import Use
@@ -134,7 +134,7 @@ awa_batch_operations_active{state="running"} 1.0
 async def metrics(request: Request) -> Response:
     """Return the metrics of this process in Prometheus' text format."""
     if served(request).members:
-        families = [*read_metrics(), *await fleet.read_gauges(readers(request))]
+        families = [*read_metrics(), *await fleet.read_gauges(reading_each(request))]
         return Response(metrics_text(families), media_type=CONTENT_TYPE_LATEST)
     # Without the database, the counters of this process are still useful.
     with suppress(AwaError):
