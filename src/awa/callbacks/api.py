@@ -12,13 +12,13 @@ from pydantic import BaseModel, Field
 from awa.callbacks import service
 from awa.core.callback import Action, check_action, check_callback_id
 from awa.core.errors import NotFound, ValidationError, invalid_field
-from awa.core.masking import CALLBACK_COLUMNS, Mask
+from awa.core.masking import CALLBACK_COLUMNS
 from awa.toolkit.fleet import holder_of
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
+from awa.toolkit.http.context import actor_of, changing, reading, with_etag
 from awa.toolkit.http.fleet import select_database
 from awa.toolkit.http.openapi import AUTHORIZED, fields_of, problems, shown
-from awa.toolkit.http.route import GuardedRoute
+from awa.toolkit.http.route import GuardedRoute, mask_of
 
 router = APIRouter(
     prefix="/api/callbacks", route_class=GuardedRoute, tags=["callbacks"], responses=AUTHORIZED
@@ -112,20 +112,14 @@ class Callback(fields_of(service.Callback, _UNLISTED.split())):  # type: ignore[
 _NOTHING = CallbackResponse()
 
 
-@router.get(
-    "/{callback_id}",
-    summary="Show",
-    response_model=Callback,
-    responses=problems(404),
-)
+@router.get("/{callback_id}", summary="Show", response_model=Callback, responses=problems(404))
 @needs(Right.READ)
 async def show(request: Request, callback_id: CallbackId) -> Response:
     """Return a callback. Secrets in its payload are hidden."""
     await _select(request, callback_id)
     async with reading(request) as conn:
         found = await service.get(conn, callback_id)
-    mask = Mask.of(served(request).settings.masked_keys)
-    return with_etag(request, mask.row(found, CALLBACK_COLUMNS)[0])
+    return with_etag(request, mask_of(request).row(found, CALLBACK_COLUMNS)[0])
 
 
 @response_router.post(

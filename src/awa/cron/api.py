@@ -5,13 +5,12 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.masking import Mask
 from awa.cron import service
 from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
-from awa.toolkit.http.openapi import AUTHORIZED, JOB, example, page_of, problems
-from awa.toolkit.http.route import GuardedRoute, Limit, NameCursor
+from awa.toolkit.http.context import actor_of, changing, reading, with_etag
+from awa.toolkit.http.openapi import AUTHORIZED, JOB, like, page_of
+from awa.toolkit.http.route import GuardedRoute, Limit, NameCursor, mask_of
 
 router = APIRouter(
     prefix="/api/cron", route_class=GuardedRoute, tags=["schedules"], responses=AUTHORIZED
@@ -55,13 +54,10 @@ _SCHEDULE: dict[str, Any] = {
     "created_at": "2026-05-01T12:00:00Z",
     "now": "2026-05-31T12:00:00Z",
 }
-_ONE = example(_SCHEDULE)
 
 
 @router.get(
-    "",
-    summary="List",
-    response_model=page_of("SchedulePage", _SCHEDULE, "Schedules, by name."),
+    "", summary="List", response_model=page_of("SchedulePage", _SCHEDULE, "Schedules, by name.")
 )
 @needs(Right.READ)
 async def list_schedules(
@@ -79,12 +75,7 @@ async def list_schedules(
     return with_etag(request, {"items": shown, "next_cursor": next_cursor})
 
 
-@router.get(
-    "/{name:name}",
-    summary="Get",
-    response_model=dict[str, Any],
-    responses=problems(404) | _ONE,
-)
+@router.get("/{name:name}", summary="Get", **like(_SCHEDULE, 404))
 @needs(Right.READ)
 async def get_schedule(request: Request, name: ScheduleName) -> Response:
     """Return a schedule."""
@@ -92,12 +83,7 @@ async def get_schedule(request: Request, name: ScheduleName) -> Response:
         return with_etag(request, _masked(request, await service.get(conn, name)))
 
 
-@router.post(
-    "/{name:name}/pause",
-    summary="Pause",
-    response_model=dict[str, Any],
-    responses=problems(404) | _ONE,
-)
+@router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404))
 @needs(Right.CHANGE)
 async def pause_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
@@ -105,12 +91,7 @@ async def pause_schedule(request: Request, name: ScheduleName) -> CronJob:
         return _masked(request, await service.pause(conn, name, actor_of(request).name))
 
 
-@router.post(
-    "/{name:name}/resume",
-    summary="Resume",
-    response_model=dict[str, Any],
-    responses=problems(404) | _ONE,
-)
+@router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404))
 @needs(Right.CHANGE)
 async def resume_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Resume a schedule with its next run. Missed runs are skipped."""
@@ -121,10 +102,10 @@ async def resume_schedule(request: Request, name: ScheduleName) -> CronJob:
 @router.post(
     "/{name:name}/trigger",
     summary="Trigger",
-    response_model=dict[str, Any],
-    responses=problems(404, 409)
-    | example(
-        {"name": "daily-report", "job_id": JOB["id"], "queue": "reports", "insertion": "inserted"}
+    **like(
+        {"name": "daily-report", "job_id": JOB["id"], "queue": "reports", "insertion": "inserted"},
+        404,
+        409,
     ),
 )
 @needs(Right.CHANGE)
@@ -139,4 +120,4 @@ async def trigger_schedule(request: Request, name: ScheduleName) -> dict[str, An
 
 def _masked(request: Request, row: CronJob) -> CronJob:
     """Hide secrets in a schedule's arguments."""
-    return Mask.of(served(request).settings.masked_keys).row(row)[0]
+    return mask_of(request).row(row)[0]

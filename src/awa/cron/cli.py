@@ -1,12 +1,13 @@
 """`awa cron …`: list, show, pause, resume and trigger schedules."""
 
-from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
 import typer
 
 from awa.cron.client import CronMethods
 from awa.cron.schedule import check_schedule_name
+from awa.cron.service import CronJob
+from awa.toolkit.cli.flags import Limit
 from awa.toolkit.cli.output import Column
 from awa.toolkit.cli.session import Scope, Session, run
 
@@ -33,7 +34,7 @@ def list_schedules(
         bool,
         typer.Option("--all", help="Include retired schedules, which no running program declares."),
     ] = False,
-    limit: Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)] = 100,
+    limit: Limit = 100,
 ) -> None:
     """List schedules with their next run and the state of their last job."""
 
@@ -108,7 +109,7 @@ def resume(context: typer.Context, name: ScheduleName) -> None:
     run(context, work, CronMethods)
 
 
-def _line(row: Mapping[str, Any]) -> dict[str, Any]:
+def _line(row: CronJob) -> dict[str, Any]:
     """Return the row of a table."""
     state = "" if row["state"] == "active" else row["state"]
     if row["versions"] > 1:

@@ -9,7 +9,6 @@ from pydantic import BaseModel, Field, StrictBool, StrictInt, StrictStr
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.masking import Mask
 from awa.core.query import remarks
 from awa.core.query.filter import Moment
 from awa.dead_letters import service
@@ -20,11 +19,18 @@ from awa.toolkit.http.context import (
     changing,
     changing_in_steps,
     reading,
-    served,
     with_etag,
 )
-from awa.toolkit.http.openapi import AUTHORIZED, JOB, example, page_of, problems, shown
-from awa.toolkit.http.route import Cursor, GuardedRoute, JobId, Limit, QueueName, job_number
+from awa.toolkit.http.openapi import AUTHORIZED, JOB, like, page_of, shown
+from awa.toolkit.http.route import (
+    Cursor,
+    GuardedRoute,
+    JobId,
+    Limit,
+    QueueName,
+    job_number,
+    mask_of,
+)
 
 router = APIRouter(
     prefix="/api/dlq", route_class=GuardedRoute, tags=["dead letters"], responses=AUTHORIZED
@@ -82,8 +88,6 @@ class RetryChoice(Choice):
 
 
 _ANYWHERE = Destination()
-_DONE = example({"jobs": 47, "more": False})
-_RETRIED = example({"jobs": 46, "more": False, "kept": 1})
 
 
 @router.get(
@@ -107,16 +111,14 @@ async def list_letters(  # noqa: PLR0917 -- each is a query parameter
     async with reading(request) as conn:
         rows, next_cursor = await service.page(conn, chosen, limit=limit, cursor=cursor)
         warnings = [] if rows else await remarks.about(conn, chosen.for_jobs())
-    mask = Mask.of(served(request).settings.masked_keys)
-    page = {"items": await mask.rows(rows), "next_cursor": next_cursor}
+    page = {"items": await mask_of(request).rows(rows), "next_cursor": next_cursor}
     return with_etag(request, remarks.added(page, warnings))
 
 
 @router.get(
     "/depth",
     summary="Depth",
-    response_model=dict[str, Any],
-    responses=example(
+    **like(
         {
             "queues": [{"queue": "email", "depth": 47, "enabled": True}],
             "causes": [{"kind": "send_email", "fingerprint": "173cd4f4f7a2", "depth": 47}],
@@ -131,10 +133,7 @@ async def depth(request: Request, queue: Text = None) -> Response:
 
 
 @router.put(
-    "/queues/{queue:name}",
-    summary="Switch on",
-    response_model=dict[str, Any],
-    responses=example({"queue": "email", "dlq_enabled": True}),
+    "/queues/{queue:name}", summary="Switch on", **like({"queue": "email", "dlq_enabled": True})
 )
 @needs(Right.CHANGE)
 async def keep(request: Request, queue: QueueName) -> service.DlqSetting:
@@ -144,10 +143,7 @@ async def keep(request: Request, queue: QueueName) -> service.DlqSetting:
 
 
 @router.delete(
-    "/queues/{queue:name}",
-    summary="Switch off",
-    response_model=dict[str, Any],
-    responses=example({"queue": "email", "dlq_enabled": False}),
+    "/queues/{queue:name}", summary="Switch off", **like({"queue": "email", "dlq_enabled": False})
 )
 @needs(Right.CHANGE)
 async def keep_no_more(request: Request, queue: QueueName) -> service.DlqSetting:
@@ -159,8 +155,7 @@ async def keep_no_more(request: Request, queue: QueueName) -> service.DlqSetting
 @router.post(
     "/retry",
     summary="Retry all that match",
-    response_model=dict[str, Any],
-    responses=problems(413, 415) | _RETRIED,
+    **like({"jobs": 46, "more": False, "kept": 1}, 413, 415),
 )
 @needs(Right.CHANGE)
 async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
@@ -178,10 +173,7 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
 
 
 @router.post(
-    "/purge",
-    summary="Purge all that match",
-    response_model=dict[str, Any],
-    responses=problems(413, 415) | _DONE,
+    "/purge", summary="Purge all that match", **like({"jobs": 47, "more": False}, 413, 415)
 )
 @needs(Right.ADMIN)
 async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
@@ -194,9 +186,7 @@ async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
 @router.post(
     "/{id}/retry",
     summary="Retry",
-    response_model=dict[str, Any],
-    responses=problems(404, 409, 413, 415)
-    | example({"id": 41007, "state": "available", "queue": "email"}),
+    **like({"id": 41007, "state": "available", "queue": "email"}, 404, 409, 413, 415),
 )
 @needs(Right.CHANGE)
 async def retry(

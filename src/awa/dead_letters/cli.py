@@ -16,7 +16,7 @@ from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.client import DeadLetterMethods
 from awa.dead_letters.service import REASONS, DeadLetterFilter
-from awa.toolkit.cli.flags import with_flags
+from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
@@ -27,7 +27,6 @@ app = typer.Typer(help="List, retry and purge dead letters.", no_args_is_help=Tr
 
 Queue = Annotated[str | None, typer.Option(help="Only in this queue.")]
 Everything = Annotated[bool, typer.Option("--all", help="All dead letters.")]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
 ALL_HINT: Final = "select some of them, or add --all"
 
 
@@ -85,11 +84,7 @@ _GROUPS: Final = (
 @app.command("list")
 @with_flags
 def list_letters(
-    context: typer.Context,
-    *,
-    flags: Selection,
-    limit: Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)] = 20,
-    cursor: Annotated[str | None, typer.Option(help="The cursor of the next page.")] = None,
+    context: typer.Context, *, flags: Selection, limit: Limit = 20, cursor: Cursor = None
 ) -> None:
     """List dead letters, newest first."""
     chosen = flags.filter(context)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from datetime import datetime
 from typing import Any
 
@@ -48,15 +49,8 @@ class DeadLetterMethods(ClientBase):
         Reasons are `attempts_exhausted`, `terminal_error`, `callback_failed`, and those given to
         `move_to_dlq`. Similar errors have the same `fingerprint`.
         """
-        rows, _next = await self.dlq_page(
-            queue=queue,
-            kind=kind,
-            fingerprint=fingerprint,
-            reason=reason,
-            before=before,
-            limit=limit,
-            cursor=cursor,
-        )
+        chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
+        rows, _next = await self.dlq_page(**asdict(chosen), limit=limit, cursor=cursor)
         if not (rows or cursor):
             await remarks.log_unknown(self._databases, queue, kind)
         return rows

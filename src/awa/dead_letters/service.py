@@ -222,7 +222,9 @@ async def retry_one(
     Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
     """
     check_job_id(job_id)
-    run_at = _check_destination(queue, priority, run_at)
+    queue = None if queue is None else check_queue(queue)
+    priority = None if priority is None else check_priority(priority)
+    run_at = None if run_at is None else check_run_at(run_at)
     warnings = await remarks.about(conn, None, {"queue": queue})
     async with conn.transaction():
         done = await retry_letters(conn, [job_id], queue=queue, priority=priority, run_at=run_at)
@@ -259,13 +261,3 @@ async def kept_by(conn: Connection, retry: batch.Result) -> list[int]:
 async def purge_all(bulk: batch.Bulk, chosen: DeadLetterFilter) -> batch.Result:
     """Delete the matching dead letters."""
     return await bulk.run("purge_dlq", chosen.for_jobs(), {})
-
-
-def _check_destination(
-    queue: str | None, priority: int | None, run_at: datetime | None
-) -> datetime | None:
-    if queue is not None:
-        check_queue(queue)
-    if priority is not None:
-        check_priority(priority)
-    return None if run_at is None else check_run_at(run_at)

@@ -21,7 +21,7 @@ from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, problem_of, reading_each
-from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, page_of, problems, shown
+from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, like, page_of, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search
 from awa.toolkit.http.shares import Use
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
@@ -93,11 +93,7 @@ _KIND: dict[str, Any] = {
 }
 
 
-@kinds_router.get(
-    "",
-    summary="List",
-    response_model=page_of("KindPage", _KIND, "Kinds, by name."),
-)
+@kinds_router.get("", summary="List", response_model=page_of("KindPage", _KIND, "Kinds, by name."))
 @needs(Right.READ)
 async def list_kinds(
     request: Request,
@@ -189,11 +185,7 @@ class RuntimePage(BaseModel):
     leader: dict[str, Any] | None = Field(description="null if no maintenance leader is running")
 
 
-@runtime_router.get(
-    "",
-    summary="List",
-    response_model=RuntimePage,
-)
+@runtime_router.get("", summary="List", response_model=RuntimePage)
 @needs(Right.READ)
 async def list_runtimes(
     request: Request,
@@ -267,12 +259,7 @@ _STATS_EXAMPLE: dict[str, Any] = {
 }
 
 
-@stats_router.get(
-    "",
-    summary="Overview",
-    response_model=dict[str, Any],
-    responses=example(_STATS_EXAMPLE),
-)
+@stats_router.get("", summary="Overview", **like(_STATS_EXAMPLE))
 @needs(Right.READ)
 async def show_overview(request: Request) -> Response:
     """Return throughput, backlog, latency, operations, runtimes, storage, and the diagnosis."""

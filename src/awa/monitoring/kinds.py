@@ -15,13 +15,6 @@ from awa.core.query import count, sample
 from awa.core.query.filter import JobFilter
 
 QUEUES_MAX: Final = 20
-# The states whose jobs are stored together, and so share the limit of a count.
-_PLACES: Final = {
-    "waiting": ("available",),
-    "deferred": sample.DEFERRED_STATES,
-    "running": ("running",),
-    "finished": sample.FINISHED_STATES,
-}
 
 
 class Activity(TypedDict):
@@ -143,8 +136,7 @@ async def detail(conn: Connection, kind: str) -> KindDetail:
 def _counts(jobs: Counter[str], looked: Mapping[str, int]) -> sample.Counts:
     """Return the counts of a kind. They are lower bounds in each place with too many jobs."""
     counts = count.merged(
-        count.up_to(count.AT_MOST_JOBS, looked.get(place, 0), {one: jobs[one] for one in states})
-        for place, states in _PLACES.items()
+        count.up_to(count.AT_MOST_JOBS, looked.get(place, 0), place, jobs) for place in count.PLACES
     )
     counts["completed"] = Count(jobs["completed"], "about")
     return {str(state): counts[state] for state in STATES}

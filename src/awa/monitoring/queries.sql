@@ -49,7 +49,7 @@ SELECT j.place, j.kind, j.state, j.queue,
 -- index: those of awa.lane_backlog and awa.parked_backlog_of
 -- bound: looked_max rows in lanes, and as many that are parked
 -- params: looked_max
-SELECT 'waiting' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.queue) AS queue,
+SELECT 'backlog' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.queue) AS queue,
        sum(k.jobs)::bigint AS jobs, sum(sum(k.jobs)) OVER ()::bigint AS looked
   FROM (SELECT j.kind, NULL AS queue, j.lane_id, count(*) AS jobs
           FROM (SELECT b.kind, b.lane_id FROM awa.lane_backlog b LIMIT %(looked_max)s) j

@@ -72,17 +72,34 @@ class Outlook(TypedDict):
     failing: list[str]
 
 
-async def overview(
-    conn: Connection, *, stale_after_s: float = runtimes.STALE_AFTER_S
-) -> dict[str, Any]:
-    """Return the overview. docs/reference/http.md describes each field."""
+class Overview(TypedDict):
+    """The state of one database. docs/reference/http.md describes each field."""
+
+    at: datetime
+    throughput: dict[str, float | None]
+    statistics_age_s: float | None
+    series: list[Row]
+    backlog: list[QueueBacklog]
+    outlook: Outlook
+    totals: dict[str, Count]
+    oldest_waiting: Row | None
+    pickup: Row | None
+    operations: list[Row]
+    operations_held: Row | None
+    runtimes: dict[str, int]
+    leader: Row | None
+    ring: Row
+    diagnosis: Row
+
+
+async def overview(conn: Connection, *, stale_after_s: float = runtimes.STALE_AFTER_S) -> Overview:
+    """Return the overview. Raises TooSlow."""
     async with bounded(conn, "the overview", "try again in a moment"):
         found = await run_queries(conn, {**diagnosis.queries(stale_after_s), **_queries()})
         waiting = await queues.whole_backlog(conn, None, found["lanes"])
         counts = merged(found[place] for place in ("deferred", "running", "finished", "noted"))
         found["counts"] = await Counting(JobFilter()).estimated(conn, counts)
-    findings = diagnosis.findings(found, waiting)
-    return {**_seen(found, waiting), "diagnosis": report(findings)}
+    return _seen(found, waiting)
 
 
 def _queries() -> dict[str, Query[Any]]:
@@ -101,7 +118,7 @@ def _queries() -> dict[str, Query[Any]]:
     }
 
 
-def _seen(found: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> dict[str, Any]:
+def _seen(found: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
     now, fresh = found["now"], found["statistics"]
     counts = {"available": total(one.total for one in waiting.values()), **found["counts"]}
     backlog = _backlog(waiting, found)
@@ -126,6 +143,7 @@ def _seen(found: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> di
             "oldest_transaction": found["transaction"],
             "bytes": sum(ring["slot_bytes"]),
         },
+        "diagnosis": report(diagnosis.findings(found, waiting)),
     }
 
 

@@ -17,8 +17,8 @@ from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
     ReasonBody,
-    example,
     fields_of,
+    like,
     page_of,
     problems,
     shown,
@@ -131,11 +131,7 @@ _DETAILS: dict[str, Any] = {
 }
 
 
-@router.get(
-    "",
-    summary="List",
-    response_model=page_of("QueuePage", _QUEUE, "Queues, by name."),
-)
+@router.get("", summary="List", response_model=page_of("QueuePage", _QUEUE, "Queues, by name."))
 @needs(Right.READ)
 async def list_queues(
     request: Request,
@@ -149,12 +145,7 @@ async def list_queues(
     return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
 
 
-@router.get(
-    "/{queue:name}",
-    summary="Get",
-    response_model=dict[str, Any],
-    responses=problems(404) | example({**_QUEUE, **_DETAILS}),
-)
+@router.get("/{queue:name}", summary="Get", **like({**_QUEUE, **_DETAILS}, 404))
 @needs(Right.READ)
 async def get_queue(request: Request, queue: QueueName) -> Response:
     """Return a queue with its workers, its recent operations and its last hour."""
@@ -163,10 +154,7 @@ async def get_queue(request: Request, queue: QueueName) -> Response:
 
 
 @router.patch(
-    "/{queue:name}",
-    summary="Limit",
-    response_model=QueueState,
-    responses=problems(413, 415),
+    "/{queue:name}", summary="Limit", response_model=QueueState, responses=problems(413, 415)
 )
 @needs(Right.CHANGE)
 async def change_queue(request: Request, queue: QueueName, body: QueueChange) -> QueueSettings:
@@ -186,10 +174,7 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
 
 
 @router.post(
-    "/{queue:name}/pause",
-    summary="Pause",
-    response_model=QueueState,
-    responses=problems(413, 415),
+    "/{queue:name}/pause", summary="Pause", response_model=QueueState, responses=problems(413, 415)
 )
 @needs(Right.CHANGE)
 async def pause_queue(
@@ -201,10 +186,7 @@ async def pause_queue(
 
 
 @router.post(
-    "/{queue:name}/resume",
-    summary="Resume",
-    response_model=QueueState,
-    responses=problems(404),
+    "/{queue:name}/resume", summary="Resume", response_model=QueueState, responses=problems(404)
 )
 @needs(Right.CHANGE)
 async def resume_queue(request: Request, queue: QueueName) -> QueueSettings:

@@ -150,7 +150,7 @@ async def whole_backlog(
 ) -> dict[str, "Backlog"]:
     """Return the waiting jobs by queue. Sends another query only if there are too many."""
     looked = lanes[0]["looked"] if lanes else 0
-    counted = count.up_to(count.AT_MOST_JOBS, looked, {"available": looked})
+    counted = count.up_to(count.AT_MOST_JOBS, looked, "backlog", {"available": looked})
     rest = await count.sample_rest(conn, [counted], sample.in_queues(queues))
     found: dict[str, Backlog] = {}
     for row in rest.groups or lanes:
@@ -312,13 +312,10 @@ def _activity(names: list[str]) -> dict[str, Query[Any]]:
 
 
 def _elsewhere(names: list[str], at_most: int) -> Query[dict[str, Counts]]:
-    def counts(row: Row, place: str, states: Sequence[str]) -> Counts:
-        return count.up_to(at_most, row[f"{place}_looked"], {state: row[state] for state in states})
-
     def convert(rows: list[Row]) -> dict[str, Counts]:
         return {
-            row["queue"]: counts(row, "deferred", sample.DEFERRED_STATES)
-            | counts(row, "finished", sample.FINISHED_STATES)
+            row["queue"]: count.up_to(at_most, row["deferred_looked"], "deferred", row)
+            | count.up_to(at_most, row["finished_looked"], "finished", row)
             for row in rows
         }
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 
 from awa import batch
 from awa.core import rates
@@ -19,16 +19,10 @@ from awa.core.checks import (
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
-from awa.core.options import UNCHANGED
+from awa.core.options import UNCHANGED, Unchanged
 from awa.core.query import remarks
 from awa.core.rows import Result
 from awa.core.states import WAITING_STATES
-
-if TYPE_CHECKING:
-    from typing import Literal
-
-    from awa.core.options import Unchanged
-
 
 MAX_RUNNING_MAX: Final = 1_000_000
 RATE_LIMIT_MAX: Final = 1_000_000

@@ -14,7 +14,7 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served, with_etag
 from awa.toolkit.http.fleet import reading_each, stopping_each, with_gaps
 from awa.toolkit.http.forms import off_loop
-from awa.toolkit.http.openapi import AUTHORIZED, example, page_of, problems, shown
+from awa.toolkit.http.openapi import AUTHORIZED, example, like, page_of, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
 
 router = APIRouter(
@@ -42,7 +42,6 @@ _RULE: dict[str, Any] = {
     "unevaluated": 0,
     "conflicts": 0,
 }
-_ONE = example(_RULE)
 _JOB = {"job_id": 41007, "at": "2026-06-01T09:30:01Z", "outcome": "held", "problem": None}
 _EXPIRY = 'a time with a UTC offset, a duration such as "2h", or "never"'
 
@@ -88,9 +87,7 @@ class RuleChange(BaseModel):
 @router.post(
     "/preview",
     summary="Preview a rule",
-    response_model=dict[str, Any],
-    responses=problems(413, 415)
-    | example(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}),
+    **like(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}, 413, 415),
 )
 @needs(Right.PREVIEW)
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
@@ -137,7 +134,7 @@ async def list_rules(
     return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
 
 
-@router.get("/{id}", summary="Get", response_model=dict[str, Any], responses=problems(404) | _ONE)
+@router.get("/{id}", summary="Get", **like(_RULE, 404))
 @needs(Right.READ)
 async def get_rule(request: Request, id: OperationId) -> Response:
     """Return a rule with the numbers of its jobs, and its events."""
@@ -159,12 +156,7 @@ async def list_rule_jobs(
     return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
 
 
-@router.patch(
-    "/{id}",
-    summary="Change the expiry or a limit",
-    response_model=dict[str, Any],
-    responses=problems(404, 409, 413, 415) | _ONE,
-)
+@router.patch("/{id}", summary="Change the expiry or a limit", **like(_RULE, 404, 409, 413, 415))
 @needs(Right.CHANGE)
 async def change_rule(request: Request, id: OperationId, body: RuleChange) -> StoredRule:
     """Change an active rule. Returns 409 if it has ended."""
@@ -173,9 +165,7 @@ async def change_rule(request: Request, id: OperationId, body: RuleChange) -> St
     )
 
 
-@router.delete(
-    "/{id}", summary="End", response_model=dict[str, Any], responses=problems(404) | _ONE
-)
+@router.delete("/{id}", summary="End", **like(_RULE, 404))
 @needs(Right.CHANGE)
 async def end_rule(
     request: Request,

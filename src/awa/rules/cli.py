@@ -9,7 +9,7 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_reason
+from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.fleet.gather import Databases
 from awa.core.formatting import quantity, with_login
@@ -20,7 +20,7 @@ from awa.core.times import DURATION_EXAMPLES, duration
 from awa.rules import service
 from awa.rules.actions import Rule, read_expiry
 from awa.rules.read import StoredRule
-from awa.toolkit.cli.flags import with_flags
+from awa.toolkit.cli.flags import Cursor, Limit, with_flags
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
@@ -44,8 +44,6 @@ MaxRunning = Annotated[int | None, typer.Option(metavar="N", help="Jobs that may
 Rate = Annotated[
     str | None, typer.Option(metavar="N/TIME", help="Jobs that may start, such as 100/min.")
 ]
-Limit = Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)]
-Cursor = Annotated[str | None, typer.Option(help="The cursor of the previous page.")]
 
 _COLUMNS: Final = (
     Column("id", "ID", plain=True),

@@ -5,13 +5,13 @@ Completed jobs of whole queues and kinds come from the leader's statistics, othe
 An estimate never exceeds the total of its state in the same queues.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.formatting import NONE_SAMPLED, STATES, ZERO, Count, total
+from awa.core.formatting import NONE_SAMPLED, STATES, ZERO, Bound, Count, total
 from awa.core.query import sample
 from awa.core.query.filter import JobFilter
 from awa.core.query.sample import Counts, Sample
@@ -28,6 +28,13 @@ ALL_JOBS_MAX_MS: Final = 20_000
 # If a sample has too few matches, the jobs are counted exactly, unless their number exceeds the
 # limit by more than this factor.
 RECOUNT_FACTOR: Final = 4
+# The states whose jobs are stored together, and so share the limit of a count.
+PLACES: Final = {
+    "backlog": ("available",),
+    "deferred": ("scheduled", "retryable", "waiting_external"),
+    "running": ("running",),
+    "finished": ("failed", "cancelled"),
+}
 _KEPT_BY_NAME: Final = {"queue": "queue", "queues": "queue", "kind": "kind", "kinds": "kind"}
 
 
@@ -48,7 +55,7 @@ async def counts_by_state(
         counting = Counting(anywhere, at_most)
         queries = counting.elsewhere()
         if waiting is None:
-            queries["backlog"] = counting.backlog()
+            queries["backlog"] = counting.in_place("backlog")
         known = {} if waiting is None else {"available": Count(waiting)}
         counts = merged((known, *(await run_queries(conn, queries)).values()))
         counts = await counting.estimated(conn, counts)
@@ -100,7 +107,7 @@ async def fit_to_totals(conn: Connection, groups: Sequence[Row], given: JobFilte
     split = Split.of(given)
     everything = Counting(sample.in_queues(split.queues, split.priority))
     by_state: dict[str, list[Row]] = {}
-    for row in groups:
+    for row in groups:  # the causes of failures count dead letters separately
         by_state.setdefault("failed" if row["state"] == "dead" else row["state"], []).append(row)
     for state, rows in by_state.items():
         if not all(row["exact"] for row in rows):
@@ -150,7 +157,7 @@ class Counting:
         return better
 
     async def sampled_completed(self, conn: Connection) -> Count:
-        """Return the number of completed jobs, without the statistics unless it exceeds them."""
+        """Return the number of completed jobs from a sample, up to the total in the statistics."""
         groups = await sample.completed(conn, self._given)
         if not groups[0]["exact"]:
             whole = Counting(sample.in_queues(self._split.queues)).noted()
@@ -172,40 +179,13 @@ class Counting:
 
     def of_state(self, state: str) -> Query[Counts]:
         """Return the query that counts the jobs in a state."""
-        if state in sample.DEFERRED_STATES:
-            return self.deferred()
-        ways = {"available": self.backlog, "running": self.running, "completed": self.noted}
-        return ways.get(state, self.finished)()
+        places = [place for place, states in PLACES.items() if state in states]
+        return self.in_place(places[0]) if places else self.noted()
 
     def elsewhere(self) -> dict[str, Query[Counts]]:
         """Return the queries for all jobs that don't wait in lanes."""
-        queries = {
-            "deferred": self.deferred(),
-            "running": self.running(),
-            "finished": self.finished(),
-        }
+        queries = {place: self.in_place(place) for place in PLACES if place != "backlog"}
         return {**queries, "noted": self.noted()} if self.is_noted else queries
-
-    def backlog(self) -> Query[Counts]:
-        """Return the query for jobs in lanes."""
-        return self._query("backlog", available="jobs")
-
-    def deferred(self) -> Query[Counts]:
-        """Return the query for jobs that wait for a time or a callback."""
-        return self._query(
-            "deferred",
-            scheduled="scheduled",
-            retryable="retryable",
-            waiting_external="waiting_external",
-        )
-
-    def running(self) -> Query[Counts]:
-        """Return the query for running jobs."""
-        return self._query("running", running="jobs")
-
-    def finished(self) -> Query[Counts]:
-        """Return the query for failed and cancelled jobs."""
-        return self._query("finished", failed="failed", cancelled="cancelled")
 
     def noted(self) -> Query[Counts]:
         """Return the query for completed jobs, from the statistics."""
@@ -218,8 +198,8 @@ class Counting:
 
         return Query("query/totals", params, convert)
 
-    def _query(self, place: str, **columns: str) -> Query[Counts]:
-        """Return the query for one place. `columns` are the columns that count each state."""
+    def in_place(self, place: str) -> Query[Counts]:
+        """Return the query for one of the `PLACES`."""
         statement = run.statement(f"query/count_{place}").format(
             places=self._split.places.sql, rows=self._split.rows.sql
         )
@@ -227,8 +207,8 @@ class Counting:
 
         def convert(rows: list[Row]) -> Counts:
             (found,) = rows
-            jobs = {state: min(found[column], self._at_most) for state, column in columns.items()}
-            return up_to(self._at_most, found["looked"], jobs)
+            jobs = found if len(PLACES[place]) > 1 else {PLACES[place][0]: found["jobs"]}
+            return up_to(self._at_most, found["looked"], place, jobs)
 
         return Query(statement, params, convert)
 
@@ -243,8 +223,7 @@ def merged(parts: Iterable[Counts]) -> Counts:
     return {state: count for part in parts for state, count in part.items()}
 
 
-def up_to(at_most: int, looked: int, jobs: dict[str, int]) -> Counts:
-    """Return the jobs by state among `looked` ones: lower bounds, if the count passed its limit."""
-    return {
-        state: Count(n, "at_least" if looked > at_most else "exact") for state, n in jobs.items()
-    }
+def up_to(at_most: int, looked: int, place: str, jobs: Mapping[str, int]) -> Counts:
+    """Return the jobs of a place by state: lower bounds, if it has `looked` at too many."""
+    bound: Bound = "at_least" if looked > at_most else "exact"
+    return {state: Count(min(jobs[state], at_most), bound) for state in PLACES[place]}

@@ -16,8 +16,6 @@ COMPLETED_SAMPLE_JOBS: Final = 5_000
 ESTIMATE_MIN_HITS: Final = 400
 # A few jobs in other states are always read whole, so a sample without them shows there are none.
 _MISSABLE_STATES: Final = ("available", "scheduled", "cancelled")
-DEFERRED_STATES: Final = ("scheduled", "retryable", "waiting_external")
-FINISHED_STATES: Final = ("failed", "cancelled")
 
 Counts = dict[str, Count]
 

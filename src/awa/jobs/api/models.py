@@ -196,29 +196,6 @@ class Counted(BaseModel):
 FILTER_MAX_CHARS: Final = 8 * 1024
 IDS_MAX: Final = 1_000
 
-# Fields with the same name in the query, and how their text is parsed.
-_WHOLE: Final = ("priority", "attempt_gte", "attempt_lt")
-_TEXTS: Final = (
-    "kind",
-    "kind_prefix",
-    "queue",
-    "tag",
-    "state",
-    "created_at_gte",
-    "created_at_lt",
-    "run_at_gte",
-    "run_at_lt",
-    "finalized_at_gte",
-    "finalized_at_lt",
-    "error_contains",
-    "error_fingerprint",
-    "dlq_reason",
-    "args_match",
-    "tag_prefix",
-    "text",
-)
-SIMPLE: Final = (*_TEXTS, *_WHOLE)
-
 Text = Annotated[str | None, Query(max_length=1_000)]
 Priority = Annotated[int | None, Query(ge=PRIORITY_FIRST, le=PRIORITY_LAST)]
 Attempt = Annotated[int | None, Query(ge=0, le=ATTEMPT_MAX)]
@@ -241,6 +218,34 @@ SearchLine = Annotated[
 ]
 
 
+def filter_fields(
+    *,
+    kind: Text = None,
+    kind_prefix: Text = None,
+    queue: Text = None,
+    tag: Text = None,
+    state: Text = None,
+    priority: Priority = None,
+    created_at_gte: Text = None,
+    created_at_lt: Text = None,
+    run_at_gte: Text = None,
+    run_at_lt: Text = None,
+    finalized_at_gte: Text = None,
+    finalized_at_lt: Text = None,
+    attempt_gte: Attempt = None,
+    attempt_lt: Attempt = None,
+    error_contains: Text = None,
+    error_fingerprint: Text = None,
+    dlq_reason: Text = None,
+    args_match: Text = None,
+    tag_prefix: Text = None,
+    text: Text = None,
+    filter_json: FilterJson = None,
+    q: SearchLine = None,
+) -> None:
+    """Document the filter's parameters. `from_query` reads them from the request."""
+
+
 def from_query(request: Request, now: datetime) -> JobFilter:
     """Return the filter of a request. Raises ValidationError."""
     query = request.query_params
@@ -258,8 +263,12 @@ def from_query(request: Request, now: datetime) -> JobFilter:
 
 
 def _simple(query: Mapping[str, str]) -> dict[str, Any]:
-    fields: dict[str, Any] = {name: query[name] for name in _TEXTS if name in query}
-    return fields | {name: int(query[name]) for name in _WHOLE if name in query}
+    """Return the parameters that are fields of the filter."""
+    return {
+        name: query[name] if hint is Text else int(query[name])
+        for name, hint in filter_fields.__annotations__.items()
+        if name in query and hint in (Text, Priority, Attempt)
+    }
 
 
 def _json(text: str | None) -> dict[str, Any]:

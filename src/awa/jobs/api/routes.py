@@ -15,25 +15,20 @@ from awa.core.errors import Forbidden, invalid_field
 from awa.core.formatting import Count
 from awa.core.job import Job
 from awa.core.json import to_json
-from awa.core.masking import Mask
 from awa.core.query import remarks
 from awa.core.states import WAITING_STATES
 from awa.jobs import change as jobs_change
 from awa.jobs import fleet
 from awa.jobs import read as jobs
 from awa.jobs.api.models import (
-    Attempt,
     Counted,
     Enqueue,
     EnqueuedJobs,
-    FilterJson,
     JobChange,
     JobDetail,
     JobPage,
-    Priority,
-    SearchLine,
     ShownJob,
-    Text,
+    filter_fields,
     from_query,
 )
 from awa.toolkit.fleet import each
@@ -50,7 +45,7 @@ from awa.toolkit.http.context import (
 )
 from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
 from awa.toolkit.http.openapi import AUTHORIZED, COUNT, ReasonBody, problems
-from awa.toolkit.http.route import Cursor, GuardedRoute, IfMatch, JobId, Limit, job_number
+from awa.toolkit.http.route import Cursor, GuardedRoute, IfMatch, JobId, Limit, job_number, mask_of
 from awa.toolkit.http.tokens import Role
 
 router = APIRouter(
@@ -64,40 +59,7 @@ _NO_REASON = ReasonBody()
 _EDITABLE = ("id", "state", "queue", "priority", "run_at", "attempt", "max_attempts", "tags")
 
 
-def _filter_fields(
-    *,
-    kind: Text = None,
-    kind_prefix: Text = None,
-    queue: Text = None,
-    tag: Text = None,
-    state: Text = None,
-    priority: Priority = None,
-    created_at_gte: Text = None,
-    created_at_lt: Text = None,
-    run_at_gte: Text = None,
-    run_at_lt: Text = None,
-    finalized_at_gte: Text = None,
-    finalized_at_lt: Text = None,
-    attempt_gte: Attempt = None,
-    attempt_lt: Attempt = None,
-    error_contains: Text = None,
-    error_fingerprint: Text = None,
-    dlq_reason: Text = None,
-    args_match: Text = None,
-    tag_prefix: Text = None,
-    text: Text = None,
-    filter_json: FilterJson = None,
-    q: SearchLine = None,
-) -> None:
-    """Document the filter's parameters. `from_query` reads them from the request."""
-
-
-@router.get(
-    "",
-    summary="List",
-    response_model=JobPage,
-    dependencies=[Depends(_filter_fields)],
-)
+@router.get("", summary="List", response_model=JobPage, dependencies=[Depends(filter_fields)])
 @needs(Right.READ)
 async def list_jobs(
     request: Request, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
@@ -110,7 +72,7 @@ async def list_jobs(
     async with reading_all(request, search=True) as target:
         wanted = from_query(request, max((await each(target, clock)).values()))
         page = await fleet.list_jobs(
-            target, wanted, limit=limit, cursor=cursor, mask=_mask(request)
+            target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
         )
         warnings = (
             []
@@ -126,7 +88,7 @@ async def list_jobs(
     summary="Count by state",
     response_model=dict[str, Counted],
     responses={200: {"content": {"application/json": {"example": {"available": COUNT}}}}},
-    dependencies=[Depends(_filter_fields)],
+    dependencies=[Depends(filter_fields)],
 )
 @needs(Right.READ)
 async def count_jobs(request: Request) -> Response:
@@ -174,7 +136,9 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
         inserted, warnings = await jobs_change.enqueue(
             conn, given, several=body.jobs is not None, names=served(request).new_names
         )
-    rows = await _mask(request).rows({**_row(job), "insertion": job.insertion} for job in inserted)
+    rows = await mask_of(request).rows(
+        {**_row(job), "insertion": job.insertion} for job in inserted
+    )
     status = 201 if any(job.insertion == "inserted" for job in inserted) else 200
     result = rows[0] if body.jobs is None else {"items": rows}
     return _json_response(remarks.added(result, warnings), status)
@@ -196,7 +160,7 @@ async def get_job(
             hint="omit reveal, or use a token with the role admin",
         )
     async with reading(request) as conn:
-        found = await jobs.detail(conn, job_number(id), mask=_mask(request), reveal=reveal)
+        found = await jobs.detail(conn, job_number(id), mask=mask_of(request), reveal=reveal)
     return _versioned(request, found["job"] | {k: v for k, v in found.items() if k != "job"})
 
 
@@ -223,10 +187,7 @@ async def cancel_job(
 
 
 @router.post(
-    "/{id}/retry",
-    summary="Retry",
-    response_model=ShownJob,
-    responses=problems(404, 409, 412),
+    "/{id}/retry", summary="Retry", response_model=ShownJob, responses=problems(404, 409, 412)
 )
 @needs(Right.CHANGE)
 async def retry_job(request: Request, id: JobId, if_match: IfMatch = None) -> Response:
@@ -286,12 +247,8 @@ def _versioned(request: Request, job: dict[str, Any]) -> Response:
     return with_etag(request, job, version=_version(job))
 
 
-def _mask(request: Request) -> Mask:
-    return Mask.of(served(request).settings.masked_keys)
-
-
 def _shown(request: Request, job: Job[Any]) -> dict[str, Any]:
-    return _mask(request).row(_row(job))[0]
+    return mask_of(request).row(_row(job))[0]
 
 
 def _row(job: Job[Any]) -> dict[str, Any]:

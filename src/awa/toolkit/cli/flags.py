@@ -1,9 +1,17 @@
-"""Groups of options that several commands share."""
+"""Options, and groups of them, that several commands share."""
 
 import inspect
 from collections.abc import Callable
 from functools import wraps
-from typing import Any
+from typing import Annotated, Any
+
+import typer
+
+from awa.core.checks import PAGE_MAX_ROWS
+
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
+Limit = Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)]
+Cursor = Annotated[str | None, typer.Option(help="The cursor of the next page.")]
 
 
 def with_flags(command: Callable[..., None]) -> Callable[..., None]:

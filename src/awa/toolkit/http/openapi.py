@@ -147,6 +147,11 @@ def example(shown: Any) -> dict[int | str, dict[str, Any]]:
     return {200: {"content": {"application/json": {"example": shown}}}}
 
 
+def like(row: dict[str, Any], *statuses: int) -> dict[str, Any]:
+    """Return the arguments of a route that returns an object like this, or one of these errors."""
+    return {"response_model": dict[str, Any], "responses": problems(*statuses) | example(row)}
+
+
 def describe(app: FastAPI) -> None:
     """Add authentication and complete examples to the app's OpenAPI description."""
 

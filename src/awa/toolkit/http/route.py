@@ -20,6 +20,7 @@ from awa.core import files
 from awa.core.checks import JOB_ID_MAX, PAGE_MAX_ROWS
 from awa.core.errors import FieldProblem, NotFound, ValidationError, invalid_fields
 from awa.core.json import Unfaithful, loads_strictly
+from awa.core.masking import Mask
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
@@ -228,6 +229,11 @@ IfMatch = Annotated[
 ]
 JobId = Annotated[str, Path(examples=["41007"], json_schema_extra={"format": "int64"})]
 QueueName = Annotated[str, Path(examples=["email"])]
+
+
+def mask_of(request: Request) -> Mask:
+    """Return the names of fields whose values are hidden."""
+    return Mask.of(served(request).settings.masked_keys)
 
 
 def job_number(text: str) -> int:
