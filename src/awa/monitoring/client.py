@@ -23,7 +23,7 @@ class Health(Result):
     healthy: bool
     problems: list[str]
     pending_migrations: NotRequired[list[str]]
-    server_version: NotRequired[int]
+    server_version: NotRequired[int | None]
     workers: NotRequired[int]
     maintenance: NotRequired[int]
     database_ms: NotRequired[float]

@@ -29,7 +29,7 @@ RATE_LIMIT_MAX: Final = 1_000_000
 RATE_PERIOD_MIN_S: Final = 0.1
 RATE_PERIOD_MAX_S: Final = rates.PERIOD_MAX_S
 
-Limit: TypeAlias = "int | Literal[Unchanged.UNCHANGED] | None"
+Limit: TypeAlias = int | Literal[Unchanged.UNCHANGED] | None
 T = TypeVar("T")
 
 LIST_HINT: Final = "see: awa queue list"

@@ -1,0 +1,96 @@
+"""Rows have the fields and values that their types declare. A type checker can't see into SQL."""
+
+from collections.abc import Mapping
+from types import UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
+
+import pytest
+
+import awa
+from awa.callbacks import service as callbacks
+from awa.core.errors import NotFound, ValidationError
+from awa.cron import service as cron
+from awa.cron.schedule import make_schedule
+from awa.dead_letters import service as dead_letters
+from awa.jobs import read as jobs
+from awa.jobs import whereabouts
+from awa.monitoring import kinds
+from awa.monitoring import service as monitoring
+from awa.queues import read as queues
+from awa.queues import service as settings
+from awa.rules import read as rules
+from tests.fixtures.engine import World
+from tests.rules.kit import serve
+
+
+def mismatches(value: Any, hint: Any, path: str) -> list[str]:
+    origin, parts = get_origin(hint), get_args(hint)
+    if hint is Any or origin is Literal:
+        return []
+    if origin in (Union, UnionType):
+        return min((mismatches(value, part, path) for part in parts), key=len)
+    if not isinstance(value, origin or (dict if is_typeddict(hint) else hint)):
+        return [f"{path} is {value!r}"]
+    if is_typeddict(hint):
+        hints = get_type_hints(hint)
+        odd = (value.keys() - hints.keys()) | (hint.__required_keys__ - value.keys())
+        inner = [(value[key], hints[key], key) for key in value.keys() & hints.keys()]
+    elif origin is tuple:
+        odd, inner = (), [(one, part, "") for one, part in zip(value, parts, strict=True)]
+    else:
+        items = value.values() if isinstance(value, Mapping) else value if parts else ()
+        odd, inner = (), [(one, parts[-1], "") for one in items]
+    found = [text for one, part, key in inner for text in mismatches(one, part, f"{path}.{key}")]
+    return [f"{path}.{key} is missing or undeclared" for key in odd] + found
+
+
+async def test_rows_match_their_types(world: World, client: awa.AsyncClient) -> None:
+    conn, problems = world.conn, []
+
+    async def check(function: Any, *args: Any, **named: Any) -> Any:
+        found = await function(*args, **named)
+        assert found, function
+        problems.extend(mismatches(found, get_type_hints(function)["return"], function.__name__))
+        return found
+
+    await check(client.set_dlq, "default", True)
+    await world.enqueue(kind="mail")
+    await world.finish(await world.claim(), "failed", error={"error": "full", "kind": "Error"})
+    job_id, callback = await world.waiting()
+    waiting = await world.enqueue_unique()
+    await cron.declare(conn, "shop", [make_schedule("daily", "@daily", {}, options={"kind": "k"})])
+    for function in client.health_check, client.queue_stats, client.dlq_depth, client.list_dlq:
+        await check(function)
+    for function in queues.page, kinds.page, monitoring.overview, cron.page:
+        await check(function, conn)
+    await check(client.set_queue_limits, "default", rate_limit=5)
+    await check(client.pause_queue, "default")
+    await check(client.resume_queue, "default")
+    await check(queues.detail, conn, "default")
+    await check(dead_letters.summary, conn, None)
+    await check(kinds.detail, conn, "mail")
+    await check(client.pause_cron_job, "daily")
+    await check(client.get_callback, callback)
+    await check(client.complete_external, callback, {"n": 1})
+    await check(callbacks.of_job, conn, job_id)
+    await check(whereabouts.wait_of, conn, await world.job(waiting))
+    detail = await check(jobs.detail, conn, waiting)
+    del detail["job"]["result"]
+    problems += mismatches(detail["job"], jobs.JobColumns, "job")
+    await conn.execute("UPDATE awa.runtimes SET state = 'stopped'")
+    await check(client.preview_rule, "hold", {}, {"kind": "k"})
+    rule = await check(client.create_rule, "hold", {}, {"kind": "k"})
+    await serve(world)
+    assert (await check(client.rule_jobs_page, rule["id"]))[0]
+    await check(rules.in_force, conn)
+    await check(client.end_rule, rule["id"])
+    assert problems == []
+
+
+async def test_queue_services_check_their_input(world: World) -> None:
+    await world.enqueue(queue="email")
+    for call in settings.resume, settings.require, settings.stats_of, queues.detail:
+        with pytest.raises(NotFound, match="did you mean 'email'"):
+            await call(world.conn, "emial")
+        with pytest.raises(ValidationError):
+            await call(world.conn, "")
