@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
@@ -17,6 +17,7 @@ from awa.core.db.errors import mapped_errors
 from awa.core.db.reading import PYTHON_FACTOR, omitting_large
 from awa.core.engine import change as engine
 from awa.core.engine.insert import insert_job, insert_jobs
+from awa.core.engine.task_keys import publish_keys
 from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions, UniqueOpts, check_options
@@ -25,6 +26,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.task import Tasks
 from awa.jobs import change, placeholders
+from awa.jobs.edit import edit_job_args
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database, in_home_database, in_job_database
@@ -219,6 +221,24 @@ class JobMethods(ClientBase):
         """Change when a waiting job is due. Raises NotFound, Conflict, UniqueConflict."""
         async with self.connection() as conn:
             return await change.reschedule_job(conn, job_id, run_at)
+
+    @in_job_database()
+    async def edit_job_args(
+        self,
+        job_id: int,
+        *,
+        set: Mapping[str, Any] | None = None,
+        remove: Sequence[str] | None = None,
+        rename: Mapping[str, str] | None = None,
+    ) -> Job[Any]:
+        """Rename, remove and set arguments of a waiting, failed or cancelled job, in this order.
+
+        A name such as "a.b" is a path. Raises NotFound, Conflict, UniqueConflict.
+        """
+        edits = {"set": set, "remove": remove, "rename": rename}
+        async with self.connection() as conn:
+            await publish_keys(conn, self.tasks)
+            return await edit_job_args(conn, job_id, edits)
 
     @in_job_database()
     async def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:

@@ -110,13 +110,18 @@ class Enqueue(NewJob):
 
 
 class JobChange(BaseModel):
-    """A new priority, queue or due time for a waiting job."""
+    """A new priority, queue or due time for a waiting job, or an edit of its arguments."""
 
     model_config = shown({"priority": 1}, {"queue": "escalations", "priority": 1})
 
     priority: StrictInt | None = Field(default=None, description="1 (first) to 4")
     queue: StrictStr | None = None
     run_at: Moment | None = Field(default=None, description="with a UTC offset")
+    args: dict[str, Any] | None = Field(
+        default=None,
+        description="any of set, remove and rename, as in the spec of edit_args",
+        examples=[{"set": {"bucket": "new"}}],
+    )
 
 
 class ShownJob(fields_of(read.JobColumns)):  # type: ignore[misc]

@@ -31,6 +31,7 @@ from awa.jobs.api.models import (
     filter_fields,
     from_query,
 )
+from awa.jobs.edit import edit_job_args
 from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import (
@@ -56,7 +57,17 @@ router = APIRouter(
 HEADER_MAX_WARNINGS = 3
 
 _NO_REASON = ReasonBody()
-_EDITABLE = ("id", "state", "queue", "priority", "run_at", "attempt", "max_attempts", "tags")
+_EDITABLE = (
+    "id",
+    "state",
+    "queue",
+    "priority",
+    "run_at",
+    "attempt",
+    "max_attempts",
+    "tags",
+    "args",
+)
 
 
 @router.get("", summary="List", response_model=JobPage, dependencies=[Depends(filter_fields)])
@@ -199,7 +210,7 @@ async def retry_job(request: Request, id: JobId, if_match: IfMatch = None) -> Re
 
 @router.patch(
     "/{id}",
-    summary="Reprioritise, move or reschedule",
+    summary="Reprioritise, move, reschedule or edit",
     response_model=ShownJob,
     responses=problems(404, 409, 412, 413, 415),
 )
@@ -207,10 +218,17 @@ async def retry_job(request: Request, id: JobId, if_match: IfMatch = None) -> Re
 async def change_job(
     request: Request, id: JobId, body: JobChange, if_match: IfMatch = None
 ) -> Response:
-    """Change the priority, queue or due time of a waiting job. Returns 409 if it doesn't wait."""
+    """Change the priority, queue or due time of a waiting job. Returns 409 if it doesn't wait.
+
+    `args` edits the arguments, also of a failed or cancelled job, and requires the role admin.
+    """
+    if body.args is not None:
+        served(request).access.check_right(actor_of(request), Right.ADMIN)
     job_id, actor, job = job_number(id), actor_of(request).name, None
     warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
+        if body.args is not None:
+            job = await edit_job_args(conn, job_id, body.args, actor=actor, warn=warnings.extend)
         if body.queue is not None:
             job = await jobs_change.move_job(
                 conn, job_id, body.queue, body.priority, actor=actor, warn=warnings.extend
@@ -220,7 +238,7 @@ async def change_job(
         if body.run_at is not None:
             job = await jobs_change.reschedule_job(conn, job_id, body.run_at, actor=actor)
     if job is None:
-        raise invalid_field("priority", "pass at least one of priority, queue and run_at")
+        raise invalid_field("priority", "pass at least one of priority, queue, run_at and args")
     return _versioned(request, remarks.added(_shown(request, job), warnings))
 
 
