@@ -7,13 +7,13 @@ names the `actor` of a change, by default the database user.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from time import monotonic
 from typing import Any, Final, TypedDict, cast
 
 from awa.core.checks import check_priority, check_queue, check_reason
+from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine import change as engine
 from awa.core.engine import unique
@@ -191,7 +191,8 @@ async def _change(
                 f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
                 hint="try again after that transaction has ended",
             )
-        await asyncio.sleep(LOCKED_PAUSE_S)
+        # On the server, because a call on Django's connection has no event loop.
+        await run.rows(conn, "db/pause", {"seconds": LOCKED_PAUSE_S})
     return await get_job(conn, job_id)
 
 
