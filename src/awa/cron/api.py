@@ -5,11 +5,12 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.db.reasons import because
 from awa.cron import service
 from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
-from awa.toolkit.http.openapi import AUTHORIZED, JOB, like, page_of
+from awa.toolkit.http.openapi import AUTHORIZED, JOB, NO_REASON, Reason, like, page_of
 from awa.toolkit.http.route import GuardedRoute, Limit, NameCursor, mask_of
 
 router = APIRouter(
@@ -83,19 +84,21 @@ async def get_schedule(request: Request, name: ScheduleName) -> Response:
         return with_etag(request, _masked(request, await service.get(conn, name)))
 
 
-@router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404))
+@router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404, 413, 415))
 @needs(Right.CHANGE)
-async def pause_schedule(request: Request, name: ScheduleName) -> CronJob:
+async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO_REASON) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
-    async with changing(request) as conn:
+    async with changing(request) as conn, because(conn, body.reason):
         return _masked(request, await service.pause(conn, name, actor_of(request).name))
 
 
-@router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404))
+@router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404, 413, 415))
 @needs(Right.CHANGE)
-async def resume_schedule(request: Request, name: ScheduleName) -> CronJob:
+async def resume_schedule(
+    request: Request, name: ScheduleName, body: Reason = NO_REASON
+) -> CronJob:
     """Resume a schedule with its next run. Missed runs are skipped."""
-    async with changing(request) as conn:
+    async with changing(request) as conn, because(conn, body.reason):
         return _masked(request, await service.resume(conn, name))
 
 
@@ -106,14 +109,18 @@ async def resume_schedule(request: Request, name: ScheduleName) -> CronJob:
         {"name": "daily-report", "job_id": JOB["id"], "queue": "reports", "insertion": "inserted"},
         404,
         409,
+        413,
+        415,
     ),
 )
 @needs(Right.CHANGE)
-async def trigger_schedule(request: Request, name: ScheduleName) -> dict[str, Any]:
+async def trigger_schedule(
+    request: Request, name: ScheduleName, body: Reason = NO_REASON
+) -> dict[str, Any]:
     """Enqueue the schedule's job now. This doesn't change its times, and a paused schedule stays
     paused.
     """
-    async with changing(request) as conn:
+    async with changing(request) as conn, because(conn, body.reason):
         job = await service.trigger(conn, name)
     return {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
 

@@ -14,6 +14,7 @@ from awa.toolkit.cli.session import Scope, Session, run
 app = typer.Typer(help="List, pause and trigger schedules.", no_args_is_help=True)
 
 ScheduleName = Annotated[str, typer.Argument(metavar="NAME", help="The schedule's name.")]
+Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
     Column("name", "NAME", plain=True, elastic=True),
@@ -60,14 +61,14 @@ def show(context: typer.Context, name: ScheduleName) -> None:
 
 
 @app.command("trigger")
-def trigger(context: typer.Context, name: ScheduleName) -> None:
+def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
     """Enqueue a schedule's job now. This doesn't change its times, and a paused schedule stays
     paused.
     """
     check_schedule_name(name)
 
     async def work(session: Session[CronMethods]) -> None:
-        job = await session.client.trigger_cron_job(name)
+        job = await session.client.trigger_cron_job(name, reason=reason)
         document = {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
         words = {
             "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
@@ -86,24 +87,25 @@ def pause(
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it, shown in the list.")
     ] = None,
+    reason: Reason = None,
 ) -> None:
     """Pause a schedule. Jobs that it has enqueued still run."""
     check_schedule_name(name)
 
     async def work(session: Session[CronMethods]) -> None:
-        row = await session.client.pause_cron_job(name, paused_by=by)
+        row = await session.client.pause_cron_job(name, paused_by=by, reason=reason)
         session.out.result(row, f"The schedule {name} is paused.")
 
     run(context, work, CronMethods)
 
 
 @app.command("resume")
-def resume(context: typer.Context, name: ScheduleName) -> None:
+def resume(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
     """Resume a paused schedule. Missed runs are skipped."""
     check_schedule_name(name)
 
     async def work(session: Session[CronMethods]) -> None:
-        row = await session.client.resume_cron_job(name)
+        row = await session.client.resume_cron_job(name, reason=reason)
         session.out.result(row, f"The schedule {name} is not paused.")
 
     run(context, work, CronMethods)

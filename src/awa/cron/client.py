@@ -8,6 +8,7 @@ from typing import Any, Unpack
 
 from awa.core.caller import warn
 from awa.core.checks import APP_DEFAULT
+from awa.core.db.reasons import because
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.job import Job
@@ -98,24 +99,26 @@ class CronMethods(ClientBase):
             return await service.get(conn, await self._stored_name(conn, name))
 
     @in_each_database(merge.row)
-    async def pause_cron_job(self, name: str, paused_by: str | None = None) -> CronJob:
+    async def pause_cron_job(
+        self, name: str, paused_by: str | None = None, *, reason: str | None = None
+    ) -> CronJob:
         """Pause a schedule. Raises NotFound."""
-        async with self.connection() as conn:
+        async with self.connection() as conn, because(conn, reason):
             return await service.pause(conn, await self._stored_name(conn, name), paused_by)
 
     @in_each_database(merge.row)
-    async def resume_cron_job(self, name: str) -> CronJob:
+    async def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob:
         """Resume a schedule from its next due time. Raises NotFound."""
-        async with self.connection() as conn:
+        async with self.connection() as conn, because(conn, reason):
             return await service.resume(conn, await self._stored_name(conn, name))
 
     @in_each_database(merge.first)
-    async def trigger_cron_job(self, name: str) -> Job[Any]:
+    async def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]:
         """Enqueue a schedule's job now, even while it is paused.
 
         Raises NotFound, UniqueConflict.
         """
-        async with self.connection() as conn:
+        async with self.connection() as conn, because(conn, reason):
             return await service.trigger(conn, await self._stored_name(conn, name))
 
     async def _stored_name(self, conn: Connection, name: str) -> str:

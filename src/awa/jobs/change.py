@@ -93,7 +93,7 @@ async def cancel_job(
             await still()
         return bool(await engine.cancel_running(conn, [job_id], reason=reason))
 
-    return await _change(conn, job_id, "cancelled", actor, waiting, claimed=claimed)
+    return await _change(conn, job_id, "cancelled", actor, waiting, claimed=claimed, reason=reason)
 
 
 async def set_job_priority(
@@ -168,21 +168,28 @@ async def _change(
     waiting: Callable[[list[engine.Waiting]], Awaitable[bool]],
     *,
     claimed: Callable[[], Awaitable[bool]] | None = None,
+    reason: str | None = None,
 ) -> Job[Any]:
     """Lock and change a waiting job, or raise the error that explains why not."""
+
+    async def record() -> None:
+        if reason is not None:
+            await run.value(conn, "awa.set_reason", {"reason": reason})
+        await engine.record_change(conn, job_id, done, actor)
+
     check_job_id(job_id)
     until_s = monotonic() + LOCKED_TIMEOUT_S
     while True:
         async with conn.transaction():
             locked = await engine.lock_waiting(conn, [job_id])
             if locked and await waiting(locked):
-                await engine.record_change(conn, job_id, done, actor)
+                await record()
                 break
         why = (await engine.explain_not_waiting(conn, [job_id])).get(job_id, "not_found")
         if why == "claimed" and claimed is not None:
             async with conn.transaction():
                 if await claimed():
-                    await engine.record_change(conn, job_id, done, actor)
+                    await record()
                     break
         if why not in ("locked", "claimed") or (why == "claimed" and claimed is None):
             raise _conflict(await get_job(conn, job_id), done)

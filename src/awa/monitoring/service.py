@@ -111,8 +111,6 @@ def _queries() -> dict[str, Query[Any]]:
         **Counting(JobFilter()).elsewhere(),
         "operations": Query("monitoring/open_operations", {"max_rows": OPERATIONS_MAX_ROWS}, list),
         "done": statistics.sums("all", None, statistics.NOW_S),
-        "rate_limits": Query("monitoring/rate_limits", {}, list),
-        "rates": statistics.sums("queue", None, statistics.NOW_S),
         "notes": statistics.notes("all", ""),
         "waits": statistics.histograms("all", None),
     }
@@ -152,7 +150,6 @@ def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[st
 
 
 def _backlog(waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]) -> list[QueueBacklog]:
-    limits = {row["queue"]: row for row in found["rate_limits"]}
     fullest = sorted(waiting.items(), key=lambda item: (-item[1].total.jobs, item[0]))
     return [
         {
@@ -164,7 +161,7 @@ def _backlog(waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]) ->
                 one.total.jobs - one.held.jobs,
                 found["rates"].get(name),
                 found["statistics"],
-                limits.get(name),
+                found["limits"].get(name),
             ),
         }
         for name, one in fullest

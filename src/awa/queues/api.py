@@ -1,12 +1,13 @@
 """The HTTP API of queues."""
 
-from typing import Annotated, Any
+from typing import Any
 
-from fastapi import APIRouter, Body, Request, Response
+from fastapi import APIRouter, Request, Response
 from pydantic import BaseModel, Field, StrictInt
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
+from awa.core.db.reasons import because
 from awa.core.options import UNCHANGED
 from awa.queues import fleet, read, service
 from awa.queues.service import QueueSettings, queue_limits
@@ -16,7 +17,8 @@ from awa.toolkit.http.fleet import reading_all, with_gaps
 from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
-    ReasonBody,
+    NO_REASON,
+    Reason,
     fields_of,
     like,
     page_of,
@@ -93,7 +95,6 @@ router = APIRouter(
     prefix="/api/queues", route_class=GuardedRoute, tags=["queues"], responses=AUTHORIZED
 )
 
-_NO_REASON = ReasonBody()
 _LIST_HINT = "see: GET /api/queues"
 _QUEUE: dict[str, Any] = {
     **_SETTINGS,
@@ -178,7 +179,7 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
 )
 @needs(Right.CHANGE)
 async def pause_queue(
-    request: Request, queue: QueueName, body: Annotated[ReasonBody, Body()] = _NO_REASON
+    request: Request, queue: QueueName, body: Reason = NO_REASON
 ) -> QueueSettings:
     """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
     async with changing(request, urgent=True) as conn:
@@ -186,12 +187,17 @@ async def pause_queue(
 
 
 @router.post(
-    "/{queue:name}/resume", summary="Resume", response_model=QueueState, responses=problems(404)
+    "/{queue:name}/resume",
+    summary="Resume",
+    response_model=QueueState,
+    responses=problems(404, 413, 415),
 )
 @needs(Right.CHANGE)
-async def resume_queue(request: Request, queue: QueueName) -> QueueSettings:
+async def resume_queue(
+    request: Request, queue: QueueName, body: Reason = NO_REASON
+) -> QueueSettings:
     """Resume a queue. Returns 404 for a queue that was never paused or configured."""
-    async with changing(request) as conn:
+    async with changing(request) as conn, because(conn, body.reason):
         return await service.resume(conn, queue, hint=_LIST_HINT)
 
 
@@ -202,9 +208,7 @@ async def resume_queue(request: Request, queue: QueueName) -> QueueSettings:
     responses=problems(404, 413, 415),
 )
 @needs(Right.CHANGE)
-async def drain_queue(
-    request: Request, queue: QueueName, body: Annotated[ReasonBody, Body()] = _NO_REASON
-) -> Drained:
+async def drain_queue(request: Request, queue: QueueName, body: Reason = NO_REASON) -> Drained:
     """Cancel all waiting jobs of a queue with a batch operation. Running jobs finish.
 
     Waits for some seconds. If `more` is true, repeat the request.

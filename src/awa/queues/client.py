@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from awa import batch
+from awa.core.db.reasons import because
 from awa.core.options import UNCHANGED
 from awa.core.query import remarks
 from awa.queues import service
@@ -24,9 +25,9 @@ class QueueMethods(ClientBase):
             return remarks.logged(await service.pause(conn, queue, paused_by, reason))
 
     @in_each_database(merge.row)
-    async def resume_queue(self, queue: str) -> QueueSettings:
+    async def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
-        async with self.connection() as conn:
+        async with self.connection() as conn, because(conn, reason):
             return await service.resume(conn, queue)
 
     @in_each_database(merge.total)
@@ -59,6 +60,7 @@ class QueueMethods(ClientBase):
         max_running: Limit = UNCHANGED,
         rate_limit: Limit = UNCHANGED,
         rate_period_seconds: float | None = None,
+        reason: str | None = None,
     ) -> QueueSettings:
         """Limit for all workers together how many jobs of a queue run at once, and how many start
         within a period (1 second).
@@ -67,7 +69,7 @@ class QueueMethods(ClientBase):
         ValidationError.
         """
         changes = queue_limits(max_running, rate_limit, rate_period_seconds)
-        async with self.connection() as conn:
+        async with self.connection() as conn, because(conn, reason):
             return remarks.logged(await service.set_limits(conn, queue, changes))
 
     @in_each_database(merge.rows_by("queue"))

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Body, Depends, Query, Request, Response
+from fastapi import APIRouter, Depends, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.reading import clock
@@ -45,7 +45,7 @@ from awa.toolkit.http.context import (
     with_etag,
 )
 from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
-from awa.toolkit.http.openapi import AUTHORIZED, COUNT, ReasonBody, problems
+from awa.toolkit.http.openapi import AUTHORIZED, COUNT, NO_REASON, Reason, problems
 from awa.toolkit.http.route import Cursor, GuardedRoute, IfMatch, JobId, Limit, job_number, mask_of
 from awa.toolkit.http.tokens import Role
 
@@ -56,7 +56,6 @@ router = APIRouter(
 # Proxies limit the size of headers.
 HEADER_MAX_WARNINGS = 3
 
-_NO_REASON = ReasonBody()
 _EDITABLE = (
     "id",
     "state",
@@ -183,10 +182,7 @@ async def get_job(
 )
 @needs(Right.CHANGE)
 async def cancel_job(
-    request: Request,
-    id: JobId,
-    body: Annotated[ReasonBody, Body()] = _NO_REASON,
-    if_match: IfMatch = None,
+    request: Request, id: JobId, body: Reason = NO_REASON, if_match: IfMatch = None
 ) -> Response:
     """Cancel a waiting or running job. Returns 409 if it has ended."""
     async with _editing(request, id, if_match) as conn:

@@ -13,7 +13,7 @@ from typing import (
     is_typeddict,
 )
 
-from fastapi import FastAPI
+from fastapi import Body, FastAPI
 from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict, Field, StrictStr, create_model
@@ -75,6 +75,10 @@ class ReasonBody(BaseModel):
     model_config = shown({"reason": "the customer has left"}, {})
 
     reason: StrictStr | None = None
+
+
+Reason = Annotated[ReasonBody, Body()]
+NO_REASON = ReasonBody()
 
 
 def page_of(name: str, row: dict[str, Any], what: str) -> type[BaseModel]:
