@@ -1,6 +1,9 @@
 """The timeline lists who changed what, when and why, whichever interface made the change."""
 
+import asyncio
+import csv
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -10,13 +13,13 @@ from awa.core.errors import ValidationError
 from awa.timeline import service
 from awa.timeline.service import Wanted
 from awa.timeline.wording import ACTIONS, describe
+from awa.toolkit.console import charts
 from tests.fixtures.api import TOKENS, fields_of
 
 
 async def events(client, **conditions):
     """Return the events, oldest first."""
-    found, _ = await service.page({"": client.connection}, Wanted.parse(**conditions))
-    return found[::-1]
+    return (await client.list_events(**conditions))[::-1]
 
 
 async def actions(client, **conditions):
@@ -162,8 +165,6 @@ async def test_page_filters_events_and_shows_text_as_text(console, client):
 
 
 async def test_chart_has_a_mark_for_each_minute_with_events():
-    from awa.toolkit.console import charts
-
     minutes = [datetime(2026, 6, 1, 9, minute, tzinfo=UTC) for minute in range(3)]
     marks = [
         {"at": minutes[0] + timedelta(seconds=seconds), "actor": "a", "description": f"<{seconds}>"}
@@ -193,3 +194,20 @@ def test_commands_record_their_reason(awa, rows):
     awa("queue", "pause", "a")
     awa("queue", "resume", "a", "--reason", "fixed")
     assert rows("SELECT reason FROM awa.events ORDER BY id") == [("overload",), (None,), ("fixed",)]
+
+
+async def test_export_has_every_event_and_no_formula(client, api, awa, monkeypatch):
+    monkeypatch.setattr(service, "PAGE_MAX_ROWS", 2)
+    for number in range(5):
+        await client.pause_queue(f"q{number}", "=SUM(A1)", "-1")
+    assert len(await client.list_events(limit=4)) == 4
+
+    download = await api.get("/api/events/export.csv")
+    rows = list(csv.DictReader(download.text.splitlines()))
+    assert [row["subject"] for row in rows] == ["q4", "q3", "q2", "q1", "q0"]
+    assert (rows[0]["actor"], rows[0]["reason"]) == ("'=SUM(A1)", "'-1")
+    assert (await asyncio.to_thread(awa, "events", "--output", "all.csv")).code == 0
+    assert await asyncio.to_thread(Path("all.csv").read_bytes) == download.content
+    assert (await asyncio.to_thread(awa, "events", "--output", "all.xlsx")).code == 2
+    lines = (await api.get("/api/events/export.ndjson", params={"queue": "q1"})).json()
+    assert lines["actor"] == "=SUM(A1)"

@@ -3,8 +3,10 @@
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Query, Request, Response
+from fastapi.responses import StreamingResponse
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.tables import CSV, NDJSON, Format
 from awa.timeline import service
 from awa.timeline.service import Wanted
 from awa.timeline.wording import ACTIONS, TYPES
@@ -59,3 +61,27 @@ async def list_events(
     """List who changed what, when and why, newest first."""
     items, more = await service.page(reading_each(request), wanted, limit=limit, cursor=cursor)
     return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+
+
+def _export(form: Format, sample: str) -> None:
+    content = {form.media_type.partition(";")[0]: {"schema": {"type": "string"}, "example": sample}}
+
+    @router.get(
+        f"/export.{form.suffix}",
+        name=f"export_events_{form.suffix}",
+        summary=f"Export as {form.suffix.upper()}",
+        response_class=Response,
+        responses={200: {"content": content, "description": "the events, streamed"}},
+    )
+    @needs(Right.READ)
+    async def export(request: Request, wanted: Conditions) -> Response:
+        """Download all matching events, newest first."""
+        return StreamingResponse(
+            await service.export(reading_each(request), wanted, form),
+            media_type=form.media_type,
+            headers={"Content-Disposition": f'attachment; filename="awa-events.{form.suffix}"'},
+        )
+
+
+_export(CSV, "at,actor,action\r\n2026-06-01T09:30:00+00:00,on-call,queue.paused\r\n")
+_export(NDJSON, '{"at":"2026-06-01T09:30:00Z","actor":"on-call","action":"queue.paused"}\n')

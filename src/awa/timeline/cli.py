@@ -1,18 +1,21 @@
 """`awa events`: who changed what, when and why."""
 
-from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
 
 from awa.core.checks import PAGE_MAX_ROWS
+from awa.core.files import written
+from awa.core.fleet.gather import SOLE
 from awa.core.formatting import with_login
+from awa.core.tables import CSV, NDJSON, Format
 from awa.timeline import service
 from awa.timeline.service import Event, Wanted
 from awa.timeline.wording import TYPES
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, short_time
 from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.values import wrong
 from awa.toolkit.client import ClientBase
 
 _TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
@@ -44,7 +47,7 @@ def events(
     ] = 50,
     cursor: Annotated[str | None, typer.Option(help="The cursor of the previous page.")] = None,
     output: Annotated[
-        Path | None,
+        str | None,
         typer.Option("--output", "-o", metavar="FILE", help="Export all: .csv or .ndjson."),
     ] = None,
 ) -> None:
@@ -55,8 +58,14 @@ def events(
 
     async def work(session: Session[ClientBase]) -> None:
         out = session.out
-        databases = session.databases or {"": session.client.connection}
+        databases = session.databases or {SOLE: session.client.connection}
         if output is not None:
+            session.if_interrupted = f"Interrupted. {output} was not written."
+            blocks = await service.export(databases, wanted, _format_of(output))
+            with written(output, "output") as file:
+                async for block in blocks:
+                    file.write(block)
+            out.result({"file": output}, f"Exported the events to {output}.")
             return
         rows, more = await service.page(databases, wanted, limit=limit, cursor=cursor)
         bounds = (("From", wanted.since), ("Before", wanted.until))
@@ -71,6 +80,13 @@ def events(
         )
 
     run(context, work, ClientBase, Scope.TOGETHER)
+
+
+def _format_of(file: str) -> Format:
+    form = {"csv": CSV, "ndjson": NDJSON, "jsonl": NDJSON}.get(file.rpartition(".")[2].lower())
+    if form is None:
+        raise wrong("--output", f"--output is {file!r}, which doesn't end in .csv or .ndjson")
+    return form
 
 
 def _line(event: Event) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
+from functools import partial
 from typing import Any, Final, NotRequired, Self, cast
 
 from typing_extensions import TypedDict
@@ -13,8 +14,9 @@ from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_actor, check
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field, suggestion
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import SOLE, Databases, gather
 from awa.core.paging import BY_TIME_AND_JOB
+from awa.core.tables import Format
 from awa.core.times import InvalidTime, typed_time
 from awa.timeline.wording import ACTIONS, TYPES, describe
 
@@ -110,16 +112,18 @@ async def page(
     return BY_TIME_AND_JOB.page(events, limit, _position)
 
 
-async def pages(databases: Databases, wanted: Wanted) -> AsyncIterator[list[Event]]:
-    """Yield all events, newest first. Each page is read in its own transaction."""
-    cursor = None
-    while True:
-        events, cursor = await page(
-            databases, wanted, limit=PAGE_MAX_ROWS, cursor=cursor, complete=True
-        )
-        yield events
-        if cursor is None:
-            return
+async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIterator[bytes]:
+    """Return the blocks of a file with all events. Raises an error before the first, if it can."""
+    names = COLUMNS if SOLE in databases else ("database", *COLUMNS)
+    read = partial(page, databases, wanted, limit=PAGE_MAX_ROWS, complete=True)
+
+    async def blocks(events: list[Event], cursor: str | None) -> AsyncIterator[bytes]:
+        yield form.head(names) + form.rows(events, names)
+        while cursor is not None:
+            events, cursor = await read(cursor=cursor)
+            yield form.rows(events, names)
+
+    return blocks(*await read())
 
 
 async def marks(conn: Connection, queue: str | None = None) -> list[Event]:

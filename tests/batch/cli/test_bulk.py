@@ -84,3 +84,13 @@ def test_queues_and_kinds_are_completed(no_context, database_url, jobs, monkeypa
     monkeypatch.setitem(os.environ, "COMP_WORDS", "awa\nbulk\ncancel\nkind\n:")
     monkeypatch.setitem(os.environ, "COMP_CWORD", "4")
     assert complete_search(":") == ["invoice", "newsletter"]
+
+
+def test_pairs_become_objects_with_json_or_text_values(awa, jobs):
+    words = ["--set", "n=5", "--set", "zip=007", "--set", 'text="5"', "--rename", "a=1"]
+    ran = awa("--json", "bulk", "edit-args", "kind:invoice", *words, "--yes")
+    assert ran.document["spec"] == {
+        "set": {"n": 5, "zip": "007", "text": "5"},
+        "rename": {"a": "1"},
+    }
+    assert awa("bulk", "edit-args", "kind:invoice", "--set", "a={1", "--yes").code == 2

@@ -13,7 +13,7 @@ from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.query import search_text
-from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, ValuesFrom, with_list
+from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, UnmatchedFile, ValuesFrom, with_list
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.search import SearchWords, read_search
@@ -41,11 +41,13 @@ def _change(
     values_from: ValuesFrom = None,
     arg: Arg = None,
     column: ListColumn = None,
+    unmatched: UnmatchedFile = None,
     only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False,
     kind: type[Kind],
     spec: dict[str, Any],
     flags: SubmitFlags,
 ) -> None:
+    del unmatched  # the preview reads it from the context
     given = with_list(
         context,
         read_search(words),
