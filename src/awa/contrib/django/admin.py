@@ -164,7 +164,8 @@ class QueueAdmin(_Pages):
         if request.method == "POST":
             return self._act(request)
         query = request.GET
-        rows, cursor = _run(queues.page, cursor=query.get("cursor"), search=query.get("q") or None)
+        page, cursor = _run(queues.page, cursor=query.get("cursor"), search=query.get("q") or None)
+        rows: list[dict[str, Any]] = [dict(row) for row in page]
         for row in rows:
             row["q"] = search_text.write({"queue": row["queue"]})
             row["counts"] = {state: counted(row["depth"][state]) for state in _STATES}
