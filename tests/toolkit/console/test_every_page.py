@@ -10,7 +10,17 @@ from tests.fixtures.pages import Visit, Visitor
 from tests.fixtures.reading import Page
 
 HOSTILE = "<script>alert('x')</script>\"'&"
-PAGES = ("/", "/jobs", "/queues", "/kinds", "/runtimes", "/operations", "/rules", "/login")
+PAGES = (
+    "/",
+    "/jobs",
+    "/queues",
+    "/kinds",
+    "/runtimes",
+    "/operations",
+    "/rules",
+    "/timeline",
+    "/login",
+)
 BELOW = "/ops/awa"
 
 

@@ -1,7 +1,8 @@
 """Derive an option of `awa bulk` from each field of a spec."""
 
 import inspect
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final
@@ -9,7 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.batch.kinds import Kind
-from awa.core import json
+from awa.core.errors import invalid_field
 from awa.core.times import DURATION_EXAMPLES, typed_seconds
 from awa.toolkit.cli.search import complete_queue
 from awa.toolkit.cli.values import future_time, wrong
@@ -33,6 +34,7 @@ _FORMS: Final[dict[str, tuple[Any, str | None, str]]] = {
 class SpecOption:
     """An option that sets a field of the spec."""
 
+    kind: type[Kind]
     field: str
     form: str
     title: str
@@ -83,21 +85,20 @@ class SpecOption:
                 return seconds
             case "time":
                 return future_time(given, name, now)
-            case "array":
-                return [one.strip() for text in given for one in text.split(",") if one.strip()]
-            case "names" | "object":
-                return self._pairs(given)
+            case "array" | "names" | "object":
+                return read_repeated(self.kind, self.field, given)
         return given
 
-    def _pairs(self, texts: list[str]) -> dict[str, Any]:
-        option, pairs = self.names[0], {}
-        for name, equals, value in (text.partition("=") for text in texts):
-            if not (name and equals):
-                raise wrong(option, f"{option} needs {_FORMS[self.form][1]}, with an equals sign")
-            if name in pairs:
-                raise wrong(option, f"{option} has two values for {name}")
-            pairs[name] = value if self.form == "names" else _json_or_text(value, option, name)
-        return pairs
+
+def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
+    """Return the list or object of a repeated option. Each text is read as in the kind's form."""
+    parts = [kind.parse_form({field: text}).to_json()[field] for text in texts]
+    if all(isinstance(part, list) for part in parts):
+        return [one for part in parts for one in part]
+    names = Counter(name for part in parts for name in part)
+    if twice := [name for name, times in names.items() if times > 1]:
+        raise invalid_field(field, f"names {twice[0]} twice")
+    return {name: value for part in parts for name, value in part.items()}
 
 
 def options_of_kind(kind: type[Kind]) -> list[SpecOption]:
@@ -105,7 +106,11 @@ def options_of_kind(kind: type[Kind]) -> list[SpecOption]:
     schema = kind.model_json_schema()
     return [
         SpecOption(
-            name, form := _form(name, one), _title(one, form), name in schema.get("required", ())
+            kind,
+            name,
+            form := _form(name, one),
+            _title(one, form),
+            name in schema.get("required", ()),
         )
         for name, one in schema["properties"].items()
         if name != "reason"
@@ -128,14 +133,3 @@ def _title(schema: Mapping[str, Any], form: str) -> str:
     if form == "boolean":
         return f"{title}: {schema['oneOf'][-1]['title'].lower()}" if "oneOf" in schema else title
     return title.replace("Seconds", "Period").replace("Or seconds", "Or this much")
-
-
-def _json_or_text(text: str, option: str, name: str) -> Any:
-    try:
-        return json.loads_strictly(text)
-    except ValueError as error:
-        if text.lstrip().startswith(("{", "[", '"')):
-            raise wrong(
-                option, f"{option}: the value of {name} is not valid JSON: {error}"
-            ) from None
-        return text

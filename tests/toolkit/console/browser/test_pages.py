@@ -52,6 +52,8 @@ PAGES: Final = {
     "new-operation": "operations/new",
     "new-operation-mistyped": "operations/new?q=queu:email",
     "new-operation-checked": f"operations/new?q=queue:email kind:send_text&{CHECK}",
+    "timeline": "timeline?since=2h",
+    "timeline-mistyped": "timeline?since=soon",
     "rules": "rules",
     "rule": "rules/{rule}",
     "new-rule": "rules/new?q=tag:customer:acme&action=limit&limit.max_running=2",
