@@ -16,6 +16,7 @@ from awa.core.engine import duties, locks, runtimes, standbys, statistics, stran
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
+from awa.monitoring.gate_findings import about_gates
 from awa.monitoring.rule_findings import about_rules
 from awa.monitoring.standby_findings import about_standby
 from awa.monitoring.stranded_findings import about_stranded
@@ -92,6 +93,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "hold": Query("batch/present_hold", {}, first),
         "rules": rules.active_query(),
         "notice": Query("batch/failed_notice", {}, first),
+        "gates": Query("batch/at_gates", {}, list),
         "throttled": Query("runner/throttled", {}, list),
         "follow_ups": Query(
             "monitoring/owed_follow_ups",
@@ -131,6 +133,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_hold(facts["hold"], facts["now"]),
             *about_rules(facts["rules"], facts["now"]),
             *_webhook(facts["notice"]),
+            *about_gates(facts["gates"]),
             *_throttled(facts["throttled"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
@@ -297,7 +300,7 @@ def _webhook(notice: Mapping[str, Any] | None) -> Iterator[Finding]:
         yield Finding(
             "webhook",
             Severity.WARNING,
-            "The webhook for ended operations has failed",
+            "The webhook for operations has failed",
             f"The notice for operation {notice['id']} was not delivered: {notice['error']}.",
             "Check AWA_OPERATION_WEBHOOK_URL and its receiver. Notices are retried for an hour.",
         )
