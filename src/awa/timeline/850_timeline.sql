@@ -57,6 +57,7 @@ DECLARE
         'skipped', o.skipped, 'errored', o.errored)
       FROM awa.batch_operations o WHERE o.id = new.operation_id);
     happened constant text := CASE
+        WHEN new.action IS NOT NULL THEN new.action
         WHEN new.from_state IS NULL AND new.to_state = 'pending' THEN 'submitted'
         WHEN new.from_state = new.to_state THEN 'changed'
         WHEN new.from_state = 'paused' AND new.to_state IN ('pending', 'scanning', 'running')
@@ -181,3 +182,14 @@ END $$;
 CREATE OR REPLACE TRIGGER timeline
     AFTER INSERT OR UPDATE OF cron_expr, timezone, args, options, paused_at, retired_at
     ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.add_schedule_events();
+
+CREATE OR REPLACE FUNCTION awa.add_policy_event() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.add_event('policy.changed', 'approval', '{}',
+                          to_jsonb(new) - '{id,at,login,reason}'::text[], NULL, new.reason);
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE TRIGGER timeline AFTER INSERT ON awa.approval_policies
+    FOR EACH ROW EXECUTE FUNCTION awa.add_policy_event();

@@ -69,7 +69,7 @@ PAGES: Final = {
 }
 # These pages are checked again while all operations are held.
 HELD: Final = ("operations", "operation-running", "new-operation-checked")
-STATUSES: Final = {"jobs-mistyped": 422, "error": 404}
+STATUSES: Final = {"jobs-mistyped": 422, "timeline-mistyped": 422, "error": 404}
 
 
 async def problems(page: Page, *rules: str) -> list[str]:
