@@ -8,6 +8,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, Final
 
+from awa import batch
 from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.members import FleetMembers, first_successes, log
 from awa.apps.fleet.sharing import MemberWorker, Shared
@@ -117,8 +118,9 @@ class FleetNode:
         )
 
     async def _start(self, name: str) -> None:
-        MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit both
+        MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit these
         MEMBER_GAUGES.set((name, self._gauges))
+        batch.FLEET.set(self._members.databases)
         async with responsive(self._members.databases[name]) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)
