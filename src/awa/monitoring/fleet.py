@@ -19,7 +19,7 @@ _up = Gauge(
 
 async def read_overview(name: str | None, conn: Connection, *, stale_after_s: float) -> Row:
     """Return the overview of one database. `name` is its name in a fleet."""
-    seen = await service.overview(conn, stale_after_s=stale_after_s)
+    seen: Row = dict(await service.overview(conn, stale_after_s=stale_after_s))
     if name is not None:
         seen |= await identity(conn)
         seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]

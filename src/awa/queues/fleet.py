@@ -13,7 +13,7 @@ from awa.toolkit.fleet import either
 _RATES: Final = ("rate_in_per_s", "rate_out_per_s", "failed_per_s")
 
 
-async def _page(databases: Databases, *, limit: int, **wanted: Any) -> tuple[list[Row], str | None]:
+async def _page(databases: Databases, *, limit: int, **wanted: Any) -> tuple[list[Any], str | None]:
     pages = await gather(
         databases, lambda _, conn: read.page(conn, limit=limit, bytewise=True, **wanted)
     )

@@ -30,6 +30,7 @@ from awa.core.options import JobOptions, check_options
 from awa.core.prepare import prepare, prepare_alike, prepare_many
 from awa.core.settings import Settings
 from awa.jobs.client import Transaction
+from awa.monitoring.client import Health
 from awa.toolkit.merge import values
 
 A = TypeVar("A")
@@ -227,7 +228,7 @@ class Fleet(AsyncClient):
         super().periodic(name, *args, **options)
         self._schedule_databases[name] = database
 
-    async def health_check(self) -> dict[str, Any]:
+    async def health_check(self) -> Health:
         """Return whether jobs can run in all `databases`, and the `problems` of each."""
         found = await self._members.each(_health)
         down = {n: {"healthy": False, "problems": [str(why)]} for n, why in found.errors.items()}
@@ -244,10 +245,9 @@ class Fleet(AsyncClient):
             "pending_migrations": sorted({name for names in pending for name in names}),
             "server_version": min(values(each.values(), "server_version"), default=None),
             # A process registers in each database, so a sum would count it several times.
-            **{
-                fact: max(values(each.values(), fact), default=0)
-                for fact in ("workers", "maintenance", "database_ms")
-            },
+            "workers": max(values(each.values(), "workers"), default=0),
+            "maintenance": max(values(each.values(), "maintenance"), default=0),
+            "database_ms": max(values(each.values(), "database_ms"), default=0),
             "databases": each,
             "unreachable": found.unreachable,
         }
@@ -316,7 +316,7 @@ class Fleet(AsyncClient):
 
 
 async def _health(member: AsyncClient) -> dict[str, Any]:
-    seen = await member.health_check()
+    seen: dict[str, Any] = dict(await member.health_check())
     if seen.get("pending_migrations") == []:
         async with member.connection() as conn:
             seen |= await nodes.identity(conn)
