@@ -16,7 +16,6 @@ from awa.core.errors import AwaError, Conflict, TooSlow, ValidationError, invali
 from awa.core.fleet.nodes import node_of
 from awa.core.formatting import Count, total
 from awa.core.json import loads_strictly
-from awa.core.masking import Mask
 from awa.core.query import remarks, search, search_text, search_words
 from awa.core.query.count import too_few_to_estimate
 from awa.core.states import WAITING_STATES
@@ -32,15 +31,10 @@ from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
 from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
+from awa.toolkit.http.context import actor_of, changing, reading, with_actor
 from awa.toolkit.http.fleet import reading_all, select_job, unreachable
 from awa.toolkit.http.forms import Form, read_form
-from awa.toolkit.http.route import job_number
-
-
-def mask_of(request: Request) -> Mask:
-    """Return the names of fields whose values are hidden."""
-    return Mask.of(served(request).settings.masked_keys)
+from awa.toolkit.http.route import job_number, mask_of
 
 
 @dataclass(frozen=True, slots=True)

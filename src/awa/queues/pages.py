@@ -220,7 +220,8 @@ async def _page(
 ) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
-    rate = rate_words(queue["rate_limit"], queue["rate_period_s"]) if queue["rate_limit"] else ""
+    jobs, period_s = queue["rate_limit"], queue["rate_period_s"]
+    rate = rate_words(jobs, period_s) if jobs and period_s else ""
     problems = dict(problems or {})
     if "rate_limit" in problems:
         problems.setdefault("rate", problems["rate_limit"])

@@ -22,6 +22,7 @@ from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
+from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, whereabouts
 from awa.jobs.cli.causes import list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
@@ -60,7 +61,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
     }
 
 
-def job_page(job: Job[Any], unique: dict[str, Any] | None = None, **more: str) -> RenderableType:
+def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> RenderableType:
     """Return the columns, the unique key, the arguments and the errors of a job."""
     document = {**more, **job_document(job)}
     if unique is not None:
