@@ -117,7 +117,7 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
         ('{"kind": "a", "tags": 5}', "list of strings"),
         ('{"kind": "a", "quue": null}', "did you mean 'queue'"),
         ('[{"kind": "a"}, {"kind": ""}]', "job number 2"),
-        ('{"id": 1, "kind": "a", "state": "failed"}', "stored jobs"),
+        ('{"id": 1, "kind": "a", "state": "failed"}', "without its arguments"),
         ("kind,queue\nmail,mail\n", "one job per line"),
         ('{"args": ' + "[" * 100_000, "nested"),
     ],

@@ -136,8 +136,6 @@ class _Reader:
                 return value
         if "args" in item and self.names[0].startswith("args."):  # a job without this argument
             return None
-        if item.keys() == {"_awa_export"}:
-            return None
         raise self._ask(f"an object has no key {self.names[-1]!r}", list(item))
 
     def _rows(self, text: str) -> Iterator[Row]:

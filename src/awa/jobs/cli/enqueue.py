@@ -20,10 +20,11 @@ from awa.core.engine.enqueue import Inserted, enqueue_many, enqueue_one
 from awa.core.errors import UniqueConflict, ValidationError
 from awa.core.files import File
 from awa.core.formatting import duration, quantity, rate
-from awa.core.options import JOB_OPTIONS, JobOptions, Option, check_options
+from awa.core.options import JOB_OPTIONS, JobOptions, Option, UniqueOpts, check_options
 from awa.core.prepare import NewJob
 from awa.core.query import remarks
 from awa.jobs.cli.job_files import CheckedJobs, chunks, jobs_of, one_job
+from awa.jobs.cli.stored_jobs import StoredJobs
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
 from awa.jobs.client import JobMethods
 from awa.toolkit.cli.errors import Interrupted
@@ -85,8 +86,8 @@ def enqueue(
         list[str] | None,
         typer.Option(
             metavar="PATH",
-            help="A file with one JSON job per line or an array of jobs, plain or gzipped; - reads "
-            "standard input. Repeatable.",
+            help="A file with one JSON job per line, an array of jobs, or the JSON of job export, "
+            "list or show; plain or gzipped. - reads standard input. Repeatable.",
         ),
     ] = None,
     times: Annotated[
@@ -101,7 +102,8 @@ def enqueue(
     **options: Any,
 ) -> None:
     """Add jobs. With --file, the other options apply to lines that don't set them."""
-    unique = unique_opts(unique_by, unique_state, on_conflict)
+    unique = unique_opts(unique_by, unique_state, None if file else on_conflict)
+    _check({"unique_opts": cast("UniqueOpts", {"on_conflict": on_conflict})})
     given = {
         name: _parsed(name, value) for name, value in options.items() if value not in (None, [])
     }
@@ -125,7 +127,8 @@ def enqueue(
     else:
         with closing(CheckedJobs()) as jobs:
             began = time.monotonic()
-            empty = _read(Output(as_json=options_of(context).as_json), file, defaults, jobs)
+            out = Output(as_json=options_of(context).as_json)
+            empty = _read(out, file, defaults, jobs, on_conflict)
             read_s = time.monotonic() - began
             work = partial(
                 _enqueue_all, jobs=jobs, count=jobs.count, times=times, empty=empty, read_s=read_s
@@ -133,14 +136,16 @@ def enqueue(
             run(context, work, JobMethods, Scope.CHOSEN)
 
 
-def _read(out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs) -> list[str]:
-    """Read and check all files. Returns a warning for each empty one."""
-    warnings = []
+def _read(
+    out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs, on_conflict: str | None
+) -> list[str]:
+    """Read and check all files. Returns warnings about empty ones, and about copies."""
+    warnings, stored = [], StoredJobs()
     try:
         with progress(out, "Reading", None, "jobs") as bar:
             for file in (File(path, "file") for path in paths):
                 before = jobs.count
-                for chunk in chunks(jobs_of(file, defaults)):
+                for chunk in chunks(jobs_of(file, defaults, stored, on_conflict)):
                     jobs.add(chunk)
                     bar.at(jobs.count)
                 if jobs.count == before:
@@ -148,7 +153,7 @@ def _read(out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs
             bar.at(jobs.count, total=jobs.count)
     except KeyboardInterrupt:
         raise Interrupted(_INTERRUPTED) from None
-    return warnings
+    return warnings + stored.warnings()
 
 
 def _check(options: JobOptions) -> None:

@@ -11,10 +11,11 @@ from awa.core.checks import ARGS_MAX_BYTES, METADATA_MAX_BYTES
 from awa.core.engine.enqueue import CHUNK_BYTES
 from awa.core.errors import AwaError, ValidationError
 from awa.core.files import File, with_known_names
-from awa.core.json import with_long_integers
+from awa.core.json import to_json, with_long_integers
 from awa.core.json_stream import objects_of
 from awa.core.options import JOB_OPTIONS, UNIQUE_OPTIONS, JobOptions, check_options
 from awa.core.prepare import NewJob, prepare
+from awa.jobs.cli.stored_jobs import Copy, StoredJobs, refuse_placeholders
 from awa.toolkit.cli.values import kind_of, wrong
 
 CHUNK_JOBS: Final = 500
@@ -25,32 +26,42 @@ _FIELDS: Final = frozenset({"args", *JOB_OPTIONS})
 _FORM: Final = 'expected one job per line, such as {"kind": "send", "args": {…}}, or a JSON array'
 
 
-def jobs_of(file: File, defaults: JobOptions) -> Iterator[NewJob]:
-    """Yield the jobs of a file. Raises ValidationError with the line of the first wrong one."""
-    previous = 0
+def jobs_of(
+    file: File,
+    defaults: JobOptions,
+    stored: StoredJobs | None = None,
+    on_conflict: str | None = None,
+) -> Iterator[NewJob]:
+    """Yield the jobs of a file. Raises ValidationError with the line of the first wrong one.
+
+    `on_conflict` is the policy for unique jobs that have none.
+    """
+    previous, number, stored = 0, 1, stored or StoredJobs()
     documents = objects_of(file, wrapper="jobs", max_chars=JOB_MAX_CHARS, hint=_FORM)
-    for number, (line, document) in enumerate(documents, 1):
+    for line, document in documents:
         try:
-            yield one_job(with_known_names(document, _FIELDS), defaults)
+            for fields in stored.new_jobs(document):
+                known = fields if isinstance(fields, Copy) else with_known_names(fields, _FIELDS)
+                job = one_job(known, defaults)
+                refuse_placeholders(known, job.args_json)
+                if on_conflict and "unique_opts" in job.options:
+                    job.options["unique_opts"].setdefault("on_conflict", on_conflict)
+                yield job
+                previous, number = line, number + 1
         except ValidationError as error:
             if line == previous:  # an array on one line
                 error.message = f"job number {number}: {error.message}"
             raise file.blamed(error, line) from None
-        previous = line
 
 
 def one_job(document: Mapping[str, Any], defaults: JobOptions) -> NewJob:
     """Return the job that a JSON object describes, with defaults for what it leaves out."""
-    if {"id", "state"} <= document.keys() or "items" in document:
-        raise wrong(
-            "file",
-            "this describes stored jobs, whose id, state and attempts can't be enqueued",
-            "keep only the fields of a new job, for example with jq '.items[]? // . | {kind, args, "
-            "queue, priority, max_attempts, tags, metadata}'",
-        )
     args = document.get("args", {})
     if not isinstance(args, dict):
-        raise wrong("args", f"args: expected a JSON object, got {kind_of(args)}")
+        if not isinstance(document, Copy):
+            raise wrong("args", f"args: expected a JSON object, got {kind_of(args)}")
+        job = one_job({**document, "args": {}}, defaults)  # SQL can enqueue any JSON
+        return job._replace(args_json=to_json(with_long_integers(args)))
     # Null means the same as leaving an option out, so it doesn't replace a default.
     given = {
         name: value

@@ -43,9 +43,24 @@ BEGIN
         USING ERRCODE = '55P03', HINT = 'Try again after they have ended.';
 END $$;
 
+-- Returns whether an ordering key is the shard and the digest of another, as an export writes them.
+CREATE OR REPLACE FUNCTION awa.is_stored_route(p_ordering_key text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN starts_with(p_ordering_key, '_awa_stored:')
+       AND p_ordering_key ~ '^_awa_stored:[0-9]{1,4}:[0-9a-f]{64}$';
+
+-- Returns the digest of an ordering key, which is stored with the job.
+CREATE OR REPLACE FUNCTION awa.route_key(p_ordering_key text) RETURNS bytea
+LANGUAGE sql STABLE
+    RETURN CASE WHEN awa.is_stored_route(p_ordering_key)
+                THEN decode(right(p_ordering_key, 64), 'hex')
+                ELSE sha256(convert_to(p_ordering_key, 'UTF8')) END;
+
 -- Returns the shard of a new job: by its ordering key, or any shard without one.
 CREATE OR REPLACE FUNCTION awa.shard_for(p_shards int, p_ordering_key text) RETURNS int
 LANGUAGE sql VOLATILE
     RETURN CASE WHEN p_shards <= 1 THEN 0
                 WHEN p_ordering_key IS NULL THEN floor(random() * p_shards)::int
+                WHEN awa.is_stored_route(p_ordering_key)
+                THEN split_part(p_ordering_key, ':', 2)::int % p_shards
                 ELSE (hashtextextended(p_ordering_key, 0) & 2147483647)::int % p_shards END;

@@ -33,7 +33,7 @@ LANGUAGE sql IMMUTABLE
 -- Computes the recipe of a job from its unique options (see awa.check_unique_opts).
 -- params: kind, args, options, the time that decides the period (run_at of a new job, or now)
 -- Arguments are compared as jsonb prints them: the order of fields doesn't matter, but 1 and 1.0
--- differ. An explicit key replaces kind and arguments.
+-- differ. An explicit key replaces kind and arguments. An export writes a whole recipe as a key.
 CREATE OR REPLACE FUNCTION awa.unique_recipe(p_kind text, p_args json, p_opts jsonb,
                                              p_at timestamptz) RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -50,6 +50,9 @@ DECLARE
     mask int;
     flags int;
 BEGIN
+    IF p_opts ->> 'key' ~ '^_awa_stored:([0-9a-f]{68}|[0-9a-f]{84})$' THEN
+        RETURN decode(split_part(p_opts ->> 'key', ':', 2), 'hex');
+    END IF;
     SELECT sum(DISTINCT awa.state_bit(s)) INTO mask FROM jsonb_array_elements_text(states) s;
     flags := CASE WHEN p_opts -> 'by_queue' = 'true' THEN 1
         ELSE 0 END + CASE WHEN by_args = 'true' THEN 2 ELSE 0 END

@@ -87,7 +87,7 @@ BEGIN
                (job_id, created_at, run_at, priority, max_attempts, route_shard, state, queue, kind,
                 args, tags, metadata, route_key)
         SELECT k.id, created_at, o.run_at, o.priority, o.max_attempts, shard, state, o.queue,
-               o.kind, k.args, o.tags, o.metadata, sha256(convert_to(o.ordering_key, 'UTF8'))
+               o.kind, k.args, o.tags, o.metadata, awa.route_key(o.ordering_key)
           FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
         RETURN;
     END IF;
@@ -97,7 +97,7 @@ BEGIN
     SELECT k.id, k.id, own_txid, created_at, created_at, o.run_at,
            lanes[1 + (hashint8(k.id) & 2147483647) % cardinality(lanes)],
            (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, k.args, o.tags,
-           o.metadata, sha256(convert_to(o.ordering_key, 'UTF8'))
+           o.metadata, awa.route_key(o.ordering_key)
       FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
     unused := awa.notify_if_idle(o.queue);
 END $$;

@@ -83,7 +83,7 @@ BEGIN
         SELECT g.id, p_started, coalesce(g.run_at, p_started), g.priority, g.max_attempts,
                CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END,
                CASE WHEN g.later THEN 'scheduled' ELSE 'available' END, g.queue, g.kind, g.args,
-               g.tags, g.metadata, g.recipe, sha256(convert_to(g.ordering_key, 'UTF8')),
+               g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key),
                g.concurrency_key,
                CASE WHEN g.concurrency_key IS NOT NULL THEN g.concurrency_limit END
           FROM given g WHERE g.later OR g.concurrency_key IS NOT NULL
@@ -93,7 +93,7 @@ BEGIN
             route_shard, kind, args, tags, metadata, unique_key, route_key)
     SELECT g.id, g.id, p_txid, p_started, p_started, g.run_at, l.lane_id, c.current_slot,
            g.max_attempts, CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END, g.kind, g.args,
-           g.tags, g.metadata, g.recipe, sha256(convert_to(g.ordering_key, 'UTF8'))
+           g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key)
       FROM given g
       JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
      CROSS JOIN awa.ring c

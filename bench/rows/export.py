@@ -1,0 +1,46 @@
+"""The rate of an export, compared with COPY of the same jobs."""
+
+import asyncio
+import os
+from functools import partial
+from pathlib import Path
+from time import perf_counter
+
+import awa
+from bench.arena import Arena
+from bench.figures import in_turns, median
+from bench.peers import AWA
+from bench.rows.steps import fill
+from bench.wanted import Figure
+
+
+def measure(arena: Arena) -> dict[str, Figure]:
+    """Export a backlog in both formats, and copy the same rows of awa.jobs to the same client."""
+    count = arena.scaled(200_000, 5_000)
+    with arena.fresh(AWA) as url:
+        fill(url, AWA, count)
+        arena.settle()
+        runs = {form: partial(_export_s, url, form, count) for form in ("ndjson", "csv")}
+        seen = in_turns(arena.rounds, {**runs, "copy": partial(_copy_s, arena, url)})
+    per_s = {name: count / median(times) for name, times in seen.items()}
+    return {f"export-{form}": Figure(per_s[form], "jobs/s", per_s["copy"]) for form in runs}
+
+
+def _export_s(url: str, form: str, count: int) -> float:
+    async def export() -> float:
+        async with awa.AsyncClient(url) as client:
+            await client.list_jobs(limit=1)  # connects
+            began_s = perf_counter()
+            exported = await client.export_jobs(os.devnull, format=form)
+            assert exported == count, exported
+            return perf_counter() - began_s
+
+    return asyncio.run(export())
+
+
+def _copy_s(arena: Arena, url: str) -> float:
+    with arena.connect(url) as connection, Path(os.devnull).open("wb") as file:
+        began_s = perf_counter()
+        with connection.cursor().copy("COPY (SELECT * FROM awa.jobs) TO STDOUT") as copy:
+            file.writelines(copy)
+        return perf_counter() - began_s

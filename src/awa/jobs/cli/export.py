@@ -1,0 +1,84 @@
+"""`awa job export`: write the jobs of a search to a file or a pipe."""
+
+import sys
+from typing import Annotated
+
+import typer
+
+from awa.core.files import STDIN, written
+from awa.core.fleet.gather import SOLE
+from awa.core.formatting import quantity
+from awa.core.query import remarks
+from awa.jobs.client import JobMethods
+from awa.jobs.export import Export, format_named
+from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, ValuesFrom, with_list
+from awa.toolkit.cli.progress import progress
+from awa.toolkit.cli.search import SearchWords, read_search
+from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.values import wrong
+
+
+def export(
+    context: typer.Context,
+    search: SearchWords = None,
+    *,
+    output: Annotated[
+        str,
+        typer.Option(
+            "--output", "-o", metavar="FILE", help="The file to write; - is standard output."
+        ),
+    ] = STDIN,
+    format_: Annotated[
+        str | None,
+        typer.Option(
+            "--format",
+            metavar="FORMAT",
+            help="ndjson, which awa enqueue --file loads, or csv. The default is csv for FILE.csv.",
+        ),
+    ] = None,
+    ids_from: IdsFrom = None,
+    values_from: ValuesFrom = None,
+    arg: Arg = None,
+    column: ListColumn = None,
+) -> None:
+    """Write the matching jobs, oldest first, with their arguments, options and keys."""
+    if output.lower().endswith((".gz", ".xlsx", ".zip")):
+        raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
+    form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
+    given = with_list(
+        context,
+        read_search(search),
+        ids_from=ids_from,
+        values_from=values_from,
+        arg=arg,
+        column=column,
+    )
+
+    async def work(session: Session[JobMethods]) -> None:
+        databases = session.databases or {SOLE: session.client.connection}
+        jobs = await Export.begin(databases, given, form)
+        if output == STDIN:
+            session.if_interrupted = "Interrupted. The export is incomplete."
+            async for block in jobs.blocks():
+                sys.stdout.buffer.write(block)
+            sys.stdout.buffer.flush()
+        else:
+            session.if_interrupted = f"Interrupted. {output} was not written."
+            with (
+                written(output, "output") as file,
+                progress(session.out, "Exporting", None, "jobs") as bar,
+            ):
+                async for block in jobs.blocks():
+                    file.write(block)
+                    bar.at(jobs.jobs)
+        warnings = (
+            [] if jobs.jobs and not given.reads_args else await remarks.about(databases, given)
+        )
+        words = f"Exported {quantity(jobs.jobs, 'job')}"
+        if output != STDIN:
+            result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)
+            session.out.result(result, f"{words} to {output}.")
+        elif warnings or not jobs.jobs:
+            typer.echo("\n".join([f"{words}.", *warnings]), err=True)
+
+    run(context, work, JobMethods, Scope.TOGETHER)

@@ -1,0 +1,91 @@
+"""Turn the jobs that Awa has printed into new ones: `job export`, `job list` and `job show`."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from awa.core.callback import RESULT_KEY
+from awa.core.formatting import quantity
+from awa.core.masking import CUT, MASKED
+from awa.core.options import JOB_OPTIONS
+from awa.toolkit.cli.values import wrong
+
+_ENDED: Final = ("completed", "failed", "cancelled")
+_STARTED: Final = ("running", "waiting_external")
+# These belong to the attempts and moves of the original.
+_HISTORY: Final = (RESULT_KEY, "_awa_progress", "_awa_original_queue", "_awa_original_priority")
+_KEYS: Final = ("ordering_key", "unique_opts")
+_OMITTED: Final = "_awa_omitted"
+_SUSPECT: Final = [text.encode() for text in (MASKED, CUT, _OMITTED)]
+_REMARKS: Final = {
+    "ended": "Copies of jobs that had ended run again: {}.",
+    "started": "Copies of jobs that had started run from the beginning: {}.",
+    "keyless": "Only awa job export writes unique, ordering and concurrency keys, so these copies "
+    "have none: {}.",
+    "page": "The list has more pages, so there are more jobs than these. Use awa job export.",
+}
+
+
+class Copy(dict[str, Any]):
+    """The fields of a new job that were taken from a stored one."""
+
+
+class StoredJobs:
+    """Converts stored jobs, and counts what differs from their copies."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[str] = Counter()
+
+    def new_jobs(self, document: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+        """Yield the jobs of a document, which may be a page of a list."""
+        items = document.get("items")
+        if not (isinstance(items, list) and all(isinstance(item, dict) for item in items)):
+            yield self._new(document)
+            return
+        self._counts["page"] += bool(document.get("next_before_id") or document.get("next_cursor"))
+        yield from map(self._new, items)
+
+    def _new(self, job: Mapping[str, Any]) -> Mapping[str, Any]:
+        if not {"id", "state"} <= job.keys():
+            return job
+        self._counts["ended"] += job["state"] in _ENDED
+        self._counts["started"] += job["state"] in _STARTED
+        hidden = [key for key in _KEYS if job.get(key, MASKED) == MASKED]
+        self._counts["keyless"] += bool(hidden)
+        if "args" not in job:
+            raise wrong("args", "this job was written without its arguments", "use awa job export")
+        new = {
+            name: job[name]
+            for name in ("args", *JOB_OPTIONS)
+            if job.get(name) and name not in hidden
+        }
+        if isinstance(metadata := job.get("metadata"), dict):
+            kept = {key: value for key, value in metadata.items() if key not in _HISTORY}
+            new["metadata"] = kept or None
+        return Copy(new, args=job["args"])
+
+    def warnings(self) -> list[str]:
+        """Return what the operator should know about the copies."""
+        return [
+            text.format(quantity(self._counts[name], "job"))
+            for name, text in _REMARKS.items()
+            if self._counts[name]
+        ]
+
+
+def refuse_placeholders(job: Mapping[str, Any], args_json: bytes) -> None:
+    """Raise ValidationError if a job has a placeholder instead of a hidden or large value."""
+    for name in ["metadata", *(["args"] if any(map(args_json.__contains__, _SUSPECT)) else [])]:
+        values = [job.get(name)]
+        if isinstance(values[0], dict) and _OMITTED in values[0]:
+            hint = "use awa job export, or awa job show --large-args"
+            raise wrong(name, f"{name}: the value was too large to be printed", hint)
+        for value in values:
+            if isinstance(value, str):
+                if value in (MASKED, CUT):
+                    hint = "export with the command line, or as an admin with hidden values"
+                    raise wrong(name, f"{name}: a value was hidden when this was written", hint)
+            elif isinstance(value, dict):
+                values += value.values()
+            elif isinstance(value, list):
+                values += value

@@ -1,0 +1,215 @@
+"""Write the jobs of a filter as JSON lines or CSV, oldest first.
+
+Each page is read in its own transaction, because a snapshot that lasts for a whole export would
+prevent the truncation of old ring slots. Every job that exists and matches throughout is written
+once, as it was when its page was read. Jobs that are enqueued later are left out.
+"""
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from os import PathLike, fspath
+from time import monotonic
+from typing import IO, Any, Final, Self
+
+import orjson
+from psycopg import sql
+from psycopg.rows import dict_row
+from psycopg.types.json import Jsonb
+
+from awa.core.db import run
+from awa.core.db.errors import mapped_errors
+from awa.core.db.loaders import load_json
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError, invalid_field
+from awa.core.files import written
+from awa.core.fleet.gather import Databases, gather, named_errors
+from awa.core.json import with_long_integers
+from awa.core.masking import MASKED, NO_MASK, Mask
+from awa.core.query import search
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import Predicate, compile_filter
+from awa.core.query.walk import EVERYWHERE, NARROW_HINT, PLACES
+from awa.core.tables import CSV, NDJSON, Format
+
+COLUMNS: Final = (
+    *("id", "kind", "queue", "state", "priority", "attempt", "max_attempts", "args", "tags"),
+    *("metadata", "errors", "run_at", "created_at", "attempted_at", "finalized_at"),
+    *("ordering_key", "unique_opts", "concurrency_key", "concurrency_limit"),
+)
+FORMATS: Final = {form.suffix: form for form in (NDJSON, CSV)}
+PAGE_MAX_BYTES: Final = 4 * 1024 * 1024
+PAGE_MAX_MS: Final = 30_000
+PAGE_TARGET_S: Final = 0.25
+RANGE_FIRST_ROWS: Final = 2_000
+RANGE_MAX_ROWS: Final = 100_000
+INCOMPLETE: Final = b"\r\nThe export failed here, so this file is incomplete.\r\n"
+# The end of a line that is held back until more is known. JSON without it is invalid.
+_END_BYTES: Final = 2
+_LINES: Final = bytes.maketrans(b"\n\r\x1e", b"  \n")
+
+
+async def export_to(
+    databases: Databases, file: str | PathLike[str] | IO[bytes], filter: Any, format: str
+) -> int:
+    """Write the jobs of a filter or a search to a path or a binary file. Return their number."""
+    if isinstance(filter, str):
+        filter = search.parse(filter, now=datetime.now(UTC)).filter
+    export = await Export.begin(databases, JobFilter.parse(filter), format_named(format))
+    with (
+        written(fspath(file), "file")
+        if isinstance(file, str | PathLike)
+        else nullcontext(file) as stream
+    ):
+        async for block in export.blocks():
+            await asyncio.to_thread(stream.write, block)
+    return export.jobs
+
+
+def format_named(name: str) -> Format:
+    """Return a format. Raises ValidationError."""
+    if name not in FORMATS:
+        raise invalid_field("format", f"expected {' or '.join(FORMATS)}, got {name!r}")
+    return FORMATS[name]
+
+
+@dataclass(slots=True)
+class Export:
+    """An export that has been checked. `jobs` counts those that were read so far."""
+
+    databases: Databases
+    given: JobFilter
+    last_ids: dict[str, int]
+    form: Format
+    mask: Mask
+    jobs: int = field(default=0, init=False)
+
+    @classmethod
+    async def begin(
+        cls, databases: Databases, given: JobFilter, form: Format = NDJSON, mask: Mask = NO_MASK
+    ) -> Self:
+        """Check the filter, and that every database is there. Raises AwaError."""
+
+        async def last_id(_: str, conn: Connection) -> int:
+            compile_filter(given)
+            await run.row(conn, "awa.check_lists", {"filter": Jsonb(given.stored_lists())})
+            if given.args_match is not None:
+                await run.value(conn, "awa.json_predicate", {"text": given.args_match})
+            return int(await run.value(conn, "jobs/export_last"))
+
+        found = await gather(databases, last_id)
+        found.check_all("nothing was exported; try again, or export each database by itself")
+        return cls(databases, given, found.results, form, mask)
+
+    async def blocks(self) -> AsyncIterator[bytes]:
+        """Yield the file in parts. Only the last one ends with a whole line."""
+        columns = [*COLUMNS, *(["database"] if any(self.last_ids) else [])]
+        held = self.form.head(columns)
+        try:
+            for name in self.last_ids:
+                async for lines in self._pages(name):
+                    if self.form is NDJSON and not self.mask.names:
+                        block = held + lines
+                    else:
+                        block = held + await asyncio.to_thread(self._converted, lines, columns)
+                    yield block[:-_END_BYTES]
+                    held = block[-_END_BYTES:]
+        except AwaError:
+            yield INCOMPLETE
+            raise
+        yield held
+
+    async def _pages(self, name: str) -> AsyncIterator[bytes]:
+        """Yield the JSON lines of one database, without holding a connection."""
+        ids = None if self.given.ids is None else sorted(set(self.given.ids))
+        after, rows = 0, RANGE_FIRST_ROWS
+        while after < self.last_ids[name]:
+            began_s = monotonic()
+            with named_errors(name):
+                async with (
+                    self.databases[name]() as conn,
+                    bounded(conn, "a page of this export", NARROW_HINT, max_ms=PAGE_MAX_MS),
+                ):
+                    page = await self._page(conn, ids, after, rows, self.last_ids[name])
+            after, rows = page["after"], _next_rows(rows, page, monotonic() - began_s)
+            if page["jobs"]:
+                self.jobs += page["jobs"]
+                end = b',"database":%b}\x1e' % orjson.dumps(name)
+                lines = page["lines"].replace(b"}\x1e", end) if name else page["lines"]
+                yield lines.translate(_LINES)
+
+    async def _page(
+        self, conn: Connection, ids: list[int] | None, after: int, rows: int, last_id: int
+    ) -> Row:
+        places = [
+            "lanes" if at == "running" else at for at in PLACES.get(self.given.state, EVERYWHERE)
+        ]
+        params = {"after": after, "rows": rows, **{at: at in places for at in EVERYWHERE}}
+        if ids is None:
+            upto = await run.value(conn, "jobs/export_range", params)
+            given, within = self.given, "job_id > %(after)s AND job_id <= %(upto)s"
+        else:
+            first = bisect_right(ids, after)
+            upto = ids[first + rows - 1] if first + rows < len(ids) else None
+            given = self.given.model_copy(update={"ids": ids[first : first + rows]})
+            within = "job_id = ANY (%(f_ids)s::bigint[])" if given.ids else "false"
+        upto = min(upto or last_id, last_id)
+        page = await _read(conn, compile_filter(given), within, {**params, "upto": upto})
+        return page | {"after": upto if page["is_whole"] else page["last_id"]}
+
+    def _converted(self, lines: bytes, columns: Sequence[str]) -> bytes:
+        texts = lines.split(b"\n")[:-1]
+        jobs = [_parsed(text) for text in texts]
+        shown = [_masked(job, self.mask) for job in jobs] if self.mask.names else jobs
+        if self.form is not NDJSON:
+            return self.form.rows(shown, columns)
+        # Jobs without secrets stay as they are stored, with all digits of their numbers.
+        return b"".join(
+            (text if one is job else orjson.dumps(with_long_integers(one))) + b"\n"
+            for text, job, one in zip(texts, jobs, shown, strict=True)
+        )
+
+
+async def _read(conn: Connection, predicate: Predicate, within: str, params: Row) -> Row:
+    statement = run.statement("jobs/export_page").format(
+        filter=predicate.sql, range=sql.SQL(within)
+    )
+    params = {**predicate.params, **params, "max_bytes": PAGE_MAX_BYTES}
+    with mapped_errors():
+        async with conn.cursor(binary=True, row_factory=dict_row) as cursor:
+            # A prepared statement would be planned without the size of the range.
+            await cursor.execute(statement, params, prepare=False)
+            (page,) = await cursor.fetchall()
+    return page
+
+
+def _next_rows(rows: int, page: Row, took_s: float) -> int:
+    """Return the length of the next range, so that a page is neither slow nor cut off."""
+    if not page["is_whole"]:
+        return max(rows // 4, 1)
+    room = PAGE_MAX_BYTES / (2 * len(page["lines"] or b" "))
+    growth = min(4.0, room, PAGE_TARGET_S / max(took_s, 1e-6))
+    return max(min(int(rows * growth), RANGE_MAX_ROWS), rows // 2, 1)
+
+
+def _parsed(text: bytes) -> Row:
+    job: Row = load_json(text)
+    if not isinstance(job, dict):
+        raise AwaError(
+            f"job {text[6:30].partition(b',')[0].decode()} is nested too deeply for this export",
+            hint="export it as JSON lines with the command line",
+        )
+    return job
+
+
+def _masked(job: Row, mask: Mask) -> Row:
+    """Return the job itself if it has no secret. Digests of secrets would confirm a guess."""
+    shown, _ = mask.row(job)
+    if shown == job:
+        return job
+    keys: dict[str, Any] = {name: job[name] and MASKED for name in ("ordering_key", "unique_opts")}
+    return shown | keys
