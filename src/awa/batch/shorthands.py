@@ -1,10 +1,17 @@
 """`client.bulk`: a method for each operation kind, derived from the kind's fields."""
 
-from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from __future__ import annotations
 
-from awa.batch import kinds
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from awa.core import lazy
 from awa.core.errors import ValidationError
+
+if TYPE_CHECKING:
+    from awa.batch import kinds
+else:
+    kinds = lazy.module("awa.batch.kinds")
 
 R = TypeVar("R")
 

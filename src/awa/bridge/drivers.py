@@ -6,13 +6,12 @@ import sys
 from typing import TYPE_CHECKING, Any, cast
 
 import psycopg
-from psycopg.adapt import AdaptersMap, PyFormat
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
 from awa.bridge.statements import named, numbered
-from awa.core.db.arrays import JsonArray, register_dumpers
+from awa.core.db.arrays import register_dumpers
 
 if TYPE_CHECKING:
     from psycopg import sql
@@ -32,7 +31,7 @@ class Psycopg:
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         async with psycopg.AsyncCursor(self._connection, row_factory=tuple_row) as cursor:
-            _ensure_dumpers(cursor.adapters)
+            register_dumpers(cursor.adapters)
             await cursor.execute(cast("sql.Composed", statement), params, binary=binary)
             columns = _columns(cursor.pgresult)
             return Result(columns, await cursor.fetchall() if columns else ())
@@ -51,7 +50,7 @@ class BlockingPsycopg:
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         with psycopg.Cursor(self._connection, row_factory=tuple_row) as cursor:
-            _ensure_dumpers(cursor.adapters)
+            register_dumpers(cursor.adapters)
             cursor.execute(cast("sql.Composed", statement), params, binary=binary)
             columns = _columns(cursor.pgresult)
             return Result(columns, cursor.fetchall() if columns else ())
@@ -137,14 +136,6 @@ def _of_psycopg2(given: Any) -> DriverAdapter | None:
     if isinstance(given, extensions.cursor):
         given = given.connection
     return Psycopg2(given) if isinstance(given, extensions.connection) else None
-
-
-def _ensure_dumpers(adapters: AdaptersMap) -> None:
-    """Register only if necessary, because that copies all adapters of the connection."""
-    try:
-        adapters.get_dumper(JsonArray, PyFormat.BINARY)
-    except psycopg.ProgrammingError:
-        register_dumpers(adapters)
 
 
 def _columns(result: PGresult | None) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from awa import queues
 from awa.core.db.run import Row
@@ -58,7 +58,7 @@ def set_pickups(histograms: Sequence[Row]) -> None:
     )
 
 
-def set_dead_letters(served: Sequence[str], depths: Sequence[Row]) -> None:
+def set_dead_letters(served: Sequence[str], depths: Sequence[Mapping[str, Any]]) -> None:
     """Set the number of dead letters by queue. Queues with workers are reported even without."""
     found = dict.fromkeys(served, 0) | {row["queue"]: row["depth"] for row in depths}
     _dead_letters.replace({(name,): depth for name, depth in found.items()})

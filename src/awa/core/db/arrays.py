@@ -11,8 +11,8 @@ import re
 from collections.abc import Sequence
 from struct import pack
 
-from psycopg import adapters, pq
-from psycopg.adapt import AdaptersMap, Dumper
+from psycopg import ProgrammingError, adapters, pq
+from psycopg.adapt import AdaptersMap, Dumper, PyFormat
 
 _BEYOND_ASCII = re.compile(r"[^\x00-\x7f]")
 # PostgreSQL passes on UTF-8 unchanged if both sides have one of these encodings.
@@ -114,10 +114,16 @@ def _escaped(text: bytes) -> bytes:
 
 
 def register_dumpers(context: AdaptersMap) -> None:
-    """Register these arrays, for connections that were opened before this module was imported."""
-    context.register_dumper(Int4Array, _Int4ArrayDumper)
-    context.register_dumper(Int8Array, _Int8ArrayDumper)
-    context.register_dumper(JsonArray, _JsonArrayDumper)
+    """Register these arrays, for connections that were opened before this module was imported.
+
+    Only if necessary, because that copies all adapters of the connection.
+    """
+    try:
+        context.get_dumper(JsonArray, PyFormat.BINARY)
+    except ProgrammingError:
+        context.register_dumper(Int4Array, _Int4ArrayDumper)
+        context.register_dumper(Int8Array, _Int8ArrayDumper)
+        context.register_dumper(JsonArray, _JsonArrayDumper)
 
 
 register_dumpers(adapters)
