@@ -1,9 +1,11 @@
 """The approval policy holds for sessions that have the rights of an operator."""
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -13,11 +15,14 @@ from psycopg.conninfo import make_conninfo
 import awa
 from awa.batch import approval, read, service
 from awa.batch.kinds import KINDS
+from awa.batch.operation import operation_from_row
+from awa.batch.runner import steps
 from awa.batch.runner.runner import Runner
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosis import examine
-from tests.batch.kit import Conn, Row, add_jobs, jobs_by, run_to_end, value
+from tests.batch.kit import Conn, Row, add_jobs, jobs_by, lead, run_to_end, value
 from tests.batch.test_trial import actions, notices
+from tests.upgrades.releases import OLDER_COMMIT, Version, check_out
 
 MAIL = {"queue": "mail"}
 SUBMIT = """SELECT awa.submit_batch_operation('cancel', '{"queue": "mail"}', '{}')"""
@@ -139,7 +144,6 @@ async def test_operator_cannot_write_an_approval_or_start_without_one(
     forged = await ada.sql(insert.format("submitted_by, approval", values) + " RETURNING id")
     with pytest.raises(awa.Conflict, match="somebody else"):
         await ada.client.approve_batch_operation(forged)
-    # Like the leader of the previous release, this knows nothing but the time to wait.
     await ada.sql("UPDATE awa.batch_operations SET wait_until = NULL")
     assert await run_to_end(runner) == 0
     await conn.execute("SELECT awa.grant_role(%s, 'producer')", [bob.name])
@@ -163,6 +167,37 @@ async def test_understated_or_outgrown_count_changes_nothing(
         operation = await read.get(conn, wanted)
         assert (operation["state"], "limited to" in operation["last_error"]) == ("failed", True)
     assert await jobs_by(conn, "state") == {"available": 41}
+
+
+async def test_runner_that_waited_for_a_new_request_leaves_it_pending(
+    conn: Conn, users: Users
+) -> None:
+    wanted = (await users[0].cancel_mail())["id"]
+    async with conn.transaction():
+        operation = operation_from_row(await read.hold(conn, wanted))
+        await steps.begin(conn, operation, steps.StepContext(await lead(conn), 1))
+    assert (await read.get(conn, wanted))["state"] == "pending"
+
+
+async def test_leader_of_the_previous_release_passes_no_gate(
+    conn: Conn, database_url: str, users: Users, tmp_path: Path
+) -> None:
+    ada, _ = users
+    waiting = await ada.cancel_mail()
+    tried = await ada.client.set_priority(1, MAIL, max_jobs=20, trial={"jobs": 5})
+    program = f"""
+import asyncio, awa
+async def main():
+    async with awa.AsyncClient({database_url!r}) as client:
+        await client.start([], roles={{"maintenance"}})
+        await client.wait_batch_operation("{tried["id"]}", timeout=60)
+        await client.shutdown()
+asyncio.run(main())"""
+    older = Version(check_out(OLDER_COMMIT, tmp_path), database_url)
+    await asyncio.to_thread(older.run, "-c", program)
+    assert (await read.get(conn, waiting["id"]))["state"] == "pending"
+    assert "too old" in (await read.get(conn, tried["id"]))["last_error"]
+    assert await jobs_by(conn, "priority") == {2: 30}
 
 
 async def test_drain_and_purge_leave_a_request(conn: Conn, users: Users) -> None:

@@ -155,13 +155,13 @@ async def test_skipped_jobs_are_replaced_and_a_sample_of_all_jobs_completes(
     assert (await advance(conn, runner, second))["state"] == "completed"
 
 
-async def test_leader_that_knows_no_trials_fails_the_operation_without_a_change(
-    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(steps, "is_due", lambda _: False)
-    operation = await sampled(conn, runner, 30)
-    assert (operation["state"], operation["processed"]) == ("failed", 0)
-    assert "too old" in operation["last_error"]
+async def test_trial_of_a_rerun_follows_the_copies(conn: Conn, runner: Runner) -> None:
+    await add_jobs(conn, 20, queue="new")
+    await work(conn, succeed=20)
+    operation = await submit(conn, "rerun", {"queue": "new"}, {}, trial={"jobs": 5})
+    assert (await advance(conn, runner, operation))["trial"]["waiting"] == 5
+    await work(conn, fail=1)
+    assert (await advance(conn, runner, operation))["state"] == "paused"
 
 
 async def test_python_and_sql_accept_and_refuse_the_same_trials(conn: Conn) -> None:

@@ -143,6 +143,8 @@ CREATE OR REPLACE TRIGGER enforce_approval BEFORE UPDATE ON awa.batch_operations
 CREATE OR REPLACE FUNCTION awa.note_approval() RETURNS trigger
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 BEGIN
+    -- Roles may execute this function, and so could attach it to a table of their own.
+    IF tg_relid <> 'awa.batch_operations'::regclass THEN RETURN NULL; END IF;
     INSERT INTO awa.batch_operation_events
            (operation_id, action, actor, from_state, to_state, reason)
     SELECT new.id, e.action, e.actor, 'pending', new.state, e.reason
@@ -236,8 +238,7 @@ BEGIN
     IF (request ->> 'expires_at')::timestamptz <= clock_timestamp() THEN
         RAISE EXCEPTION 'the request of operation % has expired', id
             USING ERRCODE = '55006', HINT = 'Submit the operation again.';
-    ELSIF lower(person) = lower(request ->> 'requested_by')
-          OR person = session_user AND person = request ->> 'login' THEN
+    ELSIF lower(person) = lower(request ->> 'requested_by') THEN
         RAISE EXCEPTION '% submitted this operation, so somebody else must approve it', person
             USING ERRCODE = '55006', HINT = 'The database tells people apart by their logins. A '
                 'server that shares one login needs: awa batch-ops policy --trust-role ROLE';

@@ -104,7 +104,7 @@ def _on_sample(trial: Mapping[str, Any]) -> Verdict | None:
     if not jobs:
         return Verdict("failed", "trial_failed", "no job of the sample can run")
     if succeeded + waiting < needed:
-        reason = f"{failed:,} of {quantity(jobs)} in the trial failed; {needed:,} had to succeed"
+        reason = f"{failed:,} of {quantity(jobs)} failed; {needed:,} had to succeed"
         return Verdict("failed", "trial_failed", reason)
     if succeeded >= needed and (needed or not waiting):
         return Verdict("passed", "trial_passed", f"{succeeded:,} of {quantity(jobs)} succeeded")

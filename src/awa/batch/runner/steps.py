@@ -90,7 +90,11 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     A request for an approval is due only when it has expired.
     """
     if approval.is_requested(operation.approval):
-        await context.move(conn, operation, OperationState.CANCELLED, reason="not approved in time")
+        # Another runner may have made the request while this one waited for the lock.
+        expires_at = datetime.fromisoformat(operation.approval["expires_at"])
+        if expires_at <= await run.value(conn, "db/now"):
+            reason = "not approved in time"
+            await context.move(conn, operation, OperationState.CANCELLED, reason=reason)
         return
     try:
         parsed = ParsedOperation.of(operation)

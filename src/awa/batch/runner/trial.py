@@ -21,6 +21,8 @@ POLL_FIRST_S: Final = 0.2
 POLL_MAX_S: Final = 5.0
 STALLED_AFTER: Final = timedelta(minutes=10)
 RECHECK_AFTER: Final = timedelta(seconds=1)
+# A part that hasn't appeared after this time is missing, and the verdict doesn't wait for it.
+SUBMIT_MAX: Final = timedelta(minutes=2)
 RECHECK_PROBES: Final = 75
 RECENT_MAX_JOBS: Final = 50
 # Skipped jobs are replaced, up to this many times the size of the sample.
@@ -170,10 +172,12 @@ async def judge_parts(databases: Databases, operation_id: UUID, context: StepCon
     params = {"ids": [operation_id]}
     found = await gather(databases, lambda _, conn: run.rows(conn, "fleet/parts", params))
     parts = {name: rows[0] for name, rows in found.results.items() if rows}
-    expected = [
-        {*part["fleet"]["databases"]} - {*part["fleet"]["left_out"]} for part in parts.values()
-    ]
-    if not parts or (set.intersection(*expected) & found.errors.keys()):
+    if not parts:
+        return False
+    notes = [part["fleet"] for part in parts.values()]
+    absent = set.intersection(*({*n["databases"]} - {*n["left_out"]} for n in notes)) - parts.keys()
+    is_new = all(one["updated_at"] - one["submitted_at"] < SUBMIT_MAX for one in parts.values())
+    if absent & found.errors.keys() or (absent and is_new):
         return False
     # A part that has ended without a verdict won't add any results.
     trials = [
