@@ -249,7 +249,7 @@ async def _report(
         async with reading(request) as conn:
             return await report.page(
                 conn,
-                operation_id,
+                await resolve(conn, operation_id),
                 outcome=outcome,
                 reason=reason,
                 with_jobs=with_jobs,
