@@ -4,15 +4,22 @@ A service takes a `Target` and uses `each`. A method of the client passes it `se
 is written for one database and has one of the decorators below.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
 
-from awa.core.db.run import Connection
+from awa.core import lazy
 from awa.core.errors import NotFound
 from awa.core.fleet.gather import SOLE, Databases, Errors, Gathered, as_databases, gather
 from awa.core.job import Job
+
+if TYPE_CHECKING:
+    from awa.core.db.run import Connection
+else:
+    Connection = lazy.hint("awa.core.db.run", "Connection")
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -1,15 +1,22 @@
 """Combine the results of a fleet's databases into one. Pass these to `in_each_database`."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Mapping
 from operator import itemgetter
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
-from awa.core.db.run import Row
+from awa.core import lazy
 from awa.core.fleet.gather import SOLE, Gathered
 from awa.core.job import Job
-from awa.core.paging import Cursor
-from awa.core.query import remarks
 from awa.core.states import JobState
+
+if TYPE_CHECKING:
+    from awa.core.db.run import Row
+    from awa.core.paging import Cursor
+    from awa.core.query import remarks
+else:
+    remarks = lazy.module("awa.core.query.remarks")
 
 T = TypeVar("T")
 

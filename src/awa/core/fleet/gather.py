@@ -4,6 +4,8 @@ A single database is a set of one with the name `SOLE`, and its errors are raise
 `Gathered.check` is the one rule for partial results.
 """
 
+from __future__ import annotations
+
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping
@@ -16,13 +18,20 @@ from contextlib import (
     suppress,
 )
 from dataclasses import dataclass
-from typing import Final, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar
 
-from awa.core.db.errors import mapped_errors
-from awa.core.db.run import Connection
+from awa.core import lazy
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated, ValidationError
-from awa.core.settings import Settings
 from awa.core.waiting import end_tasks
+
+if TYPE_CHECKING:
+    from awa.core.db.errors import mapped_errors
+    from awa.core.db.run import Connection
+    from awa.core.settings import Settings
+else:
+    mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
+    Connection = lazy.hint("awa.core.db.run", "Connection")
+    Settings = lazy.name("awa.core.settings", "Settings")
 
 T = TypeVar("T")
 
@@ -57,12 +66,12 @@ class Gathered(Generic[T]):
         """The messages of all errors, without the names of their databases."""
         return {name: without_name(error.message, name) for name, error in self.errors.items()}
 
-    def ignoring(self, ignore: Errors) -> "Gathered[T]":
+    def ignoring(self, ignore: Errors) -> Gathered[T]:
         """Leave out these errors, unless no database had another outcome."""
         errors = {name: why for name, why in self.errors.items() if not isinstance(why, ignore)}
         return Gathered(self.results, errors) if self.results or errors else self
 
-    def check(self, ignore: Errors = (), hint: str | None = None) -> "Gathered[T]":
+    def check(self, ignore: Errors = (), hint: str | None = None) -> Gathered[T]:
         """Return the results that there are, or raise an error. The rules apply in this order:
 
         1. Errors in `ignore`, such as NotFound, count only if no database had another outcome.
