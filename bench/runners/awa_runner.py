@@ -206,12 +206,12 @@ async def maintain(order: words.Order) -> dict[str, Any]:
     ends_s: list[float] = []
     chunks_ms: list[float] = []
 
-    def chunk_took(op_kind: str, seconds: float) -> None:
+    def chunk_took(seconds: float, op_kind: str) -> None:
         ends_s.append(time.monotonic())
         chunks_ms.append(seconds * 1000)
 
     # Record exact durations here, because a histogram is too coarse.
-    metrics.chunk_took = chunk_took
+    metrics.CHUNK_S.observe = chunk_took
     async with _client(order) as client:
         await client.start([], roles={"maintenance"})
         words.say("ready")

@@ -67,7 +67,7 @@ async def test_last_attempt_that_passes_its_deadline_is_counted_as_failed(
 
 
 def test_batch_operations_are_counted_by_reason() -> None:
-    metrics.rows("set_priority", "skipped", 7, "claimed")
-    metrics.rows("set_priority", "skipped", 0, "claimed")
+    metrics.ROWS.add(7, "set_priority", "skipped", "claimed")
+    metrics.ROWS.add(0, "set_priority", "skipped", "claimed")
     labels = {"op_kind": "set_priority", "outcome": "skipped", "reason": "claimed"}
     assert value("awa_batch_rows_total", **labels) >= 7
