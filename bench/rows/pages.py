@@ -128,7 +128,7 @@ def reads_of(stored: int) -> dict[str, Read]:
         "a waiting job": lambda conn: jobs.detail(conn, stored - 7),
         "queues": queues.page,
         "a queue": lambda conn: queues.detail(conn, "queue-5"),
-        "kinds": kinds.page,
+        "kinds": kinds.listing,
         "runtimes": runtimes.page,
         "overview": monitoring.overview,
     }

@@ -35,6 +35,8 @@ def mismatches(value: Any, hint: Any, path: str) -> list[str]:
         hints = get_type_hints(hint)
         odd = (value.keys() - hints.keys()) | (hint.__required_keys__ - value.keys())
         inner = [(value[key], hints[key], key) for key in value.keys() & hints.keys()]
+    elif hasattr(hint, "_fields"):
+        odd, inner = (), [(getattr(value, k), part, k) for k, part in get_type_hints(hint).items()]
     elif origin is tuple:
         odd, inner = (), [(one, part, "") for one, part in zip(value, parts, strict=True)]
     else:
@@ -61,7 +63,7 @@ async def test_rows_match_their_types(world: World, client: awa.AsyncClient) -> 
     await cron.declare(conn, "shop", [make_schedule("daily", "@daily", {}, options={"kind": "k"})])
     for function in client.health_check, client.queue_stats, client.dlq_depth, client.list_dlq:
         await check(function)
-    for function in queues.page, kinds.page, monitoring.overview, cron.page:
+    for function in queues.page, kinds.listing, monitoring.overview, cron.page:
         await check(function, conn)
     await check(client.set_queue_limits, "default", rate_limit=5)
     await check(client.pause_queue, "default")

@@ -42,12 +42,6 @@ _responses = Counter(
 )
 _timed_out = Counter("awa_callbacks_timed_out_total", "Callbacks that timed out")
 
-
-def registered() -> None:
-    """A handler registered a callback."""
-    _registered.add(1)
-
-
 MAX_CALLBACKS = 1_000
 LIST_MAX_ROWS = 50
 
@@ -124,6 +118,7 @@ async def register(
     lane_id, claim_no, lane_seq = attempt
     params = {"runtime": runtime_id, "lane": lane_id, "claim_no": claim_no, "seq": lane_seq}
     found = await run.row(conn, "awa.register_callback", {**params, "timeout_s": timeout_s})
+    _registered.add(int(found is not None))
     return None if found is None else Registered(**found)
 
 

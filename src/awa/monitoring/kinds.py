@@ -2,8 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any, Final, TypedDict, cast
+from typing import Any, Final, NamedTuple, TypedDict, cast
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
@@ -45,8 +44,7 @@ class KindDetail(Activity):
     series: list[Row]
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
+class Listing(NamedTuple):
     """A page of kinds. If their jobs were `sampled`, a rare kind may be missing."""
 
     rows: list[Kind]
@@ -54,26 +52,16 @@ class Listing:
     sampled: bool
 
 
-async def page(
+async def listing(
     conn: Connection,
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
-) -> tuple[list[Kind], str | None]:
-    """Return kinds by name, and the cursor of the next page. `search` is a part of the name, in any
-    case.
-
-    Includes kinds with a stored job, or with activity in the last hour.
-    """
-    found = await listing(conn, limit=limit, cursor=cursor, search=search)
-    return found.rows, found.next_cursor
-
-
-async def listing(
-    conn: Connection, *, limit: int, cursor: str | None, search: str | None
 ) -> Listing:
-    """As `page`, with whether kinds may be missing."""
+    """Return the kinds with a stored job, or with activity in the last hour, by name. `search` is a
+    part of the name, in any case.
+    """
     check_page(limit)
     after = BY_NAME.decode(cursor)
     wanted = (search or "").strip().lower()

@@ -47,7 +47,7 @@ async def test_long_lane_with_gaps_is_estimated_and_a_short_one_is_counted(
     assert deep["oldest_available_at"] == (await world.job(first[500]))["ready_at"]
     assert shallow["depth"]["available"] == Count(3)
     assert_about((await service.overview(world.conn))["totals"]["available"], 5_500)
-    assert_about((await kinds.page(world.conn))[0][1]["counts"]["available"], 4_000)
+    assert_about((await kinds.listing(world.conn))[0][1]["counts"]["available"], 4_000)
     wanted = JobFilter.parse({"kind": "b", "state": "available"})
     assert_about(await count.count(world.conn, wanted, at_most=1_000), 4_000)
 
@@ -120,7 +120,7 @@ async def test_jobs_claimed_ahead_do_not_count_as_running(world: World) -> None:
     await world.claim(5)
     assert (await queues.detail(world.conn, "default"))["depth"]["running"] == Count(2)
     assert (await service.overview(world.conn))["totals"]["running"] == Count(2)
-    assert (await kinds.page(world.conn))[0][0]["counts"]["running"] == Count(2)
+    assert (await kinds.listing(world.conn))[0][0]["counts"]["running"] == Count(2)
     assert (await runtimes.page(world.conn))[0][0]["holds"] == 2
     await world.enqueue(1, "other")
     await world.claim(1, "other")

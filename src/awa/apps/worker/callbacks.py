@@ -69,7 +69,6 @@ class CallbackClient:
                 f"this attempt of job {row.job_id} has already ended and can't register a callback",
                 hint="it was cancelled, ran past its deadline, or was rescued",
             )
-        callbacks.registered()
         return CallbackToken.make(found.callback_id, found.expires_at, self._signer)
 
     async def wait(self, attempt: Attempt, callback: object) -> Any:

@@ -49,8 +49,10 @@ class Sample:
         estimate. `least` jobs are known to exist.
         """
         if not rows:
-            is_missable = state in (self._inexact if state in self._states else _MISSABLE_STATES)
-            return Count(least, "at_least" if least or is_missable else "exact")
+            is_sampled = state in self._states
+            if least or state in (self._inexact if is_sampled else _MISSABLE_STATES):
+                return Count(least, "at_least")
+            return Count(0, "exact" if is_sampled else "about")
         found = count_of(rows)
         if self._may_miss and state in self._inexact:
             found = Count(found.jobs, "about")
