@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, TypeVar, Unpack
+from os import PathLike
+from typing import IO, Any, TypeVar, Unpack
 
 import psycopg
 
@@ -27,6 +28,7 @@ from awa.core.states import JobState
 from awa.core.task import Tasks
 from awa.jobs import change, placeholders
 from awa.jobs.edit import edit_job_args
+from awa.jobs.export import export_to
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database, in_home_database, in_job_database
@@ -162,6 +164,20 @@ class JobMethods(ClientBase):
             ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
             results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
         return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
+
+    async def export_jobs(
+        self,
+        file: str | PathLike[str] | IO[bytes],
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
+        *,
+        format: str = "ndjson",
+    ) -> int:
+        """Write the jobs of a filter or a search, oldest first, and return their number.
+
+        `format` is `ndjson`, which `awa enqueue --file` loads, or `csv`. A path appears only when
+        the export is complete. No value is hidden.
+        """
+        return await export_to(self._databases, file, filter, format)
 
     @in_job_database()
     async def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
