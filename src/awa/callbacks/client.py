@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
-from awa.callbacks import service
-from awa.callbacks.service import Callback, CallbackResult
+from awa.core import lazy
 from awa.core.callback import Action
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
+
+if TYPE_CHECKING:
+    from awa.callbacks import service
+    from awa.callbacks.service import Callback, CallbackResult
+else:
+    service = lazy.module("awa.callbacks.service")
+    Callback = lazy.hint("awa.callbacks.service", "Callback")
+    CallbackResult = lazy.hint("awa.callbacks.service", "CallbackResult")
 
 
 class CallbackMethods(ClientBase):

@@ -4,25 +4,34 @@ from __future__ import annotations
 
 from datetime import timedelta
 from functools import cached_property
-from typing import Any, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
+from awa.core import lazy
 from awa.core.caller import warn
 from awa.core.checks import APP_DEFAULT
-from awa.core.db.reasons import because
-from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions
-from awa.core.paging import BY_NAME
-from awa.cron import service
 from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import Missed, Schedule, make_schedule
-from awa.cron.service import CronJob
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
 
+if TYPE_CHECKING:
+    from awa.core.db.reasons import because
+    from awa.core.db.run import Connection
+    from awa.cron import service
+    from awa.cron.service import CronJob
+else:
+    because = lazy.name("awa.core.db.reasons", "because")
+    Connection = lazy.hint("awa.core.db.run", "Connection")
+    service = lazy.module("awa.cron.service")
+    CronJob = lazy.hint("awa.cron.service", "CronJob")
+
 _LEFT_OUT: Any = object()
+
+_CURSOR = lazy.name("awa.core.paging", "BY_NAME")
 
 
 class CronMethods(ClientBase):
@@ -84,7 +93,7 @@ class CronMethods(ClientBase):
         rows, _next = await self.cron_jobs_page(retired=retired, limit=limit, cursor=cursor)
         return rows
 
-    @in_each_database(merge.page(BY_NAME, "name", rows=merge.rows_by("name")))
+    @in_each_database(merge.page(_CURSOR, "name", rows=merge.rows_by("name")))
     async def cron_jobs_page(
         self, *, retired: bool = False, limit: int = 50, cursor: str | None = None
     ) -> tuple[list[CronJob], str | None]:

@@ -4,20 +4,33 @@ from __future__ import annotations
 
 from dataclasses import asdict
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from awa import batch
-from awa.core.db.reading import PYTHON_FACTOR, omitting_large
+from awa.core import lazy
 from awa.core.job import Job
-from awa.core.paging import BY_TIME_AND_JOB
-from awa.core.query import remarks
-from awa.dead_letters import service
-from awa.dead_letters.service import DeadLetter, DeadLetterFilter, Depth, DlqSetting
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database, in_job_database
 
+if TYPE_CHECKING:
+    from awa import batch
+    from awa.core.db import reading
+    from awa.core.query import remarks
+    from awa.dead_letters import service
+    from awa.dead_letters.service import DeadLetter, DeadLetterFilter, Depth, DlqSetting
+else:
+    batch = lazy.module("awa.batch")
+    reading = lazy.module("awa.core.db.reading")
+    remarks = lazy.module("awa.core.query.remarks")
+    service = lazy.module("awa.dead_letters.service")
+    DeadLetter = lazy.hint("awa.dead_letters.service", "DeadLetter")
+    DeadLetterFilter = lazy.name("awa.dead_letters.service", "DeadLetterFilter")
+    Depth = lazy.hint("awa.dead_letters.service", "Depth")
+    DlqSetting = lazy.hint("awa.dead_letters.service", "DlqSetting")
+
 _ALL_HINT = "pass a filter, or allow_all=True"
+
+_CURSOR = lazy.name("awa.core.paging", "BY_TIME_AND_JOB")
 
 
 class DeadLetterMethods(ClientBase):
@@ -55,7 +68,7 @@ class DeadLetterMethods(ClientBase):
             await remarks.log_unknown(self._databases, queue, kind)
         return rows
 
-    @in_each_database(merge.page(BY_TIME_AND_JOB, "dlq_at", "id", descending=True))
+    @in_each_database(merge.page(_CURSOR, "dlq_at", "id", descending=True))
     async def dlq_page(
         self,
         *,
@@ -69,7 +82,7 @@ class DeadLetterMethods(ClientBase):
     ) -> tuple[list[DeadLetter], str | None]:
         """As `list_dlq`, with the cursor of the next page (None: the last page)."""
         chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
-        async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
+        async with self.connection() as conn, reading.omitting_large(conn, reading.PYTHON_FACTOR):
             return await service.page(conn, chosen, limit=limit, cursor=cursor)
 
     @in_each_database(merge.rows_by("queue"))

@@ -8,30 +8,47 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from os import PathLike
-from typing import IO, Any, TypeVar, Unpack
+from typing import IO, TYPE_CHECKING, Any, TypeVar, Unpack
 
-import psycopg
-
+from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.db import run
-from awa.core.db.errors import mapped_errors
-from awa.core.db.reading import PYTHON_FACTOR, omitting_large
-from awa.core.engine import change as engine
-from awa.core.engine.insert import insert_job, insert_jobs
-from awa.core.engine.task_keys import publish_keys
 from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions, UniqueOpts, check_options
-from awa.core.query import walk
-from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.task import Tasks
-from awa.jobs import change, placeholders
-from awa.jobs.edit import edit_job_args
-from awa.jobs.export import export_to
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database, in_home_database, in_job_database
+
+if TYPE_CHECKING:
+    import psycopg
+
+    from awa.core.db import reading, run
+    from awa.core.db.errors import mapped_errors
+    from awa.core.engine import change as engine
+    from awa.core.engine.insert import insert_job, insert_jobs
+    from awa.core.engine.task_keys import publish_keys
+    from awa.core.query import walk
+    from awa.core.query.filter import JobFilter
+    from awa.jobs import change, placeholders
+    from awa.jobs.edit import edit_job_args
+    from awa.jobs.export import export_to
+else:
+    publish_keys = lazy.name("awa.core.engine.task_keys", "publish_keys")
+    edit_job_args = lazy.name("awa.jobs.edit", "edit_job_args")
+    export_to = lazy.name("awa.jobs.export", "export_to")
+    psycopg = lazy.module("psycopg")
+    run = lazy.module("awa.core.db.run")
+    mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
+    reading = lazy.module("awa.core.db.reading")
+    engine = lazy.module("awa.core.engine.change")
+    insert_job = lazy.name("awa.core.engine.insert", "insert_job")
+    insert_jobs = lazy.name("awa.core.engine.insert", "insert_jobs")
+    walk = lazy.module("awa.core.query.walk")
+    JobFilter = lazy.name("awa.core.query.filter", "JobFilter")
+    change = lazy.module("awa.jobs.change")
+    placeholders = lazy.module("awa.jobs.placeholders")
 
 A = TypeVar("A")
 
@@ -136,8 +153,8 @@ class JobMethods(ClientBase):
 
         Arguments above 16 MiB are replaced by `{"_awa_omitted": …}`, unless `large_args` is set.
         """
-        factor = None if large_args else PYTHON_FACTOR
-        async with self.connection() as conn, omitting_large(conn, factor):
+        factor = None if large_args else reading.PYTHON_FACTOR
+        async with self.connection() as conn, reading.omitting_large(conn, factor):
             return await engine.get_job(conn, job_id)
 
     @in_each_database(merge.jobs)
@@ -159,7 +176,7 @@ class JobMethods(ClientBase):
         wanted = JobFilter.parse(
             {name: value for name, value in given.items() if value is not None}
         )
-        async with self.connection() as conn, omitting_large(conn, PYTHON_FACTOR):
+        async with self.connection() as conn, reading.omitting_large(conn, reading.PYTHON_FACTOR):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
             results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from time import perf_counter
-from typing import Final, NotRequired
+from typing import TYPE_CHECKING, Final, NotRequired
 
-from awa.core.db import migrate
+from awa.core import lazy
 from awa.core.errors import AwaError
 from awa.core.rows import Result
-from awa.monitoring import diagnosis
 from awa.toolkit.client import ClientBase
+
+if TYPE_CHECKING:
+    from awa.core.db import migrate
+    from awa.monitoring import diagnosis
+else:
+    migrate = lazy.module("awa.core.db.migrate")
+    diagnosis = lazy.module("awa.monitoring.diagnosis")
 
 # Right after a start or a deploy, a maintenance process needs a moment to become the leader.
 ELECTION_MAX_S: Final = 3.0

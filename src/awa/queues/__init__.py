@@ -1,5 +1,33 @@
 """Queues: their jobs, rates, limits and pauses."""
 
-from awa.queues.read import Backlog, Flow, QueueStatus, backlog_query, flow, status, whole_backlog
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.queues.read import (
+        Backlog,
+        Flow,
+        QueueStatus,
+        backlog_query,
+        flow,
+        status,
+        whole_backlog,
+    )
+else:
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.queues.read": [
+                "Backlog",
+                "Flow",
+                "QueueStatus",
+                "backlog_query",
+                "flow",
+                "status",
+                "whole_backlog",
+            ]
+        },
+    )
 
 __all__ = ["Backlog", "Flow", "QueueStatus", "backlog_query", "flow", "status", "whole_backlog"]

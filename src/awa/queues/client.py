@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
-from awa import batch
-from awa.core.db.reasons import because
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
 from awa.core.options import UNCHANGED
-from awa.core.query import remarks
-from awa.queues import service
-from awa.queues.service import Limit, QueueSettings, QueueStats, queue_limits
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
+
+if TYPE_CHECKING:
+    from awa import batch
+    from awa.core.db.reasons import because
+    from awa.core.query import remarks
+    from awa.queues import service
+    from awa.queues.service import Limit, QueueSettings, QueueStats, queue_limits
+else:
+    because = lazy.name("awa.core.db.reasons", "because")
+    batch = lazy.module("awa.batch")
+    remarks = lazy.module("awa.core.query.remarks")
+    service = lazy.module("awa.queues.service")
+    Limit = lazy.hint("awa.queues.service", "Limit")
+    QueueSettings = lazy.hint("awa.queues.service", "QueueSettings")
+    QueueStats = lazy.hint("awa.queues.service", "QueueStats")
+    queue_limits = lazy.name("awa.queues.service", "queue_limits")
 
 
 class QueueMethods(ClientBase):

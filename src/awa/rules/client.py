@@ -4,17 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
+from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.query import remarks
-from awa.core.query.filter import JobFilter
-from awa.rules import service
-from awa.rules.actions import Expiry
-from awa.rules.read import StoredRule
-from awa.rules.service import RuleJob, RulePreview
 from awa.toolkit.client import ClientBase
+
+if TYPE_CHECKING:
+    from awa.core.query import remarks
+    from awa.core.query.filter import JobFilter
+    from awa.rules import service
+    from awa.rules.actions import Expiry
+    from awa.rules.read import StoredRule
+    from awa.rules.service import RuleJob, RulePreview
+else:
+    remarks = lazy.module("awa.core.query.remarks")
+    JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
+    service = lazy.module("awa.rules.service")
+    Expiry = lazy.hint("awa.rules.actions", "Expiry")
+    StoredRule = lazy.hint("awa.rules.read", "StoredRule")
+    RuleJob = lazy.hint("awa.rules.service", "RuleJob")
+    RulePreview = lazy.hint("awa.rules.service", "RulePreview")
 
 
 class RuleMethods(ClientBase):
