@@ -171,14 +171,14 @@ def _flags(command: Any) -> list[str]:
 
 
 def _options(command: Any) -> str:
-    rows = [
-        (
-            _names([one.name.upper()] if one.opts[0][0] != "-" else one.opts + one.secondary_opts),
-            _help(one) + (f" Default: `{one.default}`." if one.default else ""),
-        )
-        for one in _parameters(command)
-    ]
-    return _table(("option", "meaning"), rows) if rows else ""
+    items = []
+    for one in _parameters(command):
+        is_option = one.param_type_name == "option"
+        names = _names(one.opts + one.secondary_opts if is_option else [one.name.upper()])
+        value = f" `{one.metavar}`" if is_option and one.metavar else ""
+        default = f" Default: `{one.default}`." if one.default else ""
+        items.append(f"- {names}{value}: {_help(one)}{default}")
+    return "\n".join(items)
 
 
 def _help(thing: Any) -> str:
@@ -188,25 +188,40 @@ def _help(thing: Any) -> str:
 def endpoints(full: bool) -> str:
     """Return the endpoints of the HTTP API with the role that they need."""
     application = create_app("postgresql:///unused")
-    routes = sorted(
-        (
-            route.path_format,
-            method,
-            ROLE_OF_RIGHT[right_of(route.endpoint).value],
-            route.description,
-        )
+    routes = {
+        (route.path_format, method): route
         for route in all_routes(application)
         if isinstance(route, APIRoute) and re.match(r"/api/|/healthz|/readyz|/metrics", route.path)
         for method in route.methods
-    )
-    if full:
-        rows = [(f"`{method} {path}`", role, about) for path, method, role, about in routes]
-        return _table(("endpoint", "role", "purpose"), rows)
-    by_role = defaultdict(list)
-    for path, method, role, _ in routes:
-        by_role[role].append(f"`{method} {path}`")
-    roles = dict.fromkeys(ROLE_OF_RIGHT.values())
-    return "\n".join(_item(f"**{role}**: {', '.join(by_role[role])}") for role in roles)
+    }
+    by_role: dict[str, list[str]] = {role: [] for role in ROLE_OF_RIGHT.values()}
+    parts = []
+    for (path, method), route in sorted(routes.items()):
+        role = ROLE_OF_RIGHT[right_of(route.endpoint).value]
+        by_role[role].append(f"{method} {path}")
+        if full:
+            described = application.openapi()["paths"].get(path, {}).get(method.lower(), {})
+            parts += [f"### `{method} {path}`", route.description, _signature(role, described)]
+    items = [_item(f"**{role}**: {_names(names)}") for role, names in by_role.items()]
+    return "\n\n".join(parts) if full else "\n".join(items)
+
+
+def _signature(role: str, described: dict[str, Any]) -> str:
+    """Return what an endpoint takes and returns, from its OpenAPI description."""
+    query = [one["name"] for one in described.get("parameters", ()) if one["in"] == "query"]
+    results = [one for status, one in described.get("responses", {}).items() if status < "3"]
+    facts = {
+        "Role": role,
+        "Query": _names(query),
+        "Body": _objects(described.get("requestBody")),
+        "Response": _objects(results),
+    }
+    return "\n".join(f"- {name}: {fact}" for name, fact in facts.items() if fact)
+
+
+def _objects(schema: object) -> str:
+    names = dict.fromkeys(re.findall(r"#/components/schemas/(\w+)", json.dumps(schema)))
+    return " or ".join(f"[{name}](#{name.lower()})" for name in names)
 
 
 def fields(full: bool) -> str:
@@ -217,26 +232,28 @@ def fields(full: bool) -> str:
         return "\n".join(_item(f"**{n}**: {_names(schemas[n]['properties'])}") for n in listed)
     parts = []
     for name, schema in schemas.items():
-        if properties := schema.get("properties"):
-            rows = [(f"`{field}`", one.get("description", "")) for field, one in properties.items()]
-            parts += [f"### {name}", schema.get("description"), _table(("field", "meaning"), rows)]
+        items = [
+            f"- `{field}` {_objects(one)}".rstrip() + _described(one)
+            for field, one in schema.get("properties", {}).items()
+        ]
+        parts += [f"### {name}", schema.get("description"), _names(schema.get("enum", ()))]
+        parts.append("\n".join(items))
     return "\n\n".join(filter(None, parts))
+
+
+def _described(schema: dict[str, Any]) -> str:
+    return f": {schema['description']}" if "description" in schema else ""
 
 
 def settings(_full: bool) -> str:
     """Return the settings with their defaults and limits."""
-    rows = [
-        (
-            f"`{meta['env'][0]}`",
-            f"{field.default:g} ({meta['least']:,.10g}–{meta['greatest']:,.10g})"  # noqa: RUF001
-            if "least" in meta
-            else "",
-            meta["about"],
-        )
-        for field in dataclasses.fields(awa.Settings)
-        for meta in [field.metadata]
-    ]
-    return _table(("variable", "default (range)", "meaning"), rows)
+    items = []
+    for field in dataclasses.fields(awa.Settings):
+        meta, values = field.metadata, ""
+        if "least" in meta:
+            values = f" = {field.default:g} ({meta['least']:,.10g} to {meta['greatest']:,.10g})"
+        items.append(_item(f"`{meta['env'][0]}`{values}: {meta['about']}"))
+    return "\n".join(items)
 
 
 def all_metrics() -> dict[str, Any]:

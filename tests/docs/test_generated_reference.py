@@ -49,7 +49,9 @@ def test_all_commands_and_options_are_listed_and_have_help():
 
 
 def test_all_endpoints_are_described():
-    assert re.findall(r"^\| `(.*)` \| \w+ \| \|$", reference.endpoints(full=True), re.M) == []
+    described = re.findall(r"^### (.*)\n\n(.*)", reference.endpoints(full=True), re.M)
+    assert "`POST /api/batch-ops`" in dict(described)
+    assert [endpoint for endpoint, text in described if not text] == []
 
 
 def test_all_metrics_are_listed():
