@@ -90,7 +90,7 @@ def reference(verdict: Verdict) -> str:
     figure = verdict.figure
     if figure is None or figure.reference is None:
         return ""
-    return f"{verdict.line.reference} {_number(figure.reference)}"
+    return f"{verdict.line.reference}: {_number(figure.reference)}"
 
 
 def ratio(figure: Figure | None) -> str:

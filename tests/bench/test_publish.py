@@ -43,7 +43,7 @@ def test_newer_run_replaces_only_the_rows_that_it_measured(keep, page):
     assert text.endswith(before.partition("<!-- end of results -->")[2])
     assert "PostgreSQL 18.6" in text
     assert "Rounds: 3, and 5 for `drain`." in text
-    assert "| 333 units | PgQueuer 100 | 3.33 | ≥ 4 × **missed** |" in text  # noqa: RUF001
+    assert "| 333 units | PgQueuer: 100 | 3.33 | ≥ 4 × **missed** |" in text  # noqa: RUF001
     assert "| bulk enqueue | 777 units |" in text
     assert "available **7.77**/**7.77**" in text
     assert "Not measured" not in text
