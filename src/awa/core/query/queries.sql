@@ -64,7 +64,7 @@ SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(sum(k.looked), 0) AS l
 -- Returns the number of completed jobs that are still kept, from the statistics.
 -- bound: the queues or kinds with statistics, times the slots
 -- params: scope (queue or kind), names (null: all)
-SELECT t.name, sum(t.jobs)::bigint AS jobs
+SELECT t.name, greatest(sum(t.jobs), 0)::bigint AS jobs  -- see awa.erase_completed
   FROM awa.activity_totals t
  WHERE t.scope = %(scope)s AND t.outcome IN ('completed', 'recorded')
    AND (%(names)b::text[] IS NULL OR t.name = ANY (%(names)b::text[]))

@@ -12,6 +12,9 @@ LANGUAGE sql STABLE RETURN now() - interval '90 days';
 CREATE OR REPLACE FUNCTION awa.refuse_change() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
+    -- awa.mark_to_erase replaces the filter and the spec in the event of a purged operation.
+    IF (tg_table_name, tg_op) = ('batch_operation_events', 'UPDATE') AND awa.is_owner()
+       AND current_setting('awa.erasing', true) = 'on' THEN RETURN NULL; END IF;
     RAISE EXCEPTION 'the audit trail in awa.% is append-only', tg_table_name
         USING ERRCODE = '42501';
 END $$;
