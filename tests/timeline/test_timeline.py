@@ -76,7 +76,7 @@ async def test_events_of_an_operation_outlive_it_and_have_no_personal_data(clien
     ]  # fmt: skip
     assert first[0]["reason"] == "too slow"
     assert first[0]["description"].endswith(
-        "move_queue (queue b) on jobs in the queue a, selected by tag"
+        "move_queue on jobs in the queue a, selected by tag (queue b)"
     )
     assert await events(client, queue="b") == first
     (completed,) = await events(client, action="operation.completed")

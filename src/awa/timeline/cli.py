@@ -7,11 +7,10 @@ import typer
 from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.files import written
 from awa.core.fleet.gather import SOLE
-from awa.core.formatting import with_login
 from awa.core.tables import CSV, NDJSON, Format
 from awa.timeline import service
 from awa.timeline.service import Event, Wanted
-from awa.timeline.wording import TYPES
+from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, short_time
 from awa.toolkit.cli.session import Scope, Session, run
@@ -94,6 +93,6 @@ def _line(event: Event) -> dict[str, Any]:
     return {
         "database": event.get("database"),
         "when": short_time(event["at"]),
-        "who": with_login(event["actor"], event["login"]),
+        "who": actor_words(event),
         "what": event["description"] + reason,
     }

@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request, Response
 from awa.core.errors import ValidationError
 from awa.timeline import service
 from awa.timeline.service import Event, Wanted
-from awa.timeline.wording import TYPES
+from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -47,6 +47,7 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
         problems=problems,
         actions={name: name or "anything" for name in ("", *TYPES, texts["action"])},
         events=events,
+        actor_words=actor_words,
         cursor=cursor,
         next_cursor=more,
     )

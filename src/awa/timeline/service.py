@@ -18,7 +18,7 @@ from awa.core.fleet.gather import SOLE, Databases, gather
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.tables import Format
 from awa.core.times import InvalidTime, typed_time
-from awa.timeline.wording import ACTIONS, TYPES, describe
+from awa.timeline.wording import ACTIONS, TYPES, actor_words, describe
 
 MARKS_MAX_COUNT: Final = 200
 MARKS_PERIOD: Final = timedelta(minutes=65)
@@ -129,7 +129,8 @@ async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIte
 async def marks(conn: Connection, queue: str | None = None) -> list[Event]:
     """Return the events that can explain a change in a chart: all but those of single jobs."""
     wanted = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
-    return await _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True)
+    events = await _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True)
+    return [{**event, "actor": actor_words(event)} for event in events]
 
 
 async def _read(

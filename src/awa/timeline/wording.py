@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from awa import batch
 from awa.core.errors import ValidationError
-from awa.core.formatting import format_span, limit_words, quantity
+from awa.core.formatting import format_span, limit_words, quantity, with_login
 from awa.core.query import search_text
 
 # A sentence follows the actor's name. `{}` is the subject, and `_details` may add to it.
@@ -67,6 +67,13 @@ def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
     return ": ".join(filter(None, (ACTIONS[action].format(subject), _details(action, details))))
 
 
+def actor_words(event: Mapping[str, Any]) -> str:
+    """Return who caused an event. The id of a runtime is left to the API and the export."""
+    if event["actor"].startswith("runtime "):
+        return "the maintenance leader"
+    return with_login(event["actor"], event["login"])
+
+
 def _details(action: str, details: Mapping[str, Any]) -> str:
     match action.split("."):
         case ["queue", "limited"]:
@@ -110,7 +117,8 @@ def _selection(details: Mapping[str, Any]) -> str:
         phrases.append(f"selected by {', '.join(more)}")
     jobs = f"jobs {', '.join(phrases)}" if phrases else "all jobs"
     name = details.get("op_kind") or details.get("rule_action")
-    return f"{name}{f' ({_values(spec)})' if spec else ''} on {jobs}"
+    on = "" if name in ("hold", "limit", "cancel", "retry", "discard", "rerun", "erase") else " on"
+    return f"{name}{on} {jobs}{f' ({_values(spec)})' if spec else ''}"
 
 
 def _values(values: Mapping[str, Any]) -> str:
