@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
 from typing import Any, Final, Literal, TypeAlias, TypeVar
-from weakref import WeakSet
+from weakref import WeakSet, finalize
 
 from psycopg_pool import AsyncConnectionPool
 
@@ -220,7 +220,8 @@ class Connector:
     def _portal(self, *, second: bool = False) -> Portal:
         key = os.getpid(), second
         if key not in self._portals:
-            self._portals.setdefault(key, Portal())
+            portal = self._portals.setdefault(key, Portal(self._loops))
+            finalize(self, portal.abandon).atexit = False
             _with_portals.add(self)
         return self._portals[key]
 
@@ -262,7 +263,7 @@ class Connector:
         return [(loop, state) for (owner, loop), state in known.items() if owner == pid and loop]
 
     def _portals_of_this_process(self) -> list[Portal]:
-        return [one for (pid, _), one in self._portals.copy().items() if pid == os.getpid()]
+        return [one for one in list(self._portals.values()) if one.pid == os.getpid()]
 
 
 @atexit.register

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterator
@@ -19,7 +20,10 @@ T = TypeVar("T")
 class Portal:
     """Runs coroutines in a thread, which starts with the first call and ends with `close`."""
 
-    def __init__(self) -> None:
+    def __init__(self, used: object = None) -> None:
+        """`used` is kept alive until the loop has ended, because a loop doesn't keep its tasks."""
+        self.pid = os.getpid()
+        self._used = used
         self.loop: asyncio.AbstractEventLoop | None = None
         self._join: Callable[[], object] = lambda: None
         self._lock = threading.Lock()
@@ -65,11 +69,16 @@ class Portal:
             loop.call_soon_threadsafe(loop.stop)
             join()
 
+    def abandon(self) -> None:
+        """Stop the event loop without a lock or a wait, as the garbage collector needs it."""
+        if (loop := self.loop) is not None and self.pid == os.getpid():
+            loop.call_soon_threadsafe(loop.stop)
+
     def _start(self) -> asyncio.AbstractEventLoop:
         with self._lock:
             if self.loop is None:
                 started: Future[asyncio.AbstractEventLoop] = Future()
-                self._join = _in_thread(lambda: _serve(started))
+                self._join = _in_thread(lambda: _serve(started, self._used))
                 self.loop = _result(started)
             return self.loop
 
@@ -102,22 +111,20 @@ def _in_thread(function: Callable[[], None]) -> Callable[[], object]:
         thread = threading.Thread(target=function, name="awa-portal", daemon=True)
         thread.start()
         return thread.join
-    start, new_lock = gevent.monkey.get_original("_thread", ["start_new_thread", "allocate_lock"])
-    running = new_lock()
-    running.acquire()
+    gevent.get_hub()  # two threads that create their first hubs at once can deadlock
+    ended: Future[None] = Future()
 
     def run() -> None:
         try:
             function()
         finally:
-            running.release()
+            ended.set_result(None)
 
-    start(run, ())
-    join: Callable[[], object] = running.acquire
-    return join
+    gevent.monkey.get_original("_thread", "start_new_thread")(run, ())
+    return lambda: _result(ended)
 
 
-def _serve(started: Future[asyncio.AbstractEventLoop]) -> None:
+def _serve(started: Future[asyncio.AbstractEventLoop], used: object) -> None:
     """Run a new event loop. gevent ties it to the thread that creates it."""
     try:
         # psycopg doesn't accept the default event loop of Windows.

@@ -1,9 +1,11 @@
 """The blocking client is derived from the async one and behaves the same."""
 
 import asyncio
+import gc
 import inspect
 import threading
 from dataclasses import dataclass
+from typing import Any
 
 import pytest
 
@@ -148,3 +150,16 @@ def test_interrupted_call_is_cancelled(database_url: str, monkeypatch: pytest.Mo
         with pytest.raises(KeyboardInterrupt):
             client._portal.run(long())
         assert ended.is_set()
+
+
+def test_dropped_client_ends_its_thread_and_connection(database_url: str) -> None:
+    async def resources(client: awa.AsyncClient) -> Any:
+        async with client.connection() as conn:
+            return threading.current_thread(), conn
+
+    client = awa.Client(database_url)
+    thread, conn = client._portal.run(resources(client.aio))
+    del client
+    gc.collect()
+    thread.join(60)
+    assert conn.closed
