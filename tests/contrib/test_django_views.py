@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import psycopg
@@ -116,3 +117,29 @@ def test_system_check_warns_about_psycopg2(django_db: Any, monkeypatch: pytest.M
     assert "awa.W001" in [one.id for one in run_checks(tags=[Tags.compatibility])]
     monkeypatch.setattr(apps, "find_spec", lambda _: None)
     assert apps.check_driver() == []
+
+
+def test_only_a_flush_between_tests_removes_jobs(
+    client: Any, task: Any, django_db: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from django.core import mail
+
+    def filled_tables() -> Any:
+        return ask(
+            django_db,
+            """SELECT array_agg(relname ORDER BY relname) FROM pg_class
+                WHERE relnamespace = 'awa'::regnamespace AND relkind = 'r'
+                  AND pg_relation_size(oid) > 0""",
+        )
+
+    signal = partial(apps._migrate, "default")
+    migrated, unique = filled_tables(), task.options(unique_opts={"key": "order-1"})
+    unique.enqueue_sync()
+    signal()
+    monkeypatch.setattr(mail, "outbox", [], raising=False)
+    signal(plan=[])
+    assert len(client.list_jobs_sync()) == 1
+    signal()
+    assert filled_tables() == migrated
+    job = unique.enqueue_sync()
+    assert (job.insertion, [one.id for one in client.list_jobs_sync()]) == ("inserted", [job.id])

@@ -61,6 +61,14 @@ def migrated_template(server_url: str) -> Iterator[str]:
         yield urlsplit(url).path.removeprefix("/")
 
 
+async def empty(client: AsyncClient) -> None:
+    """Remove the jobs and everything else that a test has left in a migrated database."""
+    async with client.connection() as conn:
+        if used := await run.rows(conn, "testing/used_tables"):
+            names = sql.SQL(", ").join(sql.Identifier("awa", table["name"]) for table in used)
+            await run.rows_of(conn, run.statement("testing/empty_tables").format(names=names))
+
+
 def _url_of(server_url: str, name: str) -> str:
     parts = urlsplit(server_url)
     query = f"?{parts.query}" if parts.query else ""

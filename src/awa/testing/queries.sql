@@ -8,3 +8,20 @@ CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy
 -- Drops a test database, and disconnects its sessions.
 -- params: none; {name} is an identifier
 DROP DATABASE IF EXISTS {name} WITH (FORCE)
+
+
+-- name: used_tables
+-- Returns the tables that have been written to, except those that `awa migrate` fills.
+-- params: none
+SELECT c.relname AS name
+  FROM pg_catalog.pg_class c
+ WHERE c.relnamespace = 'awa'::regnamespace AND c.relkind = 'r'
+   AND pg_catalog.pg_relation_size(c.oid) > 0
+   AND c.relname <> ALL ('{activity_state, granted_roles, plan_secret, result_slots, ring,
+                            ring_slots, rule_sweep, schema_migrations, schema_objects}'::name[])
+
+
+-- name: empty_tables
+-- Removes all rows of a test database's tables.
+-- params: none; {names} are identifiers
+TRUNCATE {names} CASCADE

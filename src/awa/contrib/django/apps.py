@@ -40,7 +40,9 @@ def check_driver(**kwargs: Any) -> list[checks.CheckMessage]:
 
 
 def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Migrate Awa's schema in the databases that contain jobs."""
+    """Migrate Awa's schema in the databases that contain jobs, and empty it between tests."""
+    from django.core import mail
+
     from awa.apps.client.blocking import Client
     from awa.contrib.django.clients import backends, connection_string
 
@@ -48,5 +50,10 @@ def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
         return
     with Client(connection_string(using)) as client:
         applied = client.migrate()
+        # `flush` sends no plan, and only Django's test environment has an outbox.
+        if "plan" not in kwargs and hasattr(mail, "outbox"):
+            from awa.testing.databases import empty
+
+            client._portal.run(empty(client.aio))
     if applied and verbosity >= 1:
         print(f"  Awa: applied {', '.join(applied)} to {using!r}.")
