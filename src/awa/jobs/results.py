@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from awa.core.db import run
-from awa.core.engine.change import check_job_id
+from awa.core import lazy
 from awa.core.errors import NotFound, invalid_field
 from awa.core.job import Job, JobFailed
 from awa.core.states import JobState
 from awa.core.waiting import waiting_for
-from awa.jobs.waiting import Waiters
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
+
+if TYPE_CHECKING:
+    from awa.core.db import run
+    from awa.core.engine.change import check_job_id
+    from awa.jobs import waiting
+else:
+    run = lazy.module("awa.core.db.run")
+    check_job_id = lazy.name("awa.core.engine.change", "check_job_id")
+    waiting = lazy.module("awa.jobs.waiting")
 
 
 class ResultMethods(ClientBase):
     """The client's methods for results."""
 
     @property
-    def _waiters(self) -> Waiters:
-        return self._connector.per_loop(Waiters, self)
+    def _waiters(self) -> waiting.Waiters:
+        return self._connector.per_loop(waiting.Waiters, self)
 
     @in_job_database(waits=True)
     async def wait_job(

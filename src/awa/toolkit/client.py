@@ -6,20 +6,31 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
-import psycopg
-
+from awa.core import lazy
 from awa.core.checks import APP_DEFAULT, check_queue
-from awa.core.db import migrate
-from awa.core.db.catalog import Storage
-from awa.core.db.listener import Connect
-from awa.core.db.pool import Pool, Url
 from awa.core.fleet.gather import SOLE, Databases
-from awa.core.settings import Settings
 from awa.core.task import Event, Hook, Tasks
 from awa.toolkit.connector import Connector
 from awa.toolkit.fleet import Members
+
+if TYPE_CHECKING:
+    import psycopg
+
+    from awa.core.db import migrate
+    from awa.core.db.catalog import Storage
+    from awa.core.db.listener import Connect
+    from awa.core.db.pool import Pool, Url
+    from awa.core.settings import Settings
+else:
+    psycopg = lazy.module("psycopg")
+    migrate = lazy.module("awa.core.db.migrate")
+    Storage = lazy.hint("awa.core.db.catalog", "Storage")
+    Connect = lazy.hint("awa.core.db.listener", "Connect")
+    Pool = lazy.hint("awa.core.db.pool", "Pool")
+    Url = lazy.hint("awa.core.db.pool", "Url")
+    Settings = lazy.hint("awa.core.settings", "Settings")
 
 
 class ClientBase:

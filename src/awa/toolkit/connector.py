@@ -13,20 +13,30 @@ from asyncio import AbstractEventLoop, _get_running_loop
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
-from typing import Any, Final, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 from weakref import WeakSet, finalize
 
-from psycopg_pool import AsyncConnectionPool
-
-from awa.core.db.errors import mapped_errors
-from awa.core.db.listener import Connect
-from awa.core.db.own_pool import OwnPool
-from awa.core.db.pool import Pool, Url, connect, connect_like, connection, make_pool, pool_like
-from awa.core.db.run import Connection
+from awa.core import lazy
 from awa.core.db.urls import checked
 from awa.core.errors import Conflict, invalid_field, no_database
-from awa.core.settings import Settings
 from awa.toolkit.portal import Portal
+
+if TYPE_CHECKING:
+    import psycopg_pool
+
+    from awa.core.db import own_pool
+    from awa.core.db import pool as pools
+    from awa.core.db.errors import mapped_errors
+    from awa.core.db.listener import Connect
+    from awa.core.db.pool import Pool, Url
+    from awa.core.db.run import Connection
+    from awa.core.settings import Settings
+else:
+    psycopg_pool = lazy.module("psycopg_pool")
+    mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
+    own_pool = lazy.module("awa.core.db.own_pool")
+    pools = lazy.module("awa.core.db.pool")
+    Settings = lazy.name("awa.core.settings", "Settings")
 
 T = TypeVar("T")
 Scope: TypeAlias = Literal["plain", "atomic", "read"]
@@ -50,10 +60,11 @@ class _Loop:
         if self.pool.closed and not self.has_opened:  # the application closes what it has opened
             self.has_opened = True
             await anext(self._lifetime)
-        if isinstance(self.pool, OwnPool) and self.pool.closed:
+        if isinstance(self.pool, own_pool.OwnPool) and self.pool.closed:
             await self.pool.start()
         elif self.pool.closed:
-            await (await connect_like(self.pool)).close()  # the pool would only report a timeout
+            # The pool itself would only report a timeout, for example after a wrong password.
+            await (await pools.connect_like(self.pool)).close()
             with mapped_errors():
                 await self.pool.open(wait=True, timeout=self.pool.timeout)
         self.is_open = True
@@ -100,7 +111,11 @@ class Connector:
         for field, given in (("database", database), ("listen_url", listen_url)):
             if isinstance(given, str):
                 checked(given)  # raises the error here instead of at the first call
-            elif not (given is None or callable(given) or isinstance(given, AsyncConnectionPool)):
+            elif not (
+                given is None
+                or callable(given)
+                or isinstance(given, psycopg_pool.AsyncConnectionPool)
+            ):
                 expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
                 raise invalid_field(field, f"expected {expected}, got {type(given).__name__}")
         self.database, self.given_settings, self.pool_max_size = database, settings, pool_max_size
@@ -109,7 +124,9 @@ class Connector:
         self._loops: dict[tuple[int, AbstractEventLoop | None], _Loop] = {}
         self._portals: dict[tuple[int, bool], Portal] = {}
         # A pool that the application knows. The next event loop takes it.
-        self._unclaimed = [database] if isinstance(database, AsyncConnectionPool) else []
+        self._unclaimed = (
+            [] if isinstance(database, str | None) or callable(database) else [database]
+        )
 
     @cached_property
     def settings(self) -> Settings:
@@ -120,7 +137,7 @@ class Connector:
     def url(self) -> Url:
         """The URL, unless a pool was given. Raises NoDatabase."""
         url = self.database or self.settings.database_url
-        if url is None or isinstance(url, AsyncConnectionPool):
+        if url is None or isinstance(url, psycopg_pool.AsyncConnectionPool):
             raise no_database()
         return url
 
@@ -144,17 +161,17 @@ class Connector:
     def connection(self) -> AbstractAsyncContextManager[Connection]:
         """Borrow a connection in autocommit mode. Its errors are AwaErrors."""
         state = self._loops.get((os.getpid(), _get_running_loop()))
-        return connection(state.pool) if state and state.is_open else self._open_and_borrow()
+        return pools.connection(state.pool) if state and state.is_open else self._open_and_borrow()
 
     @property
     def connect_listener(self) -> Connect | None:
         """Opens a connection for notifications. None if the client only polls."""
         if not self.listen:
             return None
-        if self._listen_url is None and isinstance(self.database, AsyncConnectionPool):
-            return partial(connect_like, self.database)
+        if self._listen_url is None and isinstance(self.database, psycopg_pool.AsyncConnectionPool):
+            return partial(pools.connect_like, self.database)
         url = self._listen_url or self.url
-        return partial(connect, url, application_name="awa listener", private=True)
+        return partial(pools.connect, url, application_name="awa listener", private=True)
 
     def per_loop(self, create: Callable[..., T], *args: Any) -> T:
         """Return the object that `create` makes for this event loop. It needs `async close()`."""
@@ -228,7 +245,7 @@ class Connector:
     @asynccontextmanager
     async def _open_and_borrow(self) -> AsyncIterator[Connection]:
         await self.open()
-        async with connection(self.pool) as conn:
+        async with pools.connection(self.pool) as conn:
             yield conn
 
     def _here(self) -> _Loop:
@@ -246,9 +263,9 @@ class Connector:
         return self._loops[key]
 
     def _new_pool(self) -> Pool:
-        if isinstance(self.database, AsyncConnectionPool):
-            return pool_like(self.database, self.database.max_size, private=False)
-        return make_pool(
+        if isinstance(self.database, psycopg_pool.AsyncConnectionPool):
+            return pools.pool_like(self.database, self.database.max_size, private=False)
+        return pools.make_pool(
             self.url,
             max_size=self.pool_max_size or self.settings.pool_max_size,
             timeout_s=self.settings.pool_timeout_s,

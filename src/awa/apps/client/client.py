@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Protocol
 from awa.apps.client.tasks import TaskMethods
 from awa.batch.client import BatchMethods
 from awa.callbacks.client import CallbackMethods
+from awa.core import lazy
 from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
 from awa.core.task import Event, H, check_event
@@ -132,8 +133,8 @@ class RunMethods(CronMethods):
     def _make_node(
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
     ) -> Node:
-        if RunMethods.node_factory is None:
-            raise Conflict("no job runner is installed", hint="import awa")
+        lazy.load("awa.apps.node")
+        assert RunMethods.node_factory is not None, "that module sets it"
         return RunMethods.node_factory(self, queues, roles, max_workers)
 
 

@@ -92,7 +92,7 @@ def _origins(modules: set[str]) -> dict[str, str]:
     """Return the module of each name that these modules import or assign."""
     origins = {}
     for module in sorted(modules):
-        for node in ast.parse(inspect.getsource(sys.modules[module])).body:
+        for node in _statements(module):
             match node:
                 case ast.ImportFrom(module=str(origin), names=names):
                     origins.update({name.name: origin for name in names})
@@ -101,6 +101,12 @@ def _origins(modules: set[str]) -> dict[str, str]:
                 case ast.ClassDef(name=name):
                     origins[name] = module
     return origins
+
+
+def _statements(module: str) -> list[ast.stmt]:
+    """Return the statements at the top level of a module, as a type checker sees them."""
+    body = ast.parse(inspect.getsource(sys.modules[module])).body
+    return [one for node in body for one in (node.body if isinstance(node, ast.If) else [node])]
 
 
 def _ruff(*command: str, text: str) -> str:

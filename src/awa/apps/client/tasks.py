@@ -20,9 +20,8 @@ from typing import (
     overload,
 )
 
-from awa import bridge
+from awa.core import lazy
 from awa.core.errors import ValidationError, invalid_field, suggestion
-from awa.core.fleet.placement import Key
 from awa.core.job import Job
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
 from awa.core.payload import check_args_type
@@ -31,6 +30,13 @@ from awa.core.signature import Signature, refuse_method
 from awa.core.task import Handler, Middleware, Task, TaskOptions, is_async
 from awa.jobs.client import JobMethods, Transaction
 from awa.toolkit.connector import Scope
+
+if TYPE_CHECKING:
+    from awa import bridge
+    from awa.core.fleet.placement import Key
+else:
+    bridge = lazy.module("awa.bridge")
+    Key = lazy.hint("awa.core.fleet.placement", "Key")
 
 A = TypeVar("A")
 M = TypeVar("M", bound=Middleware)

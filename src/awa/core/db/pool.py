@@ -20,6 +20,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import run
+from awa.core.db.arrays import register_dumpers
 from awa.core.db.errors import NoUrl, is_read_only, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
@@ -212,6 +213,8 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
                 raise
             raise translate(problem) from timeout
         try:
+            if not isinstance(pool, OwnPool):  # it may have connected before Awa was loaded
+                register_dumpers(conn.adapters)
             if not has_input(conn):
                 return conn
             await pool.check_connection(conn)

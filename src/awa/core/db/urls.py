@@ -3,21 +3,34 @@
 libpq's errors repeat the URL with its password, so they are neither quoted nor chained.
 """
 
+from __future__ import annotations
+
 import re
 from contextlib import suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
-import psycopg
-from psycopg.conninfo import conninfo_to_dict
-
+from awa.core import lazy
 from awa.core.errors import FieldProblem, ValidationError, nearest
+
+if TYPE_CHECKING:
+    import psycopg
+    from psycopg.conninfo import conninfo_to_dict
+else:
+    psycopg = lazy.module("psycopg")
+    conninfo_to_dict = lazy.name("psycopg.conninfo", "conninfo_to_dict")
 
 _SCHEME: Final = re.compile(r"([a-z][a-z0-9+.:_-]*)://", re.IGNORECASE)
 _POSTGRESQL: Final = re.compile(r"(jdbc:)?(postgres|postgresql|postgis)(\+\w+)?", re.IGNORECASE)
 # As in libpq, a question mark before the @ belongs to the password.
 _QUERY: Final = re.compile(r"((?:[^@/]*@)?[^?]*)\??(.*)", re.DOTALL)
 _CUT_PASSWORD: Final = re.compile(r"[^@/:\[]*:(?![\d]+,|\d*/[^?]*\?[^@]*=)[^@/]*/.*@")
+# Certainly valid, so that creating a client needn't load the driver.
+_PLAIN: Final = re.compile(
+    r"postgres(ql)?://([\w.-]+(:([\w.~-]|%[2-7][0-9A-F])*)?@)?[\w.-]*(:[0-9]+)?/[\w.-]*"
+    r"(\?sslmode=[a-z-]+)?",
+    re.ASCII,
+)
 _SSL_MODES: Final = {"true": "require", "1": "require", "false": "disable", "0": "disable"}
 # Prisma's and Supabase's marks of a pooler. Awa works behind one without being told.
 _IGNORED: Final = frozenset({"pgbouncer", "supa"})
@@ -27,6 +40,10 @@ _EXAMPLE: Final = "expected postgresql://user:password@host:5432/database"
 def checked(url: str) -> str:
     """Return a URL or connection string as libpq accepts it. Raises ValidationError."""
     url = url.strip()
+    return url if _PLAIN.fullmatch(url) else _parsed(url)
+
+
+def _parsed(url: str) -> str:
     if scheme := _SCHEME.match(url):
         if not _POSTGRESQL.fullmatch(scheme[1]):
             raise _invalid(f"the database URL must start with postgresql://, not {scheme[0]}")

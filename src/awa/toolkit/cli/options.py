@@ -4,20 +4,28 @@
 that is printed.
 """
 
+from __future__ import annotations
+
 import os
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import typer
 
+from awa.core import lazy
 from awa.core.db.urls import checked
 from awa.core.errors import FieldProblem, ValidationError, no_database
-from awa.core.files import File
-from awa.core.fleet import config
 from awa.core.logs import warn_if_exposed
+
+if TYPE_CHECKING:
+    from awa.core.files import File
+    from awa.core.fleet import config
+else:
+    File = lazy.name("awa.core.files", "File")
+    config = lazy.module("awa.core.fleet.config")
 
 DEBUG_VARIABLE: Final = "AWA_DEBUG"
 
