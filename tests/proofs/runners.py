@@ -59,17 +59,17 @@ class Leader:
         await run_to_end(self.runner)
 
     @asynccontextmanager
-    async def in_a_chunk(self) -> AsyncIterator[int]:
+    async def in_a_chunk(self, place: str = IN_A_CHUNK) -> AsyncIterator[int]:
         """Stop a step in the middle of its chunk while the block runs.
 
         Yields the backend's process id.
         """
-        await self._stage.hold(IN_A_CHUNK)
-        async with self._stopped(STOPPED, IN_A_CHUNK) as pid:
+        await self._stage.hold(place)
+        async with self._stopped(STOPPED, place) as pid:
             try:
                 yield pid
             finally:
-                await self._stage.let_go(IN_A_CHUNK)
+                await self._stage.let_go(place)
 
     @asynccontextmanager
     async def blocked(self) -> AsyncIterator[int]:

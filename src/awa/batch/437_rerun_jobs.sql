@@ -104,6 +104,7 @@ BEGIN
            (SELECT array_agg(DISTINCT l.new_queue) AS queues FROM lanes l) woken;
     IF done.wanted IS NOT NULL THEN PERFORM awa.admit(own_txid, done.wanted); END IF;
     PERFORM awa.notify_if_idle(q) FROM unnest(done.queues) q;
+    PERFORM awa.pause_point('rerun.before_end');
     RETURN QUERY
     SELECT u.original, 'moved', NULL::text, jsonb_build_object('copy_id', u.id), NULL::bigint,
            u.lane_id, CASE WHEN u.lane_id IS NOT NULL THEN u.id END,

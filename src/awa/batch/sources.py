@@ -124,6 +124,13 @@ COMPLETED: Final = JobSource(
     lambda _: ("stored",),
     ended=None,
 )
+EVERYTHING: Final = JobSource(
+    sql.SQL("awa.job_places"),
+    sql.SQL("awa.jobs"),
+    lambda _: ("mentions", "edits", "stored"),
+    ended=True,
+    letters=None,
+)
 
 
 def _undone(name: str, source: JobSource, *, ended: bool = True) -> JobSource:

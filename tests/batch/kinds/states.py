@@ -39,18 +39,18 @@ async def end(conn: Conn, queue: str, outcome: str, text: str = "no") -> None:
 
 
 async def jobs_in_every_state(
-    conn: Conn, args: Any, text: str = "no", **options: Any
+    conn: Conn, args: Any, text: str = "no", queue_prefix: str = "", **options: Any
 ) -> dict[str, int]:
     """Add one job of the kind `work` for each state and place, each in a queue of that name."""
     outcomes = {"retryable": "retried", "waiting_external": "waiting", "dead letter": "failed"}
     await conn.execute(
-        "INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('dead letter', true) "
-        "ON CONFLICT DO NOTHING"
+        "INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES (%s, true)",
+        [f"{queue_prefix}dead letter"],
     )
     ids = {}
     for state in ("failed", "cancelled", "completed", "recorded", *outcomes, "running"):
-        (ids[state],) = await add_jobs(conn, 1, queue=state, args=args, **options)
-        await end(conn, state, outcomes.get(state, state), text)
-    (ids["available"],) = await add_jobs(conn, 1, queue="available", args=args, **options)
-    (ids["scheduled"],) = await add_scheduled(conn, 1, queue="scheduled", args=args, **options)
+        (ids[state],) = await add_jobs(conn, 1, queue=queue_prefix + state, args=args, **options)
+        await end(conn, queue_prefix + state, outcomes.get(state, state), text)
+    for state, add in (("available", add_jobs), ("scheduled", add_scheduled)):
+        (ids[state],) = await add(conn, 1, queue=queue_prefix + state, args=args, **options)
     return ids

@@ -110,7 +110,7 @@ class RetryFromDlq(EndedKind):
 
 @register
 class Discard(EndedKind):
-    """Failed and cancelled jobs are deleted permanently. Dead letters are skipped."""
+    """Failed and cancelled jobs are deleted, but not their older copies. Dead letters stay."""
 
     name = "discard"
     title = "Discard"
@@ -121,13 +121,20 @@ class Discard(EndedKind):
     source = FAILED_OR_CANCELLED
     undoable = False
 
+    def warnings(self) -> list[str]:
+        left = (
+            "Older copies of the arguments, responses to callbacks and what operations have stored "
+            "remain until their retention ends. To remove a person's data, use erase."
+        )
+        return [*super().warnings(), left]
+
     def target(self) -> str:
         return "permanently"
 
 
 @register
 class PurgeDlq(Discard):
-    """Dead letters are deleted permanently."""
+    """Dead letters are deleted, but not their older copies."""
 
     name = "purge_dlq"
     title = "Purge dead letters"

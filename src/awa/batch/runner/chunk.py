@@ -28,7 +28,7 @@ from awa.core.errors import invalid_field
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 
-# Parse and check what an operation does, and to which jobs.
+ERASED: Final = "(erased)"  # as in awa.erased_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +45,7 @@ class ParsedOperation:
         given = JobFilter.parse(filter)
         checked = kind.parse(spec)
         checked.check_runnable()
+        _refuse_erased(filter=given.to_json(), spec=checked.to_json())
         kind.check_filter(given, checked.states)
         return cls(checked, given)
 
@@ -67,6 +68,15 @@ class ParsedOperation:
     def subject(self) -> PlanSubject:
         """Return what a plan token of this operation is bound to."""
         return PlanSubject(self.spec.name, self.filter, self.spec.to_json())
+
+
+def _refuse_erased(**parts: Any) -> None:
+    """Refuse what was copied from an operation after an erasure, because it selects other jobs."""
+    for field, part in parts.items():
+        if ERASED in repr(part):
+            raise invalid_field(
+                field, f"{ERASED} stands for an erased value; pass the value itself"
+            )
 
 
 # How many recorded items a later pass may skip to find pending ones.
@@ -159,7 +169,9 @@ def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
         rows=sql.SQL(" UNION ALL ").join(run.statement(name) for name in sources),
         alike=run.statement(ALIKE.get(parsed.spec.statement, "runner/none_alike")),
         apply=run.statement(parsed.spec.statement).format(
-            filter=predicate.sql, still_ended=run.statement("kinds/still_ended")
+            filter=predicate.sql,
+            still_ended=run.statement("kinds/still_ended"),
+            lane_rows=run.statement("runner/lane_rows"),
         ),
     )
     return statement, {"spread_s": None, **params, **parsed.spec.params(), **predicate.params}

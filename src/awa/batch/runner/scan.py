@@ -14,7 +14,8 @@ phase `ruled` looks up the jobs that rules have held.
 
 Some operations also list ended jobs (`ended`), or running ones before and after the waiting ones
 (`running`, `started`). An undo has a single phase, `undone`: the items that the other operation
-changed. Kinds that select completed jobs read all places at once, by job id (`stored`).
+changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
+erasure has two more phases: see `leftovers`.
 """
 
 from bisect import bisect_right
@@ -25,7 +26,7 @@ from typing import Any, Final
 from psycopg import sql
 
 from awa.batch.operation import BatchOperation
-from awa.batch.runner import unmatched
+from awa.batch.runner import leftovers, unmatched
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -116,6 +117,13 @@ class Scan:
                 return await self._undone(cursor, rows)
             case "stored":
                 return await self._stored(cursor, rows)
+            case "mentions":
+                await leftovers.erase_mentions(self._conn, self._operation.id)
+                return Walked(0, 0, None)
+            case "edits":
+                erasure = self._operation.id
+                rest = await leftovers.erase_edits(self._conn, erasure, self._given, cursor, rows)
+                return Walked(rows if rest and rest["after"] else 0, 0, rest)
             case "deferred":
                 parked_only = self._given.state is JobState.AVAILABLE
                 return await self._by_id(
@@ -160,6 +168,10 @@ class Scan:
             "states": sorted(self._spec.states),
         }
         found = await self._list("runner/scan_stored", params)
+        if "mentions" in self._phases:
+            only_ids = given.given().keys() == {"ids"} and found["listed"] < len(ids or ())
+            unlisted = ids if ids and only_ids else found["leftovers"]
+            await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
         if ids is not None:
             if found["listed"] < len(ids):
                 await unmatched.note_ids(self._conn, self._operation, given, ids)

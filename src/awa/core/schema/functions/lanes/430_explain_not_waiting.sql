@@ -11,10 +11,15 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                 WHEN f.state = 'cancelled' THEN 'cancelled'
                 WHEN f.state IS NOT NULL THEN 'finished'
                 WHEN r.job_id IS NULL THEN 'not_found'
+                -- A job that has left its newest row, and is in no other place, was deleted.
+                WHEN c.claim_no IS NULL AND r.lane_seq <= (
+                     SELECT t.last_seq FROM awa.ready_tombstones t
+                      WHERE t.slot = r.slot AND t.lane_id = r.lane_id AND t.first_seq <= r.lane_seq
+                      ORDER BY t.first_seq DESC LIMIT 1) THEN 'not_found'
                 WHEN c.claim_no IS NULL THEN 'locked'
                 WHEN x.outcome IS NULL THEN 'claimed'
                 WHEN x.outcome = 'completed' THEN 'finished'
-                ELSE 'locked' END
+                ELSE 'not_found' END
       FROM unnest(p_ids) u(id)
       LEFT JOIN awa.deferred_jobs d ON d.job_id = u.id
       LEFT JOIN awa.finished_jobs f ON f.job_id = u.id

@@ -1,0 +1,167 @@
+-- Deletes jobs in any state, with everything that is stored about them.
+-- moves: any state -> gone
+-- index: ready_entries (lane_id, lane_seq); primary keys; those of the functions that it calls
+-- bound: the given rows
+-- params: the erasure; the result of awa.lock_jobs_set in this transaction (null positions: not in
+--         a lane); the other jobs of the chunk, and which of them the caller has seen running or
+--         completed
+-- Returns for each job moved, not_found, or locked: it is being claimed, ended or changed, and the
+-- caller has to check it again.
+CREATE OR REPLACE FUNCTION awa.erase_jobs(
+    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
+    p_rest bigint[], p_running bigint[], p_completed bigint[])
+RETURNS TABLE (job_id bigint, outcome text)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
+    busy bigint[];
+    taken record;
+    erased bigint[];
+    others bigint[];
+    gone bigint[];
+BEGIN
+    PERFORM awa.require_read_committed();
+    -- A response locks its callback and then waits for the job, so this must not wait in turn.
+    busy := ARRAY(SELECT c.job_id FROM awa.callbacks c
+                   WHERE c.job_id = ANY (p_ids) AND c.callback_id NOT IN (
+                         SELECT k.callback_id FROM awa.callbacks k WHERE k.job_id = ANY (p_ids)
+                            FOR UPDATE SKIP LOCKED));
+    taken := awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, busy);
+    p_completed := p_completed || ARRAY(
+        SELECT f.job_id FROM (SELECT x.job_id, x.state FROM awa.finished_jobs x
+                               WHERE x.job_id = ANY (awa.outside_lanes(taken.ids, taken.lanes))
+                              OFFSET 0) f WHERE f.state = 'completed');
+    IF cardinality(p_completed) > 0 THEN erased := awa.erase_completed(p_completed); END IF;
+    PERFORM awa.delete_jobs(own_txid, taken.ids, taken.lanes, taken.seqs, taken.slots);
+    -- Last, because a cancelled job passes its place to a parked one, which must not be erased yet.
+    -- Its attempt ends here, so the database rejects whatever the handler reports later.
+    IF cardinality(p_running) > 0 THEN
+        others := ARRAY(SELECT c.job_id FROM awa.cancel_running(p_running) c);
+        PERFORM awa.delete_jobs(own_txid, others, NULL, NULL, NULL);
+    END IF;
+    erased := ARRAY(SELECT unnest(erased || others) UNION SELECT unnest(taken.ids));
+    others := ARRAY(SELECT unnest(p_rest || busy) EXCEPT SELECT unnest(erased));
+    gone := awa.gone_jobs(others);
+    PERFORM awa.erase_traces(p_operation, erased || gone);
+    PERFORM awa.pause_point('erase.before_end');
+    RETURN QUERY
+    SELECT unnest(erased), 'moved'
+    UNION ALL SELECT unnest(gone), 'not_found'
+    UNION ALL (SELECT unnest(others), 'locked' EXCEPT SELECT unnest(gone), 'locked');
+END $$;
+
+-- Removes completed jobs from the lanes and from the totals, and returns them.
+-- index: those of awa.drop_completed; activity_totals primary key
+-- bound: the given rows
+-- A total may be too low until the leader has counted the latest completions.
+CREATE OR REPLACE FUNCTION awa.erase_completed(p_ids bigint[]) RETURNS bigint[]
+LANGUAGE sql VOLATILE AS $$
+    WITH gone AS MATERIALIZED (
+        SELECT * FROM awa.drop_completed(p_ids)
+    ), noted AS (
+        INSERT INTO awa.activity_totals AS t (slot, scope, name, outcome, jobs)
+        SELECT g.slot, CASE WHEN g.queue IS NULL THEN 'kind' ELSE 'queue' END,
+               coalesce(g.queue, g.kind), 'completed', -count(*)
+          FROM gone g WHERE g.slot IS NOT NULL GROUP BY g.slot, GROUPING SETS (g.queue, g.kind)
+        ON CONFLICT (slot, scope, name, outcome) DO UPDATE SET jobs = t.jobs + excluded.jobs
+    )
+    SELECT ARRAY(SELECT g.job_id FROM gone g);
+$$;
+
+-- Deletes locked jobs, and frees their keys and places.
+-- moves: any state but running -> gone
+-- index: ready_entries (lane_id, lane_seq); deferred_jobs, finished_jobs and unique_keys primary
+--        keys
+-- bound: the given rows
+-- params: the transaction id; the result of awa.lock_jobs_set (null positions: not in a lane)
+CREATE OR REPLACE FUNCTION awa.delete_jobs(
+    p_txid xid8, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
+    keyed record;
+BEGIN
+    WITH deferred AS (
+        DELETE FROM awa.deferred_jobs d
+         WHERE d.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.deferred_jobs x
+                                    WHERE x.job_id = ANY (outside) ORDER BY x.job_id))
+        RETURNING d.job_id, d.queue, d.unique_key, NULL::text AS concurrency_key
+    ), ended AS (
+        DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside)
+        RETURNING f.job_id, f.queue, f.unique_key, NULL::text AS concurrency_key
+    )
+    SELECT array_agg(j.job_id) AS ids, array_agg(j.queue) AS queues,
+           array_agg(j.unique_key) AS recipes, array_agg(j.concurrency_key) AS keys INTO keyed
+      FROM (SELECT * FROM deferred UNION ALL SELECT * FROM ended
+            UNION ALL
+            SELECT r.job_id, g.queue, r.unique_key, r.concurrency_key
+              FROM (SELECT k.*, l.queue FROM awa.ranges_of(p_lanes, p_seqs, p_slots) k
+                      JOIN awa.lanes l USING (lane_id) OFFSET 0) g
+             CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                                  WHERE e.slot = g.slot AND e.lane_id = g.lane_id
+                                    AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
+                                  ORDER BY e.lane_seq OFFSET 0) r) j
+     WHERE j.unique_key IS NOT NULL OR j.concurrency_key IS NOT NULL;
+    PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'cancelled');
+    IF keyed.ids IS NOT NULL THEN
+        PERFORM awa.release_keys(keyed.ids, keyed.recipes, keyed.queues);
+        PERFORM awa.release_places(p_txid, keyed.ids, keyed.keys);
+    END IF;
+END $$;
+
+-- Returns those of the ids that no job has, in one snapshot.
+-- index: those of awa.lane_states_of; primary keys
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.gone_jobs(p_ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF p_ids = '{}' THEN RETURN p_ids; END IF;
+    RETURN ARRAY(
+        SELECT unnest(p_ids)
+        EXCEPT SELECT d.job_id FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids)
+        EXCEPT SELECT f.job_id FROM awa.finished_jobs f WHERE f.job_id = ANY (p_ids)
+        EXCEPT SELECT s.job_id FROM awa.lane_states_of(p_ids) s
+                WHERE s.state NOT IN ('left', 'recorded'));
+END $$;
+
+-- Removes what is still stored about jobs that are gone.
+-- index: each table's index on job_id; owed_follow_ups, which is small, has none
+-- bound: the given jobs; that of awa.erase_records
+CREATE OR REPLACE FUNCTION awa.erase_traces(p_operation uuid, p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF p_ids = '{}' THEN RETURN; END IF;
+    p_ids := ARRAY(SELECT unnest(p_ids) ORDER BY 1);
+    PERFORM awa.erase_copies(p_ids, NULL);
+    DELETE FROM awa.job_results r WHERE r.job_id = ANY (p_ids);
+    DELETE FROM awa.callbacks c WHERE c.job_id = ANY (p_ids);
+    DELETE FROM awa.attempts a WHERE a.job_id = ANY (p_ids);
+    DELETE FROM awa.handler_stacks s WHERE s.job_id = ANY (p_ids);
+    DELETE FROM awa.owed_follow_ups o WHERE p_ids[width_bucket(o.job_id, p_ids)] = o.job_id;
+    WITH kept AS (
+        DELETE FROM awa.kept_unique_keys k WHERE k.job_id = ANY (p_ids) RETURNING k.key, k.job_id
+    )
+    DELETE FROM awa.unique_keys u
+     WHERE u.ctid = ANY (ARRAY(SELECT (SELECT x.ctid FROM awa.unique_keys x
+                                        WHERE x.key = k.key AND x.job_id = k.job_id) FROM kept k));
+    PERFORM awa.erase_records(p_operation, p_ids, NULL);
+    IF awa.is_awaited() THEN PERFORM awa.announce_ends(p_ids); END IF;
+END $$;
+
+-- Overwrites the older copies of jobs that an erasure doesn't list. Of jobs that were deleted
+-- before, it removes all traces.
+-- index: those of awa.lane_states_of and awa.erase_traces
+-- bound: the given jobs
+CREATE OR REPLACE FUNCTION awa.erase_leftovers(p_operation uuid, p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.require_read_committed();
+    -- By position, because a job that exists can get a new row at any moment.
+    PERFORM awa.erase_copies(p_ids, ARRAY(SELECT s.lane_seq FROM awa.lane_states_of(p_ids) s
+                                           WHERE s.state IN ('left', 'recorded')));
+    PERFORM awa.erase_traces(p_operation, awa.gone_jobs(p_ids));
+END $$;

@@ -1,0 +1,194 @@
+-- What an erasure removes from the records of operations and rules. Who did what, when, why and to
+-- how many jobs stays. The audit trail refuses such changes, so the functions that make them run as
+-- the owner, and only for an erasure that has started.
+
+-- Returns a filter or a spec with a placeholder for each value that can come from a job.
+CREATE OR REPLACE FUNCTION awa.erased_values(p_doc jsonb) RETURNS jsonb
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(jsonb_object_agg(f.key, CASE
+               WHEN f.key IN ('tag', 'tag_prefix', 'text', 'error_contains', 'reason')
+                   THEN '"(erased)"'
+               WHEN f.key IN ('tags', 'tags_any', 'tags_all', 'tags_none') THEN '["(erased)"]'
+               WHEN f.key = 'args_match' THEN to_jsonb('$.value == "(erased)"'::text)
+               WHEN f.key = 'args_in'
+                   THEN jsonb_build_object('path', f.value -> 'path', 'values', ARRAY['(erased)'])
+               WHEN f.key IN ('args_contains', 'set') THEN coalesce(
+                   (SELECT jsonb_object_agg(k, '(erased)'::text) FROM jsonb_object_keys(
+                        CASE jsonb_typeof(f.value) WHEN 'object' THEN f.value END) k),
+                   '["(erased)"]')
+               ELSE f.value END), '{}')
+      FROM jsonb_each(CASE jsonb_typeof(p_doc) WHEN 'object' THEN p_doc END) f;
+$$;
+
+-- Returns the texts and numbers of a filter or a spec that awa.erased_values replaces.
+CREATE OR REPLACE FUNCTION awa.erasable_values(p_doc jsonb) RETURNS SETOF text
+LANGUAGE sql STABLE AS $$
+    SELECT awa.list_key(v)
+      FROM jsonb_each(awa.erased_values(p_doc)) f
+     CROSS JOIN LATERAL jsonb_path_query(
+           CASE f.key WHEN 'args_in' THEN p_doc #> '{args_in,values}' ELSE p_doc -> f.key END,
+           'strict $.** ? (@.type() == "string" || @.type() == "number")') v
+     WHERE f.value <> p_doc -> f.key AND f.key <> 'args_match'
+    UNION ALL
+    SELECT coalesce(m[1], m[2])  -- the literals, without names in quotes
+      FROM regexp_matches(p_doc ->> 'args_match',
+                          '(?<![[:alnum:]_.])(?:"([^"]+)"|(-?[0-9][0-9.]*))', 'g') m
+    UNION ALL
+    SELECT v.value FROM awa.list_values v WHERE v.list = p_doc #>> '{args_in,list}';
+$$;
+
+-- Returns the filter of an erasure that has started and not ended. Raises an error for any other
+-- operation.
+CREATE OR REPLACE FUNCTION awa.erasure_filter(p_operation uuid) RETURNS jsonb
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    filter constant jsonb := (SELECT o.filter FROM awa.batch_operations o
+                               WHERE o.id = p_operation AND o.op_kind = 'erase'
+                                 AND o.state IN ('scanning', 'running'));
+BEGIN
+    IF filter IS NULL THEN
+        RAISE EXCEPTION 'operation % is not an erasure in progress', p_operation
+            USING ERRCODE = '42501';
+    END IF;
+    RETURN filter;
+END $$;
+
+-- Marks operations and rules, and erases the values of operations that were purged.
+CREATE OR REPLACE FUNCTION awa.mark_to_erase(p_ids uuid[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    -- An erasure needs no mark, and its runner may hold its lock.
+    UPDATE awa.batch_operations o SET to_erase = true
+     WHERE o.id = ANY (p_ids) AND NOT o.to_erase AND o.op_kind <> 'erase';
+    UPDATE awa.rules r SET to_erase = true WHERE r.id = ANY (p_ids) AND NOT r.to_erase;
+    IF EXISTS (SELECT FROM awa.batch_operation_events e
+                WHERE e.operation_id = ANY (p_ids) AND e.to_state = 'purged') THEN
+        PERFORM set_config('awa.erasing', 'on', true);  -- see awa.refuse_change
+        UPDATE awa.batch_operation_events e
+           SET changes = e.changes || jsonb_build_object(
+                   'filter', awa.erased_values(e.changes -> 'filter'),
+                   'spec', awa.erased_values(e.changes -> 'spec'))
+         WHERE e.operation_id = ANY (p_ids) AND e.to_state = 'purged';
+        PERFORM set_config('awa.erasing', '', true);
+    END IF;
+END $$;
+
+-- Removes the old values and errors that operations and rules have stored for some jobs, and marks
+-- these operations and rules.
+-- index: batch_operation_items primary key, rule_jobs (job_id)
+-- bound: for each operation, one probe, and at most as many items as there are given jobs
+-- params: the erasure; job ids in ascending order; the only operation to examine (null: all, and
+--         the rules)
+CREATE OR REPLACE FUNCTION awa.erase_records(p_operation uuid, p_ids bigint[], p_only uuid)
+RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    jobs constant int := cardinality(p_ids);
+    touched uuid[];
+BEGIN
+    PERFORM awa.erasure_filter(p_operation);
+    WITH operations AS MATERIALIZED (
+        SELECT o.id, o.total_matched > jobs AS is_large FROM awa.batch_operations o
+         WHERE o.op_kind <> 'erase' AND o.id = coalesce(p_only, o.id)
+           AND EXISTS (SELECT FROM awa.batch_operation_items x
+                        WHERE x.operation_id = o.id AND x.job_id >= p_ids[1]
+                          AND x.job_id <= p_ids[jobs] OFFSET 0)
+    ), items AS MATERIALIZED (
+        SELECT o.id, i.*
+          FROM operations o CROSS JOIN LATERAL (
+               SELECT x.ctid AS address, x.before, x.error FROM awa.batch_operation_items x
+                WHERE o.is_large AND x.operation_id = o.id AND x.job_id = ANY (p_ids)
+               UNION ALL
+               SELECT x.ctid, x.before, x.error FROM awa.batch_operation_items x
+                WHERE o.is_large IS NOT TRUE AND x.operation_id = o.id
+                  AND p_ids[width_bucket(x.job_id, p_ids)] = x.job_id
+               OFFSET 0) i
+    ), forgotten AS (
+        UPDATE awa.batch_operation_items x SET before = NULL, error = NULL
+         WHERE x.ctid = ANY (ARRAY(SELECT i.address FROM items i
+                                    WHERE i.error IS NOT NULL OR NOT i.before ? 'copy_id'))
+    ), ruled AS (
+        UPDATE awa.rule_jobs r SET before = NULL WHERE r.job_id = ANY (p_ids) AND p_only IS NULL
+        RETURNING r.rule_id
+    )
+    SELECT array_agg(k.id) INTO touched
+      FROM (SELECT i.id FROM items i UNION SELECT r.rule_id FROM ruled r) k;
+    IF touched IS NOT NULL THEN PERFORM awa.mark_to_erase(touched); END IF;
+END $$;
+
+-- Marks the operations and rules that contain a value of an erasure's filter, even if their jobs
+-- are gone, and deletes uploaded lists of values that no operation uses.
+-- bound: the operations, their events, the rules and the stored lists
+CREATE OR REPLACE FUNCTION awa.erase_mentions(p_operation uuid) RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = on SET jit = off AS $$
+DECLARE
+    -- Up to this many values are also found inside of words, if they aren't too short.
+    parts_max constant int := 100;
+    part_min_chars constant int := 4;
+    wanted constant text[]
+        := ARRAY(SELECT awa.erasable_values(awa.erasure_filter(p_operation) - 'tags_none'));
+    parts constant text[] := ARRAY(SELECT lower(w) FROM unnest(wanted) w
+                                    WHERE length(w) >= part_min_chars
+                                      AND cardinality(wanted) <= parts_max);
+BEGIN
+    IF wanted = '{}' THEN RETURN; END IF;
+    PERFORM awa.mark_to_erase(ARRAY(
+        SELECT DISTINCT r.id
+          FROM (SELECT o.id, o.filter, o.spec FROM awa.batch_operations o WHERE NOT o.to_erase
+                UNION ALL
+                SELECT r.id, r.filter, r.spec FROM awa.rules r WHERE NOT r.to_erase
+                UNION ALL
+                SELECT e.operation_id, e.changes -> 'filter', e.changes -> 'spec'
+                  FROM awa.batch_operation_events e WHERE e.to_state = 'purged') r
+         CROSS JOIN LATERAL (SELECT awa.erasable_values(r.filter)
+                             UNION ALL SELECT awa.erasable_values(r.spec)) v(value)
+         CROSS JOIN LATERAL unnest(v.value || regexp_split_to_array(
+                                       v.value, '[[:space:]"'',;:=()<>]+')) word
+         WHERE word IN (SELECT unnest(wanted))
+            OR EXISTS (SELECT FROM unnest(parts) p WHERE strpos(lower(v.value), p) > 0)));
+    PERFORM awa.drop_unused_lists(ARRAY(SELECT l.name FROM awa.lists l WHERE l.path <> ''));
+END $$;
+
+-- Replaces the values of an operation or a rule that has ended. Until then, they are still needed.
+CREATE OR REPLACE FUNCTION awa.erase_own_values() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF tg_table_name = 'rules' THEN
+        -- The hold of an operation has its id, and a copy of its filter.
+        IF NOT new.to_erase AND NOT EXISTS (SELECT FROM awa.batch_operations o
+                                             WHERE o.id = new.id AND o.op_kind = 'erase') THEN
+            RETURN new;
+        END IF;
+    ELSIF new.op_kind <> 'erase' AND new.last_error IS NOT NULL THEN
+        new.last_error := '(erased)';
+    END IF;
+    new.filter := awa.erased_values(new.filter);
+    new.spec := awa.erased_values(new.spec);
+    RETURN new;
+END $$;
+
+CREATE OR REPLACE TRIGGER erase_values BEFORE UPDATE OF state, to_erase ON awa.batch_operations
+    FOR EACH ROW WHEN (new.finalized_at IS NOT NULL AND (new.to_erase OR new.op_kind = 'erase'))
+    EXECUTE FUNCTION awa.erase_own_values();
+
+CREATE OR REPLACE TRIGGER erase_list AFTER UPDATE OF state, to_erase ON awa.batch_operations
+    FOR EACH ROW WHEN (new.finalized_at IS NOT NULL
+                       AND (old.filter -> 'args_in') <> (new.filter -> 'args_in'))
+    EXECUTE FUNCTION awa.release_list();
+
+CREATE OR REPLACE TRIGGER erase_values BEFORE UPDATE OF ended_at, to_erase ON awa.rules
+    FOR EACH ROW WHEN (new.ended_at IS NOT NULL) EXECUTE FUNCTION awa.erase_own_values();
+
+CREATE OR REPLACE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.batch_operations
+    WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.rules
+    WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE TRIGGER begin_unmarked BEFORE INSERT ON awa.batch_operations
+    FOR EACH ROW WHEN (new.to_erase AND NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE TRIGGER begin_unmarked BEFORE INSERT ON awa.rules
+    FOR EACH ROW WHEN (new.to_erase AND NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();

@@ -1,0 +1,40 @@
+"""The kind `erase`: remove jobs in every state, and all that is stored about them."""
+
+from typing import Any
+
+from awa.batch.kinds.base import Kind, register
+from awa.batch.sources import EVERYTHING
+from awa.core.states import JobState
+
+
+@register
+class Erase(Kind):
+    """The jobs are deleted with their results, older copies and the data that operations and rules
+    keep about them. Running jobs are cancelled first.
+    """
+
+    name = sql = "erase"
+    title = "Erase"
+    verb = ("Erase", "Erasing", "erased")
+    icon = "close"
+    eligible = frozenset(JobState)
+    source = EVERYTHING
+    undoable = False
+    has_noops = False
+
+    def params(self) -> dict[str, Any]:
+        return {}
+
+    def target(self) -> str:
+        return ""
+
+    def warnings(self) -> list[str]:
+        records = (
+            "Operations and rules that name these values or selected these jobs lose the values of "
+            "their filter and spec. Active ones keep them until they end."
+        )
+        kept = (
+            "The reason is kept, so write no personal data into it. Backups, logs and schedules "
+            "don't change."
+        )
+        return [*super().warnings(), records, kept]

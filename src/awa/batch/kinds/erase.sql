@@ -1,0 +1,53 @@
+-- name: erase
+-- Erases the selected jobs, and those of the chunk that are running or completed and still match.
+-- moves: any state -> gone
+-- params: id (operation), and those of the filter
+WITH wanted AS MATERIALIZED (
+    SELECT p.rest AS ids FROM picked p
+), claimed AS MATERIALIZED (
+    SELECT j.id, j.state, ({filter}) IS TRUE AS matches
+      FROM ({lane_rows} OFFSET 0) j WHERE j.state IN ('running', 'completed')
+)
+SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
+       NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot,
+       NULL::smallint AS attempt
+  FROM (SELECT e.*
+          FROM chosen s
+         CROSS JOIN LATERAL awa.erase_jobs(
+               %(id)s, s.ids, s.lanes, s.seqs, s.slots,
+               ARRAY(SELECT unnest(w.ids) FROM wanted w
+                     EXCEPT SELECT c.id FROM claimed c WHERE NOT c.matches),
+               ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'running'),
+               ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'completed')) e
+        UNION ALL
+        SELECT c.id, 'filter_drift' FROM claimed c WHERE NOT c.matches) r
+
+
+-- name: erase_edits
+-- Removes the old arguments that match the filter from a page of one edit's items, and returns
+-- where the next page begins. No row after the last edit.
+-- index: batch_operations and batch_operation_items primary keys
+-- bound: the operations, and `rows` items
+-- params: id (the erasure), edit and after (where the page begins), rows, only_gone (leave jobs
+--         alone that still exist), and those of the filter
+WITH edit AS MATERIALIZED (
+    SELECT o.id, CASE WHEN o.id = %(edit)s::uuid THEN %(after)s::bigint ELSE 0 END AS after
+      FROM awa.batch_operations o
+     WHERE o.id >= %(edit)s::uuid AND 'edit_args' IN (o.op_kind, o.spec ->> 'op_kind')
+       AND (o.id > %(edit)s::uuid OR %(after)s::bigint IS NOT NULL)
+     ORDER BY o.id LIMIT 1
+), page AS MATERIALIZED (
+    SELECT j.id, j.args IS NOT NULL AND {filter} AS matches
+      FROM edit e CROSS JOIN LATERAL (
+           SELECT i.job_id AS id, (i.before ->> 'args')::json AS args
+             FROM awa.batch_operation_items i WHERE i.operation_id = e.id AND i.job_id > e.after
+            ORDER BY i.job_id LIMIT %(rows)s) j
+), found AS MATERIALIZED (
+    SELECT ARRAY(SELECT unnest(CASE WHEN %(only_gone)s THEN awa.gone_jobs(k.ids) ELSE k.ids END)
+                  ORDER BY 1) AS ids
+      FROM (SELECT ARRAY(SELECT p.id FROM page p WHERE p.matches) AS ids) k
+)
+SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
+       (SELECT max(p.id) FROM page p HAVING count(*) = %(rows)s) AS after,
+       awa.erase_records(%(id)s, f.ids, e.id) IS NULL AS erased
+  FROM edit e, found f

@@ -1,0 +1,53 @@
+"""The steps of an erasure's scan that remove data which no listed job leads to.
+
+A job that was deleted or edited earlier no longer matches the filter. Its data may still be in the
+filters of operations and rules (the phase `mentions`), in the old arguments that an edit keeps
+(`edits`), and in the ring.
+"""
+
+from typing import Any, Final
+from uuid import UUID
+
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
+
+ARGS_FIELDS: Final = frozenset({"args_contains", "args_match", "args_in"})
+
+Cursor = dict[str, Any]
+
+
+async def erase_mentions(conn: Connection, operation_id: UUID) -> None:
+    """Mark the operations and rules that name a value of the erasure's filter."""
+    await run.row(conn, "awa.erase_mentions", {"operation": operation_id})
+
+
+async def erase_edits(
+    conn: Connection, operation_id: UUID, given: JobFilter, cursor: Cursor, rows: int
+) -> Cursor | None:
+    """Examine up to `rows` items of edits, and return the next cursor.
+
+    Only the arguments are stored. If the filter has other conditions, a job that still exists
+    doesn't meet them or has other arguments now, and keeps its undo.
+    """
+    fields = given.given().keys() - {"large_args"}
+    if not fields & ARGS_FIELDS:
+        return None
+    predicate = compile_filter(given.model_copy(update=dict.fromkeys(fields - ARGS_FIELDS)))
+    statement = run.statement("kinds/erase_edits").format(filter=predicate.sql)
+    params = {
+        "id": operation_id,
+        "edit": cursor.get("edit", str(UUID(int=0))),
+        "after": cursor.get("after", 0),
+        "rows": rows,
+        "only_gone": not fields <= ARGS_FIELDS,
+    }
+    found = await run.rows_of(conn, statement, params | predicate.params)
+    return cursor | {"edit": found[0]["edit"], "after": found[0]["after"]} if found else None
+
+
+async def erase_copies(conn: Connection, operation_id: UUID, ids: list[int]) -> None:
+    """Overwrite the older copies of these jobs, and remove the traces of deleted ones."""
+    if ids:
+        await run.row(conn, "awa.erase_leftovers", {"operation": operation_id, "ids": ids})
