@@ -19,7 +19,10 @@ from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.fleet.previews import tokens_in
 from awa.batch.kinds.base import UNDO, Kind
 from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, read_pace
+from awa.batch.pages.trial import FIELDS as TRIAL_FIELDS
+from awa.batch.pages.trial import trial_option
 from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject
+from awa.batch.trial import KINDS_WITHOUT_RUNS
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.engine import runtimes
@@ -162,7 +165,11 @@ def form_context(
         "lapsed": refusal.lapsed,
         "form_problems": refusal.problems,
         "reason": form.get(REASON_FIELD) if form else "",
-        "pace": {name: form.get(name) if form else "" for name in (RATE_FIELD, PRIORITY_FIELD)},
+        "pace": {
+            name: form.get(name) if form else ""
+            for name in (RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
+        },
+        "can_try": check is not None and check.preview["op_kind"] not in KINDS_WITHOUT_RUNS,
         "confirmed_all": form is not None and ALL_FIELD in form,
         "must_be_typed": check is not None and console.must_be_typed(check.jobs),
     }
@@ -176,6 +183,7 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
         pace = read_pace(form)
         options["priority"] = pace.priority or PRIORITY_DEFAULT
         options["max_rows_per_second"] = pace.max_rows_per_second
+        options["trial"] = trial_option(form, subject.op_kind)
     except ValidationError as error:
         problems |= {problem.field: problem.message for problem in error.fields}
     if subject.op_kind != UNDO and subject.filter.is_empty() and ALL_FIELD not in form:
