@@ -281,9 +281,12 @@ def _cli(operation: Mapping[str, Any]) -> str:
     if operation.get("reason"):
         # With "=", because a reason may begin with a dash.
         words.append(f"--reason={shlex.quote(operation['reason'])}")
+    options = _changed_options(operation)
+    if trial := options.pop("trial", None):
+        options |= {"trial": trial["jobs"], "min_success": trial["min_success"]}
     words += [
         f"--{name.replace('_', '-')} {value}".removesuffix(" True")
-        for name, value in _changed_options(operation).items()
+        for name, value in options.items()
     ]
     return " ".join(words)
 
@@ -318,9 +321,11 @@ def _body(operation: Mapping[str, Any]) -> dict[str, Any]:
     return body | _changed_options(operation)
 
 
-def _changed_options(operation: Mapping[str, Any]) -> dict[str, int]:
+def _changed_options(operation: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options that aren't the defaults. A past start time is left out."""
-    return {
+    trial = operation.get("trial")
+    tried = {"trial": {name: trial[name] for name in ("jobs", "min_success")}} if trial else {}
+    return tried | {
         name: operation[name]
         for name, default in _DEFAULT_OPTIONS.items()
         if name in operation and operation[name] != default
