@@ -8,6 +8,7 @@ from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.formatting import ZERO, Count
+from awa.core.query import sample
 
 SAMPLE_MAX_JOBS: Final = 1_000
 COUNT_MAX_MS: Final = 5_000
@@ -37,6 +38,7 @@ async def since(conn: Connection, operation_id: UUID) -> Since:
     ):
         params = {"id": operation_id, "sample_max": SAMPLE_MAX_JOBS}
         rows = await run.rows(conn, "batch/since", params)
+    sample.fit(rows, Count(sum(row["jobs"] for row in rows)))
     jobs = dict.fromkeys(("waiting", "running", "completed", "failed"), ZERO)
     for row in rows:
         row["jobs"] = Count(row["jobs"], "exact" if row["exact"] else "about")
