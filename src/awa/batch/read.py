@@ -75,7 +75,7 @@ async def move(
     if row is None:  # the row is locked, so this is an error of the caller
         raise Conflict(f"operation {operation.id} is no longer {operation.state}")
     if final:
-        metrics.finalized(operation.op_kind, after.value)
+        metrics.FINALIZED.add(1, operation.op_kind, after.value)
     return operation_from_row(row)
 
 
