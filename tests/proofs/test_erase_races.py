@@ -119,15 +119,15 @@ async def test_running_job_that_no_longer_matches_is_not_erased(stage: Stage) ->
 @pytest.mark.lanes
 @pytest.mark.parametrize("prunes_first", [True, False])
 @pytest.mark.parametrize(
-    ("kind", "spec", "first", "second", "copies"),
-    [
-        ("erase", {}, {"changed": 1, "not_found": 1}, {"changed": 2}, (0, 0)),
-        ("edit_args", {"remove": ["name"]}, {"changed": 1}, {"changed": 1}, (0, 0)),
-        ("rerun", {}, {"not_found": 1}, {"changed": 1}, (1, 2)),
+    ("kind", "if_pruned", "otherwise"),
+    [  # the reasons of the items, and the rows that are left with the name
+        ("erase", ({"changed": 1, "not_found": 1}, 0), ({"changed": 2}, 0)),
+        ("edit_args", ({"changed": 1}, 0), ({"changed": 1}, 0)),
+        ("rerun", ({"not_found": 1}, 1), ({"changed": 1}, 2)),
     ],
 )
 async def test_slot_is_pruned_before_or_after_a_chunk(
-    stage: Stage, prunes_first: bool, kind: str, spec: Any, first: Any, second: Any, copies: Any
+    stage: Stage, prunes_first: bool, kind: str, if_pruned: Any, otherwise: Any
 ) -> None:
     """The slot has a completed job, which goes, and a waiting one, which is carried over."""
     async with leading(stage) as leader:
@@ -135,6 +135,7 @@ async def test_slot_is_pruned_before_or_after_a_chunk(
         ids = await worker.enqueue(2, args_json=ADA)
         await worker.finish(await worker.claim(1))
         await worker.rotate()
+        spec = {"remove": ["name"]} if kind == "edit_args" else {}
         operation = await listed(leader, kind, {"ids": ids}, spec)
         if not prunes_first:
             place = "change.after_locks" if kind == "edit_args" else f"{kind}.before_end"
@@ -142,8 +143,7 @@ async def test_slot_is_pruned_before_or_after_a_chunk(
                 assert await worker.prune() == "busy"
         assert await worker.prune() == "pruned"
         seen = await totals(leader, operation)
-        assert seen.get("processed", {}) | seen.get("skipped", {}) == (
-            first if prunes_first else second
-        )
-        assert await value(leader.conn, STORED) == copies[0 if prunes_first else 1]
+        reasons = seen.get("processed", {}) | seen.get("skipped", {})
+        expected = if_pruned if prunes_first else otherwise
+        assert (reasons, await value(leader.conn, STORED)) == expected
     await stage.audit()
