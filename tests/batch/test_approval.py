@@ -140,6 +140,14 @@ async def test_operator_cannot_write_an_approval_or_start_without_one(
         await ada.client.set_approval_policy()
     with pytest.raises(awa.Conflict, match="somebody else"):
         await ada.sql("SELECT awa.approve_batch_operation(%s, actor => %s)", wanted, bob.name)
+    await ada.sql(
+        """CREATE TEMP TABLE own AS SELECT id, state, approval FROM awa.batch_operations;
+           CREATE TRIGGER forge AFTER UPDATE ON own FOR EACH ROW
+               EXECUTE FUNCTION awa.note_approval();
+           UPDATE own SET approval = '{"state": "approved", "answered_by": "bob"}';
+           DROP TABLE own"""
+    )
+    assert await actions(conn, {"id": wanted}) == ["approval_requested"]
     values = f"""'{{}}', '{{}}', '{bob.name}', '{{"state": "approved"}}'"""
     forged = await ada.sql(insert.format("submitted_by, approval", values) + " RETURNING id")
     with pytest.raises(awa.Conflict, match="somebody else"):

@@ -8,7 +8,7 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from awa.batch import kinds, metrics, read, wording
-from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.operation import APPROVAL_EXPIRY_S, BatchOperation, operation_from_row
 from awa.batch.preview import BREAKDOWN_MAX_VALUES, PREVIEW_MAX_MS, candidates, count_of
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.checks import JOB_ID_MAX, check_actor, check_reason, check_whole_number
@@ -20,7 +20,6 @@ from awa.core.query.sql import compile_filter
 from awa.core.settings import Settings
 from awa.toolkit.fleet import Target, each
 
-EXPIRY_DEFAULT_S: Final = 86_400.0
 EXPIRY_MAX_S: Final = 366 * 86_400
 
 
@@ -35,7 +34,7 @@ async def set_policy(
     irreversible: bool = False,
     kinds: Sequence[str] = (),
     more_than: int | None = None,
-    expiry_seconds: float = EXPIRY_DEFAULT_S,
+    expiry_seconds: float = APPROVAL_EXPIRY_S,
     trusted_roles: Sequence[str] = (),
     reason: str | None = None,
 ) -> Row | None:
@@ -44,7 +43,8 @@ async def set_policy(
     """
     if not isinstance(irreversible, bool):
         raise invalid_field("irreversible", f"expected true or false, got {irreversible!r}")
-    if not isinstance(expiry_seconds, int | float) or not 1 <= expiry_seconds <= EXPIRY_MAX_S:
+    is_number = type(expiry_seconds) in (int, float)
+    if not is_number or not 1 <= expiry_seconds <= EXPIRY_MAX_S:
         raise invalid_field("expiry_seconds", f"expected 1 s to 366 days, got {expiry_seconds!r}")
     if more_than is not None:
         check_whole_number(more_than, "more_than", 0, JOB_ID_MAX - 1)

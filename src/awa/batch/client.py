@@ -10,29 +10,40 @@ from datetime import datetime
 from functools import partial
 from math import inf
 from time import monotonic
-from typing import Any, Final, TypeAlias, Unpack
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, Unpack
 from uuid import UUID
 
-from awa.batch import approval, control, service
 from awa.batch.operation import (
+    APPROVAL_EXPIRY_S,
     OperationOptions,
     OperationState,
     Rate,
     SubmitOptions,
     operation_changes,
 )
-from awa.batch.runner import retention
 from awa.batch.shorthands import Shorthands
+from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import gather
 from awa.core.options import UNCHANGED
-from awa.core.query import remarks
-from awa.core.query.filter import JobFilter
 from awa.core.waiting import Backoff
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
+
+if TYPE_CHECKING:
+    from awa.batch import approval, control, service
+    from awa.batch.runner import retention
+    from awa.core.query import remarks
+    from awa.core.query.filter import JobFilter
+else:
+    approval = lazy.module("awa.batch.approval")
+    control = lazy.module("awa.batch.control")
+    service = lazy.module("awa.batch.service")
+    retention = lazy.module("awa.batch.runner.retention")
+    remarks = lazy.module("awa.core.query.remarks")
+    JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
 Row: TypeAlias = dict[str, Any]
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | None
@@ -234,7 +245,7 @@ class BatchMethods(ClientBase):
         irreversible: bool = False,
         kinds: Sequence[str] = (),
         more_than: int | None = None,
-        expiry_seconds: float = approval.EXPIRY_DEFAULT_S,
+        expiry_seconds: float = APPROVAL_EXPIRY_S,
         trusted_roles: Sequence[str] = (),
         reason: str | None = None,
     ) -> None:

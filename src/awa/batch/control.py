@@ -205,6 +205,6 @@ async def update_gauges(conn: Connection) -> int:
     """Set the metrics of active operations, and return how many operations are active."""
     counts = await read.active_counts(conn)
     for state, operations in counts.items():
-        metrics.active(state, operations)
-    metrics.held((await present_hold(conn))["held"])
+        metrics.ACTIVE.set(operations, state)
+    metrics.HELD.set(int((await present_hold(conn))["held"]))
     return sum(counts.values())

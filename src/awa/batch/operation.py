@@ -6,19 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar
+from typing import Any, Final, Literal, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import Conflict, ValidationError
 from awa.core.formatting import rate
-from awa.core.options import UNCHANGED
+from awa.core.options import UNCHANGED, Unchanged
 from awa.core.states import JobState
-
-if TYPE_CHECKING:
-    from typing import Literal
-
-    from awa.core.options import Unchanged
 
 
 class OperationState(StrEnum):
@@ -319,7 +314,9 @@ def chunk_times(record: Sequence[int] | None) -> list[dict[str, float]]:
     ]
 
 
-Rate: TypeAlias = "int | Literal[Unchanged.UNCHANGED] | None"
+APPROVAL_EXPIRY_S: Final = 86_400.0
+
+Rate: TypeAlias = int | Literal[Unchanged.UNCHANGED] | None
 
 
 def operation_changes(

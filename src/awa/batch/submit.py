@@ -142,7 +142,7 @@ class Submission:
                     operation = operation_from_row(await read.hold(conn, submitted))
                     await approval.note_preview(conn, operation, why)
         if submitted is not None:
-            metrics.submitted(self.subject.op_kind)
+            metrics.SUBMITTED.add(1, self.subject.op_kind)
         return submitted
 
     async def _insert(self, conn: Connection, plan_token: str | None) -> UUID | None:

@@ -1,12 +1,16 @@
 """A trial and an approval are one decision for all parts of an operation."""
 
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
 import awa
 from awa.batch import service
-from tests.apps.fleet.conftest import Line, fill
+from awa.batch.runner.steps import StepContext
+from awa.batch.runner.trial import judge_parts
+from awa.core.engine.leases import LeaseGuard
+from tests.apps.fleet.conftest import Line, fill, sql
 from tests.apps.fleet.test_fleet_operations import MAIL, by_database
 from tests.batch.test_trial import work
 from tests.fixtures.site import eventually
@@ -53,3 +57,28 @@ async def test_policy_counts_all_parts_and_one_approval_starts_them(
     await service.approve(fleet._databases, short, actor="bob")
     await fleet.start()
     assert (await fleet.wait_batch_operation(short))["processed"] == 30
+
+
+async def test_verdict_waits_for_a_part_that_is_new_or_unreachable(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    await fill(fleet, eu=10, us=10)
+    wanted = (await fleet.move_queue("new", filter=MAIL, trial={"jobs": 4}))["id"]
+    await sql(fleet["us"], "DELETE FROM awa.batch_operations")
+    await sql(
+        fleet["eu"],
+        """UPDATE awa.batch_operations SET state = 'running',
+                  trial = trial || '{"state": "watching", "succeeded": 2}'""",
+    )
+    context = StepContext(LeaseGuard(uuid4(), None), 1)
+
+    async def judged() -> str:
+        await judge_parts(fleet._databases, wanted, context)
+        return str((await fleet["eu"].get_batch_operation(wanted))["trial"]["state"])
+
+    assert await judged() == "watching"
+    await sql(fleet["eu"], "UPDATE awa.batch_operations SET submitted_at = '2020-01-01'")
+    line.cut()
+    assert await judged() == "watching"
+    line.repair()
+    assert await judged() == "passed"

@@ -172,7 +172,9 @@ class SubmitRequest(PreviewRequest, Options):
     def options(self) -> SubmitOptions:
         """Return the options as `submit` takes them."""
         trial = None if self.trial is None else self.trial.model_dump()
-        return super().options() | {"hold_jobs": self.hold_jobs, "trial": trial}
+        options = super().options()
+        options.update({"hold_jobs": self.hold_jobs, "trial": trial})
+        return options
 
 
 class UndoRequest(Options):

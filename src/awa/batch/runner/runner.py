@@ -182,9 +182,9 @@ class Runner:
         """After the commit, adjust the size of the next chunk and record metrics."""
         self._chunks[operation.id].took(done.taken, done.locked_s)
         self._dispatch.kept_waiting(done.awaited_s)
-        metrics.chunk_took(operation.op_kind, done.locked_s)
+        metrics.CHUNK_S.observe(done.locked_s, operation.op_kind)
         for state, reason, items in done.by_reason:
-            metrics.rows(operation.op_kind, state, items, reason)
+            metrics.ROWS.add(items, operation.op_kind, state, reason)
 
     def _explained(self, operation: BatchOperation, error: AwaError) -> AwaError:
         """Convert a timeout to TooSlow if the scan times out even with smaller pages."""

@@ -175,7 +175,7 @@ async def error_first(
     job_id = await first_pending(conn, operation)
     if job_id is not None:
         operation = await give_up_on(conn, operation, job_id, error, guard=context.guard)
-        metrics.rows(operation.op_kind, "errored", 1, "failed")
+        metrics.ROWS.add(1, operation.op_kind, "errored", "failed")
     await _end_if_due(conn, operation, context)
 
 

@@ -108,7 +108,7 @@ async def _count_sample(
     age, event = _age(operation, "since"), None
     if age >= STALLED_AFTER and not operation.trial.get("stalled"):
         changes["stalled"] = True
-        event = ("trial_stalled", context.actor, trial.in_words(operation.trial | changes))
+        event = ("trial_stalled", context.actor, trial.in_words({**operation.trial, **changes}))
     wait_s = min(max(age.total_seconds() / 10, POLL_FIRST_S), POLL_MAX_S)
     return await trial.store(conn, operation, changes, wait_s=wait_s, event=event)
 
