@@ -294,3 +294,8 @@ async def test_jobs_without_a_key_avoid_a_database_that_refuses_them(
         for _ in range(20):
             await fleet.insert(Mail())
         assert await sql(fleet["eu"], "SELECT count(*) FROM awa.jobs") == 20
+
+
+def test_fleet_in_the_environment_can_have_pasted_urls(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AWA_DATABASES", "eu=postgis://a/eu,us=postgresql+asyncpg://b/us")
+    assert list(awa.Fleet().databases) == ["eu", "us"]

@@ -30,7 +30,7 @@ _CONTEXT_KEYS: Final = ("database_url", "databases")
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 # A URL with several hosts contains commas too.
-_SEPARATOR: Final = re.compile(r"[\s,;]+(?=[^\s,;=]+=\w+://)|[,;]*\s+")
+_SEPARATOR: Final = re.compile(r"[\s,;]+(?=[^\s,;=]+=[\w+:]+://)|[,;]*\s+")
 _EXAMPLE: Final = 'expected AWA_DATABASES="eu=postgresql://… us=postgresql://…"'
 
 
