@@ -11,7 +11,6 @@ await client.start([("email", 50)])
 
 from typing import TYPE_CHECKING
 
-from awa.apps.node import Node
 from awa.core import lazy
 from awa.core.errors import (
     AwaError,
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from awa.apps.client.client import AsyncClient
     from awa.apps.client.tasks import FunctionTask
     from awa.apps.fleet.fleet import Fleet
+    from awa.apps.node import Node
     from awa.batch.drift import PlanDrifted
     from awa.batch.operation import OperationState
     from awa.batch.plan import PlanExpired
@@ -62,6 +62,7 @@ else:
             "awa.apps.client.client": ["AsyncClient"],
             "awa.apps.client.tasks": ["FunctionTask"],
             "awa.apps.fleet.fleet": ["Fleet"],
+            "awa.apps.node": ["Node"],
             "awa.batch.drift": ["PlanDrifted"],
             "awa.batch.operation": ["OperationState"],
             "awa.batch.plan": ["PlanExpired"],

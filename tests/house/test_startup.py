@@ -1,24 +1,116 @@
 """Programs load the parts of Awa and the large libraries only when they use them."""
 
 import ast
+import inspect
 import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
+from typing import get_type_hints
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 import awa
+from awa.apps.commands.main import main
+from awa.core.db import urls
 
 SOURCE = Path(awa.__file__).parent
 PACKAGES = [path for path in sorted(SOURCE.rglob("__init__.py")) if "lazy." in path.read_text()]
 MAKERS = ("lazy.module", "lazy.name", "lazy.hint")
+LARGE = ("psycopg", "pydantic", "prometheus_client", "opentelemetry", "fastapi")
+LATER = (*LARGE, "typer", "rich", "awa.apps.worker", "awa.batch.kinds", "awa.core.engine")
+TASKS_MAX_MODULES = 75
+HELP_MAX_MODULES = 20
+
+DEFINE_TASKS = """
+import dataclasses, uuid, awa
+client = awa.{client}("postgresql://shop:p%40ss@db.example.org:5432/shop?sslmode=require")
+
+@client.task(queue="email")
+async def send(job: awa.Job, to: list[str], order: uuid.UUID | None = None, note=""): ...
+
+@dataclasses.dataclass
+class Invoice:
+    id: int
+
+@client.task(Invoice)
+def bill(job): ...
+"""
+USE_OWN_POOL = """
+import asyncio, awa, psycopg_pool
+async def main():
+    options = dict(min_size=1, max_size=1, kwargs=dict(autocommit=True), open=False)
+    async with psycopg_pool.AsyncConnectionPool({url!r}, **options) as pool:
+        await pool.wait()
+        await awa.AsyncClient(pool).insert(dict(n=1), kind="k")
+asyncio.run(main())
+"""
+ENQUEUE_IN_THREADS = """
+import concurrent.futures, awa
+client = awa.Client({url!r})
+
+@client.task
+def add(n: int): ...
+
+with concurrent.futures.ThreadPoolExecutor(4) as threads:
+    calls = [lambda: add.enqueue_sync(1), client.list_jobs, client.list_rules, client.queue_stats]
+    list(threads.map(lambda call: call(), calls))
+"""
 
 
 def loaded_by(program: str) -> set[str]:
     report = "\nimport sys; print(*sys.modules)"
     output = subprocess.check_output([sys.executable, "-c", program + report], text=True)
     return set(output.splitlines()[-1].split())
+
+
+@pytest.mark.parametrize("client", ["AsyncClient", "Client"])
+def test_defining_tasks_loads_no_driver_worker_metrics_or_operations(client):
+    loaded = loaded_by(DEFINE_TASKS.format(client=client))
+    assert {name for name in loaded if name.startswith(LATER)} == set()
+    assert len({name for name in loaded if name.startswith("awa.")}) <= TASKS_MAX_MODULES
+
+
+@pytest.mark.parametrize("option", ["--help", "--version"])
+def test_help_loads_no_command(option):
+    loaded = loaded_by(f"from awa.__main__ import main; assert main([{option!r}]) == 0")
+    assert {name for name in loaded if name.startswith((*LARGE, "asyncio", "awa.batch"))} == set()
+    assert len({name for name in loaded if name.startswith("awa.")}) <= HELP_MAX_MODULES
+
+
+@pytest.mark.parametrize("command", ["", "enqueue", "worker run"])
+def test_flags_have_no_type_in_the_help(command, capsys):
+    assert main([*command.split(), "--help"]) == 0
+    assert "--help" in (text := capsys.readouterr().out)
+    assert "<bool>" not in text
+
+
+def test_pool_that_connected_before_the_first_use_of_awa_works(database_url):
+    loaded_by(USE_OWN_POOL.format(url=database_url))
+
+
+def test_open_loads_the_engine_for_the_first_enqueue(database_url):
+    heavy = ("awa.core", "psycopg", "prometheus_client", "opentelemetry")
+    opened = f"import awa; client = awa.Client({database_url!r}); client.open()"
+    enqueued = loaded_by(opened + "\n@client.task\ndef add(n: int): ...\nadd.enqueue_sync(1)")
+    assert {name for name in enqueued - loaded_by(opened) if name.startswith(heavy)} == set()
+
+
+def test_first_enqueues_of_several_threads_work(database_url):
+    loaded_by(ENQUEUE_IN_THREADS.format(url=database_url))
+
+
+def test_annotations_of_the_client_can_be_evaluated():
+    for _, method in inspect.getmembers(awa.AsyncClient, inspect.isfunction):
+        if method.__name__ == "__init__" or not method.__name__.startswith("_"):
+            assert "lazy" not in repr(get_type_hints(method))
+
+
+@given(st.from_regex(urls._PLAIN, fullmatch=True))
+def test_urls_that_are_not_parsed_are_valid(url):
+    assert urls._parsed(url) == url
 
 
 def lazy_blocks(tree: ast.Module) -> list[ast.If]:

@@ -67,6 +67,9 @@ class _Placeholder:
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self._load()(*args, **kwargs)
 
+    def __or__(self, other: Any) -> Any:  # a class that is also used in annotations
+        return self._load() | other
+
 
 def exports(
     namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]]
