@@ -43,7 +43,8 @@ import asyncio, awa, psycopg_pool
 async def main():
     options = dict(min_size=1, max_size=1, kwargs=dict(autocommit=True), open=False)
     async with psycopg_pool.AsyncConnectionPool({url!r}, **options) as pool:
-        await pool.wait()
+        async with pool.connection() as conn:
+            await conn.execute("SELECT 1")
         await awa.AsyncClient(pool).insert(dict(n=1), kind="k")
 asyncio.run(main())
 """
