@@ -58,6 +58,8 @@ LINES: tuple[Line, ...] = (
         (at_least(0.97, of="previous release"),),
     ),
     Line("release-cpu", "release", "CPU time per drained job", of="previous release"),
+    Line("export-ndjson", "export", "export as JSON lines", (at_least(0.33, of="COPY"),)),
+    Line("export-csv", "export", "export as CSV", of="COPY"),
     Line("results-cpu", "results", "CPU time per drained job with a result", of="no result"),
     Line("bulk-pgqueuer", "enqueue", "bulk enqueue", of="PgQueuer"),
     Line("bulk-cpu", "enqueue", "CPU time of client and server per enqueued job", of="awa-pg"),

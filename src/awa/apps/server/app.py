@@ -27,6 +27,7 @@ from awa.cron import pages as cron_pages
 from awa.dead_letters import api as dead_letters
 from awa.dead_letters import pages as dead_letters_pages
 from awa.jobs import pages as jobs
+from awa.jobs.api import export
 from awa.jobs.api import routes as jobs_api
 from awa.monitoring import api as monitoring
 from awa.monitoring import pages as monitoring_pages
@@ -58,6 +59,7 @@ _API = (
     approvals.router,
     lists_api.router,
     rules.router,
+    export.router,  # before /api/jobs/{id}
     jobs_api.router,
     callbacks.router,
     queues.router,

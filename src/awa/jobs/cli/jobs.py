@@ -23,7 +23,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
 from awa.jobs.change import UniqueKey
-from awa.jobs.cli import edit, whereabouts
+from awa.jobs.cli import edit, export, whereabouts
 from awa.jobs.cli.causes import list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
@@ -189,6 +189,7 @@ def _list(out: Output, jobs: Sequence[Job[Any]], limit: int, warnings: list[str]
 
 
 app.command("causes")(list_causes)
+app.command("export")(export.export)
 
 
 @app.command("show")
