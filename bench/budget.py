@@ -60,6 +60,13 @@ LINES: tuple[Line, ...] = (
     Line("release-cpu", "release", "CPU time per drained job", of="previous release"),
     Line("export-ndjson", "export", "export as JSON lines", (at_least(0.33, of="COPY"),)),
     Line("export-csv", "export", "export as CSV", of="COPY"),
+    Line(
+        "startup-import",
+        "startup",
+        "CPU time to import the library and define a task",
+        (at_most(0.7, of="Procrastinate"),),
+    ),
+    Line("startup-help", "startup", "CPU time of --help", (at_most(1, of="Procrastinate"),)),
     Line("results-cpu", "results", "CPU time per drained job with a result", of="no result"),
     Line("bulk-pgqueuer", "enqueue", "bulk enqueue", of="PgQueuer"),
     Line("bulk-cpu", "enqueue", "CPU time of client and server per enqueued job", of="awa-pg"),
