@@ -52,7 +52,7 @@ async def work(conn: Conn, succeed: int = 0, fail: int = 0) -> None:
     jobs = await engine.claim(succeed + fail, "new")
     assert len(jobs) == succeed + fail
     await engine.finish(jobs[:succeed])
-    await engine.finish(jobs[succeed:], "failed", error="gateway is down")
+    await engine.finish(jobs[succeed:], "failed", error={"error": "gateway is down", "kind": "E"})
 
 
 async def actions(conn: Conn, operation: Row) -> list[str]:

@@ -1,4 +1,4 @@
-"""The approval policy, and the answers to requests. `830_approvals.sql` enforces them."""
+"""The approval policy and its requests. `830_approvals.sql` enforces them."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -7,19 +7,16 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import kinds, metrics, read, wording
-from awa.batch.operation import APPROVAL_EXPIRY_S, BatchOperation, operation_from_row
-from awa.batch.preview import BREAKDOWN_MAX_VALUES, PREVIEW_MAX_MS, candidates, count_of
-from awa.batch.runner.chunk import ParsedOperation
-from awa.core.checks import JOB_ID_MAX, check_actor, check_reason, check_whole_number
+from awa.batch import kinds, wording
+from awa.batch.operation import APPROVAL_EXPIRY_S
+from awa.core.checks import JOB_ID_MAX, check_reason, check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import Conflict, Forbidden, invalid_field
+from awa.core.errors import Forbidden, invalid_field
 from awa.core.formatting import quantity
-from awa.core.query.sql import compile_filter
-from awa.core.settings import Settings
 from awa.toolkit.fleet import Target, each
 
+BREAKDOWN_MAX_VALUES: Final = 20
 EXPIRY_MAX_S: Final = 366 * 86_400
 
 
@@ -86,87 +83,21 @@ async def reason_for(target: Target, subject: Mapping[str, Any], jobs: int) -> s
     return next(filter(None, found.values()), None)
 
 
-async def note_preview(conn: Connection, operation: BatchOperation, why: str | None = None) -> None:
-    """Count the jobs of a pending operation, which then waits for an approval if it needs one.
+async def note_preview(
+    conn: Connection, operation_id: UUID, counts: Sequence[Row], why: str | None = None
+) -> None:
+    """Store the counts of a pending operation, which then waits for an approval if it needs one.
 
-    With `why`, it waits in any case. Raises `TooSlow`.
+    `counts` are the rows of `batch/preview_counts`. With `why`, it waits in any case.
     """
-    jobs, breakdown = await _count(conn, operation)
-    params = {"id": operation.id, "jobs": jobs, "breakdown": Jsonb(breakdown), "why": why}
+    jobs = sum(row["jobs"] for row in counts if row["dimension"] == "all")
+    breakdown: dict[str, Row] = {"queue": {}, "kind": {}, "state": {}}
+    for row in counts:
+        values = breakdown.get(row["dimension"])
+        if values is not None and len(values) < BREAKDOWN_MAX_VALUES:
+            values[row["value"]] = row["jobs"]
+    params = {"id": operation_id, "jobs": jobs, "breakdown": Jsonb(breakdown), "why": why}
     await run.value(conn, "awa.note_preview", params)
-
-
-async def _count(conn: Connection, operation: BatchOperation) -> tuple[int, Row]:
-    if operation.undo_of is None:
-        parsed = ParsedOperation.of(operation)
-        found = candidates(parsed, compile_filter(parsed.filter))
-    else:
-        from awa.batch.undo import UndoTarget
-
-        undos = await run.rows(conn, "batch/undos", {"id": operation.undo_of})
-        found = UndoTarget(await read.get(conn, operation.undo_of), undos).candidates
-    async with found.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
-        count, by = count_of(await found.read(conn, found.counts))
-    breakdown = {
-        name: dict(list(by[name].items())[:BREAKDOWN_MAX_VALUES])
-        for name in ("queue", "kind", "state")
-    }
-    return min(count.jobs, operation.max_jobs or count.jobs), breakdown
-
-
-async def counted(conn: Connection, operation_id: UUID) -> Row:
-    """Return an operation, after counting the jobs of a request that SQL has submitted."""
-    async with conn.transaction():
-        operation = operation_from_row(await read.hold(conn, operation_id))
-        if is_requested(operation.approval) and operation.approval["jobs"] is None:
-            await note_preview(conn, operation)
-    return await read.get(conn, operation_id)
-
-
-async def approve(
-    conn: Connection, operation_id: UUID, *, actor: str | None = None, reason: str | None = None
-) -> Row:
-    """Approve the request of somebody else, and return the operation.
-
-    Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, it has
-    expired, or its jobs have outgrown its preview.
-    """
-    params = {"id": operation_id, "jobs": None, **_who(actor, reason)}
-    async with conn.transaction():
-        await counted(conn, operation_id)
-        await run.value(conn, "awa.approve_batch_operation", params)
-        operation = operation_from_row(await read.hold(conn, operation_id))
-        jobs, _ = await _count(conn, operation)
-        if jobs > operation.approval["limit"]:
-            raise Conflict(
-                f"the request is for {quantity(operation.approval['jobs'])}, "
-                f"but {jobs:,} match now",
-                hint="reject it, and submit it again with created_at_lt in its filter",
-            )
-    return await read.get(conn, operation_id)
-
-
-async def reject(
-    conn: Connection,
-    operation_id: UUID,
-    *,
-    actor: str | None = None,
-    reason: str | None = None,
-    retention_days: float | None = None,
-) -> Row:
-    """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
-    if retention_days is None:
-        retention_days = Settings.from_env().batch_op_retention_days
-    params = {"id": operation_id, "retention_days": retention_days, **_who(actor, reason)}
-    async with conn.transaction():
-        row = await read.hold(conn, operation_id)
-        await run.value(conn, "awa.reject_batch_operation", params)
-    metrics.FINALIZED.add(1, row["op_kind"], "cancelled")
-    return await read.get(conn, operation_id)
-
-
-def _who(actor: str | None, reason: str | None) -> Row:
-    return {"actor": None if actor is None else check_actor(actor), "reason": check_reason(reason)}
 
 
 def is_requested(approval: Mapping[str, Any] | None) -> bool:

@@ -17,6 +17,11 @@ SELECT o.id, o.op_kind, o.spec, o.state, o.paused_reason, o.approval, o.trial - 
  LIMIT 20
 
 
+-- name: by_any_plan
+-- Undoes runner/by_index, for a statement that reads the whole backlog.
+SELECT set_config('enable_seqscan', NULL, true), set_config('enable_bitmapscan', NULL, true)
+
+
 -- name: in_range
 -- Returns the operations whose ids lie in a range, newest first.
 -- index: batch_operations primary key

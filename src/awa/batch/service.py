@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import approval, control, fleet, lists, plan, read
+from awa.batch import answers, approval, control, fleet, lists, plan, read
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
@@ -44,9 +44,9 @@ pause: Final = by_short_id(either(control.pause, fleet.pause))
 resume: Final = by_short_id(either(control.resume, fleet.resume))
 cancel: Final = by_short_id(either(control.cancel, fleet.cancel))
 change: Final = by_short_id(either(control.change, fleet.change))
-approve: Final = by_short_id(either(approval.approve, fleet.approve))
-reject: Final = by_short_id(either(approval.reject, fleet.reject))
-counted: Final = by_short_id(either(approval.counted, fleet.counted))
+approve: Final = by_short_id(either(answers.approve, fleet.approve))
+reject: Final = by_short_id(either(answers.reject, fleet.reject))
+counted: Final = by_short_id(either(answers.counted, fleet.counted))
 
 
 async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:

@@ -13,7 +13,7 @@ from psycopg.types.json import Jsonb
 
 from awa.batch import approval, metrics, plan, read
 from awa.batch.drift import PlanDrifted, drift_between
-from awa.batch.operation import SubmitOptions, operation_from_row
+from awa.batch.operation import SubmitOptions
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
 from awa.batch.runner.chunk import ParsedOperation
@@ -124,8 +124,11 @@ class Submission:
 
     async def count(self, conn: Connection) -> int:
         """Return how many jobs match now."""
+        return count_of(await self._counts(conn))[0].jobs
+
+    async def _counts(self, conn: Connection) -> list[Row]:
         async with self.candidates.reading(conn, self.plan_max_ms, "nothing was submitted"):
-            return count_of(await self.candidates.read(conn, self.candidates.counts))[0].jobs
+            return await self.candidates.read(conn, self.candidates.counts)
 
     async def record(
         self, conn: Connection, plan_token: str | None, why: str | None = None
@@ -139,8 +142,7 @@ class Submission:
         else:
             async with conn.transaction():
                 if submitted := await self._insert(conn, plan_token):
-                    operation = operation_from_row(await read.hold(conn, submitted))
-                    await approval.note_preview(conn, operation, why)
+                    await approval.note_preview(conn, submitted, await self._counts(conn), why)
         if submitted is not None:
             metrics.SUBMITTED.add(1, self.subject.op_kind)
         return submitted

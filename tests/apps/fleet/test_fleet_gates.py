@@ -3,6 +3,7 @@
 from typing import Any
 from uuid import uuid4
 
+import httpx
 import pytest
 
 import awa
@@ -13,7 +14,7 @@ from awa.core.engine.leases import LeaseGuard
 from tests.apps.fleet.conftest import Line, fill, sql
 from tests.apps.fleet.test_fleet_operations import MAIL, by_database
 from tests.batch.test_trial import work
-from tests.fixtures.site import eventually
+from tests.fixtures.site import TOKENS, eventually, site_of
 
 
 @pytest.mark.parametrize(("min_success", "state"), [(0.7, "completed"), (0.9, "paused")])
@@ -82,3 +83,30 @@ async def test_verdict_waits_for_a_part_that_is_new_or_unreachable(
     assert await judged() == "watching"
     line.repair()
     assert await judged() == "passed"
+
+
+async def test_console_of_a_fleet_shows_a_request_and_a_failed_trial(
+    fleet: awa.Fleet, urls: dict[str, str]
+) -> None:
+    await fill(fleet, eu=10, us=10)
+    await fleet.set_approval_policy(more_than=5)
+    short = str((await fleet.move_queue("new", filter=MAIL, trial={"jobs": 2}))["id"])[:8]
+    async with (
+        site_of(urls["eu"], fleet=urls, tokens=True) as site,
+        httpx.AsyncClient(base_url=site.url, trust_env=False, timeout=60) as http,
+    ):
+        http.headers["Authorization"] = f"Bearer {TOKENS['operator']}"
+        assert "Move 20 jobs" in (await http.get(f"operations/{short}")).text
+        assert "Waiting for an approval" in (await http.get("operations")).text
+        answer = await http.post(f"api/batch-ops/{short}/approve", json={})
+        assert answer.json()["approval"]["answered_by"] == "olga"
+        await fleet.start()
+
+        async def shows(text: str) -> bool:
+            return text in (await http.get(f"operations/{short}")).text
+
+        await eventually(lambda: shows("2 waiting"))
+        async with fleet["us"].connection() as conn:
+            await work(conn, fail=1)
+        await eventually(lambda: shows("The trial has stopped"))
+        assert await shows("gateway is down")

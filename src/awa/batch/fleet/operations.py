@@ -7,7 +7,7 @@ from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch import approval, control, read
+from awa.batch import answers, control, read
 from awa.batch.fleet.totals import operation_of
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
@@ -83,8 +83,8 @@ cancel = partial(_control, control.cancel)
 pause = partial(_control, control.pause)
 resume = partial(_control, control.resume)
 change = partial(_control, control.change)
-reject = partial(_control, approval.reject)
-counted = partial(_control, approval.counted)
+reject = partial(_control, answers.reject)
+counted = partial(_control, answers.counted)
 
 
 async def approve(databases: Databases, operation_id: UUID, **who: Any) -> Row:
@@ -102,10 +102,10 @@ async def approve(databases: Databases, operation_id: UUID, **who: Any) -> Row:
 
     async def rehearse(_: str, conn: Connection) -> None:
         async with conn.transaction(force_rollback=True):
-            await approval.approve(conn, operation_id, **who)
+            await answers.approve(conn, operation_id, **who)
 
     (await gather(waiting, rehearse)).check_all("nothing was approved; try again")
-    done = await gather(waiting, lambda _, conn: approval.approve(conn, operation_id, **who))
+    done = await gather(waiting, lambda _, conn: answers.approve(conn, operation_id, **who))
     done.check_all("the other parts are approved; repeat the approval")
     return await get(databases, operation_id)
 

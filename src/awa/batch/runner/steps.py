@@ -13,6 +13,7 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
+from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch import approval, metrics
@@ -26,7 +27,9 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Statement
 from awa.core.engine.leases import Guard
 from awa.core.errors import ValidationError
+from awa.core.query.sql import compile_filter
 
+COUNT_MAX_MS: Final = 60_000
 ERROR_BUDGET_ITEMS: Final = 50
 
 
@@ -101,8 +104,8 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     except ValidationError as problem:
         await context.fail(conn, operation, problem.message)
         return
-    if operation.approval and operation.approval["jobs"] is None:  # submitted with SQL
-        await approval.note_preview(conn, operation)
+    if operation.approval and operation.approval["jobs"] is None and operation.undo_of is None:
+        await approval.note_preview(conn, operation.id, await _count(conn, parsed))
         return
     await context.move(conn, operation, OperationState.SCANNING)
     params = {
@@ -111,6 +114,20 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         "now": context.now,
     }
     await run.row(conn, "runner/begin_scan", params)
+
+
+async def _count(conn: Connection, parsed: ParsedOperation) -> list[run.Row]:
+    """Count the jobs of an operation that was submitted with SQL, for the approval policy."""
+    source, predicate = parsed.spec.jobs, compile_filter(parsed.filter)
+    statement = run.statement("batch/preview_counts").format(
+        jobs=source.by_walk if parsed.filter.ids is None else source.by_id,
+        filter=predicate.sql,
+        unchanged=sql.SQL("false"),
+    )
+    await run.row(conn, "batch/by_any_plan")
+    await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
+    params = {**predicate.params, **parsed.spec.preview_params()}
+    return await run.rows_of(conn, statement, params)
 
 
 async def scan(

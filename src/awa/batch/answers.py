@@ -1,0 +1,84 @@
+"""Approve and reject requests. `830_approvals.sql` decides who may."""
+
+from uuid import UUID
+
+from awa.batch import metrics, read
+from awa.batch.approval import is_requested, note_preview
+from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.preview import PREVIEW_MAX_MS, candidates, count_of
+from awa.batch.runner.chunk import ParsedOperation
+from awa.batch.undo import UndoTarget
+from awa.core.checks import check_actor, check_reason
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict
+from awa.core.formatting import quantity
+from awa.core.query.sql import compile_filter
+from awa.core.settings import Settings
+
+
+async def counted(conn: Connection, operation_id: UUID) -> Row:
+    """Return an operation, after counting the jobs of a request that SQL has submitted."""
+    async with conn.transaction():
+        operation = operation_from_row(await read.hold(conn, operation_id))
+        if is_requested(operation.approval) and operation.approval["jobs"] is None:
+            await note_preview(conn, operation_id, await _count(conn, operation))
+    return await read.get(conn, operation_id)
+
+
+async def approve(
+    conn: Connection, operation_id: UUID, *, actor: str | None = None, reason: str | None = None
+) -> Row:
+    """Approve the request of somebody else, and return the operation.
+
+    Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, it has
+    expired, or its jobs have outgrown its preview.
+    """
+    params = {"id": operation_id, "jobs": None, **_who(actor, reason)}
+    async with conn.transaction():
+        await counted(conn, operation_id)
+        await run.value(conn, "awa.approve_batch_operation", params)
+        operation = operation_from_row(await read.hold(conn, operation_id))
+        count, _ = count_of(await _count(conn, operation))
+        jobs = min(count.jobs, operation.max_jobs or count.jobs)
+        if jobs > operation.approval["limit"]:
+            raise Conflict(
+                f"the request is for {quantity(operation.approval['jobs'])}, "
+                f"but {jobs:,} match now",
+                hint="reject it, and submit it again with created_at_lt in its filter",
+            )
+    return await read.get(conn, operation_id)
+
+
+async def reject(
+    conn: Connection,
+    operation_id: UUID,
+    *,
+    actor: str | None = None,
+    reason: str | None = None,
+    retention_days: float | None = None,
+) -> Row:
+    """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
+    if retention_days is None:
+        retention_days = Settings.from_env().batch_op_retention_days
+    params = {"id": operation_id, "retention_days": retention_days, **_who(actor, reason)}
+    async with conn.transaction():
+        row = await read.hold(conn, operation_id)
+        await run.value(conn, "awa.reject_batch_operation", params)
+    metrics.FINALIZED.add(1, row["op_kind"], "cancelled")
+    return await read.get(conn, operation_id)
+
+
+def _who(actor: str | None, reason: str | None) -> Row:
+    return {"actor": None if actor is None else check_actor(actor), "reason": check_reason(reason)}
+
+
+async def _count(conn: Connection, operation: BatchOperation) -> list[Row]:
+    if operation.undo_of is None:
+        parsed = ParsedOperation.of(operation)
+        found = candidates(parsed, compile_filter(parsed.filter))
+    else:
+        undos = await run.rows(conn, "batch/undos", {"id": operation.undo_of})
+        found = UndoTarget(await read.get(conn, operation.undo_of), undos).candidates
+    async with found.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+        return await found.read(conn, found.counts)
