@@ -44,7 +44,7 @@ class ClientBase:
         *,
         settings: Settings | None = None,
         pool_max_size: int | None = None,
-        listen_url: str | None = None,
+        listen_url: Url | None = None,
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
