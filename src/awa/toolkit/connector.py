@@ -42,6 +42,9 @@ T = TypeVar("T")
 Scope: TypeAlias = Literal["plain", "atomic", "read"]
 """On a framework's connection: run as it is, in a transaction, or in one that is rolled back."""
 
+# Loaded with the first connection, so that `open` keeps the delay out of the first request.
+_FOR_ENQUEUES: Final = ("awa.core.engine.insert", "awa.core.call_json")
+
 _with_portals: Final[WeakSet[Connector]] = WeakSet()
 
 
@@ -181,6 +184,8 @@ class Connector:
 
     async def open(self) -> None:
         """Connect on this event loop. Raises DatabaseError with the server's reason."""
+        for module in _FOR_ENQUEUES:
+            lazy.load(module)
         state = self._here()
         async with state.opening:
             if not self.closed and not state.is_open:
