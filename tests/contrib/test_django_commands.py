@@ -17,6 +17,7 @@ from tests.contrib import django_site
 SETTINGS = """
 SECRET_KEY = "not secret"
 INSTALLED_APPS = ["awa.contrib.django"]
+SILENCED_SYSTEM_CHECKS = ["awa.W001"]  # other tests need psycopg2
 DATABASES = {"default": {
     "ENGINE": "django.db.backends.postgresql", "NAME": %(dbname)r, "USER": %(user)r, "HOST": %(host)r, "PORT": %(port)r,
 }}

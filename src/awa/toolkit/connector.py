@@ -111,16 +111,8 @@ class Connector:
         listen: bool = True,
         prepare: bool = False,
     ) -> None:
-        for field, given in (("database", database), ("listen_url", listen_url)):
-            if isinstance(given, str):
-                checked(given)  # raises the error here instead of at the first call
-            elif not (
-                given is None
-                or callable(given)
-                or isinstance(given, psycopg_pool.AsyncConnectionPool)
-            ):
-                expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
-                raise invalid_field(field, f"expected {expected}, got {type(given).__name__}")
+        _check("database", database)  # here instead of at the first call
+        _check("listen_url", listen_url)
         self.database, self.given_settings, self.pool_max_size = database, settings, pool_max_size
         self.listen, self.prepare = listen, prepare
         self._listen_url = listen_url
@@ -208,8 +200,8 @@ class Connector:
                 await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(state.close(), loop))
             else:  # it may be waiting for this call
                 asyncio.run_coroutine_threadsafe(state.close(), loop)
-        for loop, portal in portals.items():
-            if loop is not _get_running_loop():
+        for portal in portals.values():
+            if portal.loop is not _get_running_loop():
                 portal.close()
 
     def reopen(self) -> None:
@@ -286,6 +278,16 @@ class Connector:
 
     def _portals_of_this_process(self) -> list[Portal]:
         return [one for one in list(self._portals.values()) if one.pid == os.getpid()]
+
+
+def _check(field: str, given: object) -> None:
+    if isinstance(given, str):
+        checked(given)
+    elif not (
+        given is None or callable(given) or isinstance(given, psycopg_pool.AsyncConnectionPool)
+    ):
+        expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
+        raise invalid_field(field, f"expected {expected}, got {type(given).__name__}")
 
 
 @atexit.register
