@@ -11,6 +11,7 @@ from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.timeline import service
+    from awa.timeline.service import Event
 else:
     service = lazy.module("awa.timeline.service")
 
@@ -30,7 +31,7 @@ class TimelineMethods(ClientBase):
         action: str | None = None,
         subject: object = None,
         limit: int = PAGE_DEFAULT_ROWS,
-    ) -> list[service.Event]:
+    ) -> list[Event]:
         """Return who changed what, when and why, newest first.
 
         `since` and `until` are times, or durations before now such as "2h". `action` is an action
@@ -41,7 +42,7 @@ class TimelineMethods(ClientBase):
         wanted = service.Wanted.parse(
             since, until, actor=actor, queue=queue, action=action, subject=subject
         )
-        events: list[service.Event] = []
+        events: list[Event] = []
         cursor = None
         while len(events) < limit and (cursor or not events):
             rows = min(limit - len(events), PAGE_MAX_ROWS)

@@ -3,14 +3,15 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
+from os import PathLike
 from types import TracebackType
-from typing import Any, Self, Unpack, overload
+from typing import IO, Any, Self, Unpack, overload
 from uuid import UUID
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import Function, FunctionTask, M, P, R, TaskDecorator
 from awa.batch.client import Filter, Row
-from awa.batch.operation import OperationOptions, Rate, SubmitOptions
+from awa.batch.operation import APPROVAL_EXPIRY_S, OperationOptions, Rate, SubmitOptions
 from awa.batch.shorthands import Shorthands
 from awa.callbacks.service import Callback, CallbackResult
 from awa.core.checks import APP_DEFAULT, PAGE_DEFAULT_ROWS
@@ -30,7 +31,6 @@ from awa.jobs.client import A
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.monitoring.client import Health
 from awa.queues.service import Limit, QueueSettings, QueueStats
-from awa.rules import service
 from awa.rules.actions import Expiry
 from awa.rules.read import StoredRule
 from awa.rules.service import RuleJob, RulePreview
@@ -57,11 +57,14 @@ class Client:
         *,
         settings: Settings | None = None,
         pool_max_size: int | None = None,
-        listen_url: str | None = None,
+        listen_url: Url | None = None,
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
     ) -> None: ...
+    def approve_batch_operation(
+        self, operation_id: UUID | str, *, reason: str | None = None
+    ) -> Row: ...
     def batch_operation_items_page(
         self,
         operation_id: UUID | str,
@@ -135,6 +138,14 @@ class Client:
         cursor: str | None = None,
     ) -> tuple[list[DeadLetter], str | None]: ...
     def drain_queue(self, queue: str, *, reason: str | None = None) -> int: ...
+    def edit_job_args(
+        self,
+        job_id: int,
+        *,
+        set: Mapping[str, Any] | None = None,
+        remove: Sequence[str] | None = None,
+        rename: Mapping[str, str] | None = None,
+    ) -> Job[Any]: ...
     def end_rule(
         self,
         rule_id: UUID | str,
@@ -142,6 +153,13 @@ class Client:
         spread_seconds: float | timedelta | None = None,
         reason: str | None = None,
     ) -> StoredRule: ...
+    def export_jobs(
+        self,
+        file: str | PathLike[str] | IO[bytes],
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
+        *,
+        format: str = "ndjson",
+    ) -> int: ...
     def fail_external(
         self, callback_id: UUID | str, error: str | Mapping[str, Any], *, by: str | None = None
     ) -> CallbackResult: ...
@@ -150,6 +168,7 @@ class Client:
     def get_cron_job(self, name: str) -> CronJob: ...
     def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]: ...
     def get_rule(self, rule_id: UUID | str) -> StoredRule: ...
+    def get_unmatched_values(self, operation_id: UUID | str) -> Row: ...
     def health_check(self) -> Health: ...
     def heartbeat_callback(
         self,
@@ -196,7 +215,7 @@ class Client:
         action: str | None = None,
         subject: object = None,
         limit: int = PAGE_DEFAULT_ROWS,
-    ) -> list[service.Event]: ...
+    ) -> list[Event]: ...
     def list_jobs(
         self,
         *,
@@ -227,7 +246,9 @@ class Client:
     def pause_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row: ...
-    def pause_cron_job(self, name: str, paused_by: str | None = None) -> CronJob: ...
+    def pause_cron_job(
+        self, name: str, paused_by: str | None = None, *, reason: str | None = None
+    ) -> CronJob: ...
     def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> QueueSettings: ...
@@ -268,17 +289,20 @@ class Client:
         allow_all: bool = False,
     ) -> int: ...
     def queue_stats(self, queue: str | None = None) -> list[QueueStats]: ...
+    def reject_batch_operation(
+        self, operation_id: UUID | str, *, reason: str | None = None
+    ) -> Row: ...
     def release_batch_operations(self, *, reason: str | None = None) -> Row: ...
     def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]: ...
     def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any: ...
     def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row: ...
-    def resume_cron_job(self, name: str) -> CronJob: ...
+    def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob: ...
     def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
     ) -> CallbackResult: ...
-    def resume_queue(self, queue: str) -> QueueSettings: ...
+    def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings: ...
     def retry(self, job_id: int) -> Job[Any]: ...
     def retry_all_from_dlq(
         self,
@@ -312,6 +336,16 @@ class Client:
     def rule_jobs_page(
         self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
     ) -> tuple[list[RuleJob], str | None]: ...
+    def set_approval_policy(
+        self,
+        *,
+        irreversible: bool = False,
+        kinds: Sequence[str] = (),
+        more_than: int | None = None,
+        expiry_seconds: float = APPROVAL_EXPIRY_S,
+        trusted_roles: Sequence[str] = (),
+        reason: str | None = None,
+    ) -> None: ...
     def set_dlq(self, queue: str, enabled: bool) -> DlqSetting: ...
     def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings: ...
     def set_job_priority(self, job_id: int, priority: int) -> Job[Any]: ...
@@ -330,6 +364,7 @@ class Client:
         max_running: Limit = UNCHANGED,
         rate_limit: Limit = UNCHANGED,
         rate_period_seconds: float | None = None,
+        reason: str | None = None,
     ) -> QueueSettings: ...
     def shutdown(self, timeout: float | None = None) -> int: ...
     def start(
@@ -358,7 +393,7 @@ class Client:
     ) -> FunctionTask[P, R]: ...
     @overload
     def task(self, **options: Unpack[TaskOptions[Any]]) -> TaskDecorator: ...
-    def trigger_cron_job(self, name: str) -> Job[Any]: ...
+    def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]: ...
     def undo_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
     ) -> Row: ...
