@@ -144,6 +144,14 @@ async def test_an_operation_shows_a_long_list_by_a_name_that_selects_the_same_jo
     assert (await preview(conn, "cancel", again, {}))["total_matched"] == 2
 
 
+async def test_an_erased_list_has_no_report(conn: Conn, runner: Runner) -> None:
+    await add_orders(conn, "1")
+    done = await operate(conn, runner, "erase", {}, listing(1, 2, *FILLERS), reason="request")
+    assert await value(conn, "SELECT count(*) FROM awa.unmatched_values") == 0
+    with pytest.raises(Conflict, match="erased"):
+        await lists.of_operation(conn, done["id"])
+
+
 async def test_sql_submits_a_list(conn: Conn, runner: Runner) -> None:
     await add_orders(conn, "1", "500")
     await conn.execute(

@@ -99,7 +99,7 @@ async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> R
     if not values:
         return report
     if path is None:
-        jobs, others = "job_places", JobFilter.parse({"ids": list(map(int, values))})
+        jobs, others = "job_places", JobFilter.model_construct(ids=list(map(int, values)))
     else:
         jobs, others = "jobs", in_any_state(given)
     predicate = compile_filter(others)
@@ -159,6 +159,8 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
         raise no_such_operation(operation_id)
     if not found.pop("has_list"):
         raise Conflict(f"operation {operation_id} doesn't select its jobs by a list")
+    if found.pop("is_erased"):
+        raise Conflict(f"the list of operation {operation_id} was erased, and its report with it")
     if not found.pop("is_scanned"):
         raise Conflict(
             f"operation {operation_id} hasn't compared its list with all jobs",

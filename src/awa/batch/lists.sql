@@ -29,6 +29,7 @@ SELECT ARRAY(SELECT v.value FROM awa.list_values v WHERE v.list = %(name)s
 -- bound: the length of the list
 -- params: id
 SELECT o.filter -> 'args_in' ->> 'path' AS path, o.filter ?| '{args_in,ids_in,ids}' AS has_list,
+       o.filter #> '{args_in,values}' = '["(erased)"]' AS is_erased,
        o.started_at IS NOT NULL AND NOT coalesce(o.cursor ? 'phase', false) AS is_scanned,
        ARRAY(SELECT u.value FROM awa.unmatched_values u
               WHERE u.operation_id = o.id AND NOT u.has_job

@@ -12,7 +12,8 @@ import orjson
 from awa.core.json import with_long_integers
 
 # Spreadsheets interpret cells that begin with these characters as formulas.
-FORMULA_STARTS: Final = ("=", "+", "-", "@", "\t", "\r")
+FORMULA_STARTS: Final = frozenset("=+-@\t\r")
+_PLAIN: Final = frozenset({int, type(None)})
 
 Rows = Sequence[Mapping[str, Any]]
 
@@ -32,7 +33,8 @@ def _csv_head(names: Sequence[str]) -> bytes:
 
 
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
-    return _csv([_cell(row[name]) for name in names] for row in rows)
+    cells = (map(row.__getitem__, names) for row in rows)
+    return _csv([one if type(one) in _PLAIN else _cell(one) for one in row] for row in cells)
 
 
 def _ndjson_head(_names: Sequence[str]) -> bytes:
@@ -45,7 +47,10 @@ def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:
 
 
 def _json(value: object) -> bytes:
-    return orjson.dumps(with_long_integers(value))
+    try:
+        return orjson.dumps(value)
+    except orjson.JSONEncodeError:
+        return orjson.dumps(with_long_integers(value))
 
 
 def _csv(lines: Iterable[Iterable[object]]) -> bytes:
@@ -55,16 +60,11 @@ def _csv(lines: Iterable[Iterable[object]]) -> bytes:
 
 
 def _cell(value: object) -> object:
-    match value:
-        case None:
-            return ""
-        case str():
-            return f"'{value}" if value.startswith(FORMULA_STARTS) else value
-        case datetime():
-            return value.isoformat()
-        case dict() | list():
-            return _json(value).decode()
-    return value
+    if isinstance(value, str):
+        return f"'{value}" if value[:1] in FORMULA_STARTS else value
+    if isinstance(value, (dict, list)):
+        return _json(value).decode()
+    return value.isoformat() if isinstance(value, datetime) else value
 
 
 CSV: Final = Format("csv", "text/csv; charset=utf-8", _csv_head, _csv_rows)

@@ -42,10 +42,10 @@ COLUMNS: Final = (
     *("ordering_key", "unique_opts", "concurrency_key", "concurrency_limit"),
 )
 FORMATS: Final = {form.suffix: form for form in (NDJSON, CSV)}
-PAGE_MAX_BYTES: Final = 4 * 1024 * 1024
+PAGE_MAX_BYTES: Final = 16 * 1024 * 1024
 PAGE_MAX_MS: Final = 30_000
 PAGE_TARGET_S: Final = 0.25
-RANGE_FIRST_ROWS: Final = 2_000
+RANGE_FIRST_ROWS: Final = 4_000
 RANGE_MAX_ROWS: Final = 100_000
 INCOMPLETE: Final = b"\r\nThe export failed here, so this file is incomplete.\r\n"
 # The end of a line that is held back until more is known. JSON without it is invalid.
@@ -112,11 +112,10 @@ class Export:
         try:
             for name in self.last_ids:
                 async for lines in self._pages(name):
-                    if self.form is NDJSON and not self.mask.names:
-                        block = held + lines
-                    else:
-                        block = held + await asyncio.to_thread(self._converted, lines, columns)
-                    yield block[:-_END_BYTES]
+                    block = lines
+                    if self.form is not NDJSON or self.mask.names:
+                        block = await asyncio.to_thread(self._converted, lines, columns)
+                    yield held + memoryview(block)[:-_END_BYTES]
                     held = block[-_END_BYTES:]
         except AwaError:
             yield INCOMPLETE

@@ -25,10 +25,22 @@ SELECT least((SELECT r.job_id FROM awa.ready_entries r WHERE %(lanes)s AND r.job
 --         is a condition on job_id.
 -- The keys are stored as digests, which awa.unique_recipe and awa.route_key accept in this form.
 -- A job's current row has its keys: the one outside of the lanes, or else the newest.
-WITH keys AS MATERIALIZED (
+-- Most rows of a backlog lie past their lane's cursor and tombstones, which shows that they wait.
+-- For them, awa.lane_places would take as long as the rest of the statement, as would row_to_json.
+WITH heads AS MATERIALIZED (
+    SELECT h.lane_id, h.queue, h.priority,
+           greatest(h.cursor, h.last_dead + 1, p.passed_below) AS waiting_from
+      FROM awa.lane_heads h LEFT JOIN awa.lane_passed p USING (lane_id)
+), entries AS NOT MATERIALIZED (
+    SELECT r.*, h.queue, h.priority, r.lane_seq >= h.waiting_from AS waits
+      FROM awa.ready_entries r LEFT JOIN heads h USING (lane_id) WHERE %(lanes)s AND {range}
+    OFFSET 0  -- otherwise, the range is read once for each lane
+), unsure AS MATERIALIZED (
+    SELECT min(e.job_id) AS first_id, max(e.job_id) AS last_id FROM entries e WHERE NOT e.waits
+), keys AS MATERIALIZED (
     SELECT DISTINCT ON (k.job_id) k.*
       FROM (SELECT job_id, lane_seq, route_shard, kept_columns FROM awa.ready_entries
-             WHERE %(lanes)s AND {range}
+             WHERE (SELECT first_id FROM unsure) IS NOT NULL AND {range}
             UNION ALL
             SELECT job_id, NULL, route_shard, kept_columns FROM awa.deferred_jobs
              WHERE %(deferred)s AND {range}
@@ -38,29 +50,54 @@ WITH keys AS MATERIALIZED (
      WHERE k.unique_key IS NOT NULL OR k.route_key IS NOT NULL OR k.concurrency_key IS NOT NULL
      ORDER BY k.job_id, k.lane_seq DESC NULLS FIRST
 ), page AS (
-    SELECT j.*, k.route_shard, k.kept_columns,
-           coalesce(sum(400 + octet_length(j.metadata::text) + pg_column_size(j.errors)
-                        + CASE WHEN pg_column_compression(j.args) IS NULL
-                               THEN pg_column_size(j.args) ELSE octet_length(j.args::text) END)
-                    OVER (ORDER BY j.id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING),
-                    0) <= %(max_bytes)s AS fits
-      FROM (SELECT * FROM awa.lane_places WHERE %(lanes)s
-            UNION ALL SELECT * FROM awa.deferred_places WHERE %(deferred)s
-            UNION ALL SELECT * FROM awa.finished_places WHERE %(finished)s) j
-      LEFT JOIN keys k ON k.job_id = j.id
+    SELECT j.*, sum(400 + pg_column_size(j.metadata) + pg_column_size(j.errors)
+                    + CASE WHEN pg_column_compression(j.args) IS NULL THEN pg_column_size(j.args)
+                           ELSE octet_length(j.args::text) END)
+                OVER (ORDER BY j.id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
+                AS bytes_before
+      FROM (SELECT e.job_id AS id, e.kind, e.queue, 'available' AS state, e.priority, e.attempt,
+                   e.max_attempts, e.args, coalesce(e.tags, ARRAY[]::text[]) AS tags,
+                   coalesce(e.metadata - '_awa_progress', '{{}}') AS metadata,
+                   coalesce(e.errors, '[]') AS errors, coalesce(e.run_at, e.created_at) AS run_at,
+                   e.created_at, NULL::timestamptz AS attempted_at,
+                   NULL::timestamptz AS finalized_at, e.route_shard, e.kept_columns
+              FROM entries e WHERE e.waits
+            UNION ALL
+            SELECT o.id, o.kind, o.queue, o.state, o.priority, o.attempt, o.max_attempts, o.args,
+                   o.tags, o.metadata, o.errors, o.run_at, o.created_at, o.attempted_at,
+                   o.finalized_at, k.route_shard, k.kept_columns
+              FROM (SELECT * FROM awa.lane_places l
+                     WHERE (SELECT first_id FROM unsure) IS NOT NULL
+                       AND l.id >= (SELECT first_id FROM unsure)
+                       AND l.id <= (SELECT last_id FROM unsure)
+                       AND l.id NOT IN (SELECT e.job_id FROM entries e WHERE e.waits)
+                    UNION ALL SELECT * FROM awa.deferred_places WHERE %(deferred)s
+                    UNION ALL SELECT * FROM awa.finished_places WHERE %(finished)s) o
+              LEFT JOIN keys k ON k.job_id = o.id) j
      WHERE j.id > %(after)s AND j.id <= %(upto)s AND {filter}
 )
-SELECT count(*) FILTER (WHERE p.fits) AS jobs, max(p.id) FILTER (WHERE p.fits) AS last_id,
-       bool_and(p.fits) IS NOT FALSE AS is_whole,
-       convert_to(string_agg(row_to_json(l)::text, chr(30)) FILTER (WHERE p.fits) || chr(30),
-                  'UTF8') AS lines
+SELECT count(*) FILTER (WHERE fits) AS jobs, max(p.id) FILTER (WHERE fits) AS last_id,
+       bool_and(fits) IS NOT FALSE AS is_whole,
+       convert_to(string_agg(concat(
+           '{{"id":', p.id, ',"kind":', to_json(p.kind), ',"queue":', to_json(p.queue),
+           ',"state":"', p.state, '","priority":', p.priority, ',"attempt":', p.attempt,
+           ',"max_attempts":', p.max_attempts, ',"args":', p.args,
+           ',"tags":', CASE cardinality(p.tags) WHEN 0 THEN '[]' ELSE to_json(p.tags) END,
+           ',"metadata":', p.metadata, ',"errors":', p.errors,
+           ',"run_at":', to_json(p.run_at), ',"created_at":', to_json(p.created_at),
+           CASE WHEN num_nonnulls(p.attempted_at, p.finalized_at, p.route_key, p.unique_key,
+                                  p.concurrency_key) = 0
+           THEN ',"attempted_at":null,"finalized_at":null,"ordering_key":null,"unique_opts":null,'
+                '"concurrency_key":null,"concurrency_limit":null}}'
+           ELSE ',' || substr(row_to_json(rare)::text, 2) END, chr(30)), '') FILTER (WHERE fits),
+           'UTF8') AS lines
   FROM page p
+ CROSS JOIN LATERAL (SELECT (p.bytes_before > %(max_bytes)s) IS NOT TRUE) f(fits)
  CROSS JOIN LATERAL (
-       SELECT p.id, p.kind, p.queue, p.state, p.priority, p.attempt, p.max_attempts, p.args, p.tags,
-              p.metadata, p.errors, p.run_at, p.created_at, p.attempted_at, p.finalized_at,
+       SELECT p.attempted_at, p.finalized_at,
               '_awa_stored:' || coalesce(p.route_shard, 0) || ':' || encode(p.route_key, 'hex')
                   AS ordering_key,
               CASE WHEN p.unique_key IS NOT NULL THEN
                   json_build_object('key', '_awa_stored:' || encode(p.unique_key, 'hex'))
               END AS unique_opts,
-              p.concurrency_key, p.concurrency_limit) l
+              p.concurrency_key, p.concurrency_limit) rare

@@ -27,6 +27,13 @@ from awa.core.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, 
 
 SEARCH_MAX_CHARS: Final = 32_000
 _TICK: Final = timedelta(microseconds=1)
+PROBLEMS_MAX_COUNT: Final = 10
+SUGGESTION_MAX_CHARS: Final = 1_000
+_NUMBERS: Final = re.compile(r"\A\s*(?:\d{1,19}[\s,;]{1,9}){10,}\d*\s*\Z")
+_LIST_ADVICE: Final = (
+    "a list of numbers needs a field; write id:1,2,3 or in:order_id=1,2,3, "
+    "or paste it under “Select by a list” in a new operation"
+)
 _WHOLE: Final = re.compile(r"-?\d{1,19}", re.ASCII)
 
 
@@ -80,6 +87,8 @@ def parse(text: str, *, now: datetime) -> Search:
     if len(text) > SEARCH_MAX_CHARS:
         seen = f"the search has {len(text)} characters; at most {SEARCH_MAX_CHARS} are allowed"
         raise _refused(text, [Problem(0, len(text), "", seen)])
+    if pasted := _NUMBERS.search(text):
+        raise _refused(text, [Problem(pasted.start(), pasted.end(), pasted[0], _LIST_ADVICE)])
     meaning = _Meaning(now.astimezone(UTC))
     for found in words_of(text):
         if isinstance(found, Problem):
@@ -351,6 +360,7 @@ def _in_words(message: str) -> str:
 
 
 def _refused(text: str, problems: list[Problem]) -> ValidationError:
+    problems = problems[:PROBLEMS_MAX_COUNT]
     listed = [
         {
             "start": problem.start,
@@ -358,7 +368,7 @@ def _refused(text: str, problems: list[Problem]) -> ValidationError:
             "word": problem.word,
             "message": problem.message,
             "suggestion": None
-            if problem.instead is None
+            if problem.instead is None or len(text) > SUGGESTION_MAX_CHARS
             else text[: problem.start] + problem.instead + text[problem.end :],
         }
         for problem in problems

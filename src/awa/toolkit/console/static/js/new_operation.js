@@ -83,6 +83,13 @@ on($("#list"), "formdata", ({ formData }) => {
   for (const [name, value] of new FormData(form)) formData.set(name, value);
 });
 
+// A preview without the list that was just entered would select more jobs than expected.
+on(form, "submit", (event) => {
+  if (!$("#list-file").value && !$("#list-values").value.trim()) return;
+  event.preventDefault();
+  $("#list").requestSubmit();
+});
+
 // Several lines don't fit into the search, so they go to the field for lists.
 on(search, "paste", (event) => {
   const text = event.clipboardData.getData("text").trim();
