@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from awa.timeline.service import Event
 else:
     service = lazy.module("awa.timeline.service")
+    Event = lazy.hint("awa.timeline.service", "Event")
 
 LIST_MAX_EVENTS: Final = 100_000
 
