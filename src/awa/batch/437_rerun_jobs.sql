@@ -3,8 +3,9 @@
 -- moves: nothing -> available | scheduled
 -- index: those of awa.lane_states_of; finished_jobs and unique_keys primary keys
 -- bound: the given rows
--- params: job ids; the queue and priority of the copies (null: as the job); the seconds over which
---         awa.spread distributes them from p_start on (null: now), and its other parameters
+-- params: job ids in ascending order; the queue and priority of the copies (null: as the job); the
+--         seconds over which awa.spread distributes them from p_start on (null: now), and its other
+--         parameters
 -- Returns for each job moved, with the copy's id in `before` and the copy's place; unique_conflict
 -- or locked, as awa.relocate does; or not_found.
 -- A job that still holds its unique key hands it to its copy.
@@ -27,10 +28,9 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     WITH old AS NOT MATERIALIZED (
-        SELECT r.job_id, l.queue, l.priority, r.max_attempts, r.route_shard, r.kind, r.args, r.tags,
+        SELECT r.job_id, s.queue, s.priority, r.max_attempts, r.route_shard, r.kind, r.args, r.tags,
                r.metadata, r.kept_columns
           FROM awa.lane_states_of(p_ids) s
-          JOIN awa.lanes l ON l.lane_id = s.lane_id
          CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                               WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r
          WHERE s.state = 'completed'

@@ -1,11 +1,12 @@
 -- Takes the next pending items of an operation and locks their jobs.
 -- index: batch_operation_items primary key; those of awa.lock_jobs_set
 -- bound: reads up to p_walk items, and takes up to p_rows of them
--- params: the operation and its cursor; whether to lock ended jobs, too (null: no job is locked);
---         the wait if this chunk ends a pass
+-- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
+--         ends a pass
 -- Leaves the chunk in an SQL cursor of the transaction, so that the next statement gets it without
 -- a round trip or a conversion to text. A new pass begins at the first item that couldn't be
--- locked.
+-- locked. A pending item with an attempt belongs to a job that has completed in its lane, which
+-- can't change and needs no lock.
 CREATE OR REPLACE FUNCTION awa.pick_chunk(
     p_id uuid, p_cursor jsonb, p_walk int, p_rows int, p_ended boolean, p_pause_s float8)
 RETURNS void
@@ -20,9 +21,10 @@ DECLARE
     k record;
 BEGIN
     SELECT coalesce(array_agg(t.job_id), '{}') AS ids, array_agg(t.ctid) AS addresses,
-           array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots
+           array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots,
+           array_agg(t.job_id) FILTER (WHERE t.attempt IS NOT NULL) AS completed
       INTO s
-      FROM (SELECT * FROM (SELECT i.job_id, i.lane_id, i.lane_seq, i.slot, i.state, i.ctid
+      FROM (SELECT * FROM (SELECT i.job_id, i.lane_id, i.lane_seq, i.slot, i.attempt, i.state, i.ctid
                              FROM awa.batch_operation_items i
                             WHERE i.operation_id = p_id AND i.job_id > after
                             ORDER BY i.job_id LIMIT p_walk) w
@@ -30,11 +32,12 @@ BEGIN
     upto := coalesce(s.ids[p_rows], (SELECT i.job_id FROM awa.batch_operation_items i
                                       WHERE i.operation_id = p_id AND i.job_id > after
                                       ORDER BY i.job_id OFFSET p_walk - 1 LIMIT 1));
-    k := CASE WHEN p_ended IS NULL THEN awa.lock_jobs_set('{}', '{}', '{}', '{}', false)
-              ELSE awa.lock_jobs_set(s.ids, s.lanes, s.seqs, s.slots, p_ended) END;
+    k := awa.without_jobs(s.ids, s.lanes, s.seqs, s.slots, s.completed);
+    k := awa.lock_jobs_set(k.ids, k.lanes, k.seqs, k.slots, p_ended);
     again := least(again, k.rest[1]);
     OPEN chunk NO SCROLL FOR
-    SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots, k.rest,
+    SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots,
+           k.rest || s.completed,
            jsonb_strip_nulls(CASE WHEN upto IS NULL
                THEN jsonb_build_object('after', coalesce(again, 1) - 1,
                                        'pass', coalesce(pass, 1) + 1)

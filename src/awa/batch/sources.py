@@ -28,8 +28,8 @@ class JobSource:
     by_id: sql.Composable
     by_walk: sql.Composable
     phases: Callable[[JobFilter], tuple[str, ...]]
-    ended: bool | None = False
-    """True if some of the jobs may have ended. None if they don't change, and need no lock."""
+    ended: bool = False
+    """True if some of the jobs may have ended."""
     letters: bool | None = False
     """True for only dead letters, false for none of them, None for both."""
 
@@ -122,7 +122,6 @@ COMPLETED: Final = JobSource(
     _statement("batch/completed", jobs=sql.SQL("awa.job_places")),
     _statement("batch/completed", jobs=sql.SQL("awa.jobs")),
     lambda _: ("stored",),
-    ended=None,
 )
 EVERYTHING: Final = JobSource(
     sql.SQL("awa.job_places"),

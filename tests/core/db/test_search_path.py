@@ -93,7 +93,15 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
     found = rows(
         f"SELECT proname, has_function_privilege('public', oid, 'EXECUTE') {ROUTINES} AND prosecdef"
     )
-    names = ("enqueue", "enqueue_alike", "enqueue_many", "fleet_name", "fleet_names")
+    names = (
+        "erase_mentions",
+        "erase_records",
+        "enqueue",
+        "enqueue_alike",
+        "enqueue_many",
+        "fleet_name",
+        "fleet_names",
+    )
     public = (
         "attempt_at",
         "dead_in_span",

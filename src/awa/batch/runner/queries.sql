@@ -96,8 +96,11 @@ WITH picked AS MATERIALIZED (
             SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
             UNION ALL
             SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
-              FROM picked p, awa.explain_not_waiting(p.rest) e
-             WHERE cardinality(p.rest) > 0 AND e.job_id NOT IN (SELECT c.job_id FROM changed c)
+              FROM picked p,
+                   awa.explain_not_waiting(ARRAY(SELECT unnest(p.rest)
+                                                 EXCEPT SELECT c.job_id FROM changed c
+                                                         WHERE cardinality(p.rest) > 0)) e
+             WHERE cardinality(p.rest) > 0
                -- An ended job that could not be locked is being changed by others.
                AND NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
                                                WHERE f.job_id = e.job_id))) o

@@ -26,7 +26,7 @@ WITH walked AS MATERIALIZED (
                 WHERE %(queues)s::text[] IS NULL OR w.in_queue
                    OR w.id = (SELECT max(id) FROM walked))) AS ids
 ), matching AS MATERIALIZED (
-    SELECT j.id, j.state, j.lane_id, j.lane_seq, j.slot
+    SELECT j.id, j.state, j.lane_id, j.lane_seq, j.slot, j.attempt
       FROM ({lane_rows}
             UNION ALL
             SELECT k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.created_at, k.run_at,
@@ -36,8 +36,10 @@ WITH walked AS MATERIALIZED (
             OFFSET 0) j
      WHERE j.id <= %(bound)s AND {filter}
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM matching p
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, attempt)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot,
+           CASE WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END
+      FROM matching p  -- for the attempt, see awa.pick_chunk
      WHERE p.state = ANY (%(states)s) AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING job_id
@@ -51,14 +53,13 @@ SELECT (SELECT count(*) FROM walked) AS walked, (SELECT max(id) FROM walked) AS 
 
 -- name: lane_rows
 -- Returns the rows in lanes of the jobs in `wanted`, with the columns that filters read.
--- index: those of awa.lane_states_of; lanes primary key
-SELECT s.job_id AS id, r.kind, l.queue, s.state, l.priority,
+-- index: those of awa.lane_states_of
+SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
        coalesce(r.run_at, r.created_at) AS run_at, r.args,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
        coalesce(r.errors, jsonb_build_array()) AS errors, s.closed_at AS finalized_at,
        s.lane_id, s.lane_seq, s.slot
   FROM awa.lane_states_of((SELECT ids FROM wanted)) s
-  JOIN awa.lanes l ON l.lane_id = s.lane_id
  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                       WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r

@@ -1,5 +1,6 @@
 """`awa job edit-args`: change the arguments of a single job."""
 
+import json
 from typing import Annotated, Any
 
 import typer
@@ -23,7 +24,7 @@ def read_edits(**options: Texts) -> dict[str, Any]:
     edits: dict[str, Any] = {}
     for field, texts in options.items():
         for text in texts or ():
-            part = batch.KINDS["edit_args"].parse_form({field: text}).to_json()[field]
+            part = batch.KINDS["edit_args"].parse_form({field: _one(field, text)}).to_json()[field]
             if isinstance(part, list):
                 edits[field] = edits.get(field, []) + part
             elif twice := sorted(part.keys() & edits.get(field, {})):
@@ -31,3 +32,11 @@ def read_edits(**options: Texts) -> dict[str, Any]:
             else:
                 edits[field] = edits.get(field, {}) | part
     return edits
+
+
+def _one(field: str, text: str) -> str:
+    """Quote a text value, so that a comma in it doesn't begin another pair."""
+    path, equals, value = text.partition("=")
+    if field != "set" or not equals or value.lstrip().startswith(('"', "{", "[")):
+        return text
+    return f"{path}={json.dumps(value)}" if "," in value or "\n" in value else text

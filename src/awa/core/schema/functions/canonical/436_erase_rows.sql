@@ -18,8 +18,9 @@ BEGIN
                                     WHERE x.job_id = ANY (p_ids) AND (x.closed_at IS NULL) IS FALSE))
         RETURNING r.job_id, r.lane_id, r.kind, r.closed_at
     )
-    SELECT g.job_id, CASE WHEN g.closed_at <= counted_until THEN 0::smallint END, l.queue, g.kind
-      FROM gone g JOIN awa.lanes l ON l.lane_id = g.lane_id
+    SELECT g.job_id, CASE WHEN g.closed_at <= counted_until THEN 0::smallint END,
+           (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = g.lane_id), g.kind
+      FROM gone g
     UNION ALL
     SELECT f.job_id, CASE WHEN f.finalized_at <= counted_until THEN 0::smallint END, f.queue, f.kind
       FROM (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = ANY (p_ids) OFFSET 0) f

@@ -5,7 +5,7 @@
 -- bound: the given jobs; one look-up of claims for each run of consecutive positions
 CREATE OR REPLACE FUNCTION awa.lane_states_of(p_ids bigint[])
 RETURNS TABLE (job_id bigint, address tid, slot smallint, lane_id int, lane_seq bigint,
-               claim_no bigint, state text, closed_at timestamptz)
+               claim_no bigint, state text, closed_at timestamptz, queue text, priority smallint)
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
@@ -46,7 +46,10 @@ BEGIN
                                          AND t.first_seq <= f.lane_seq
                                        ORDER BY t.first_seq DESC LIMIT 1)
                                   THEN 'left' ELSE 'available' END),
-           a.closed_at
-      -- A full join is never a nested loop. Each of these attempts has its row.
-      FROM found f FULL JOIN attempts a ON a.lane_seq = f.lane_seq;
+           a.closed_at, l.queue, l.priority
+      -- A full join is never a nested loop. Each of these attempts and lanes has its row.
+      FROM found f FULL JOIN attempts a ON a.lane_seq = f.lane_seq
+      FULL JOIN (SELECT x.* FROM awa.lanes x
+                  WHERE x.lane_id = ANY (ARRAY(SELECT DISTINCT k.lane_id FROM found k))) l
+        ON l.lane_id = f.lane_id;
 END $$;

@@ -36,9 +36,9 @@ BEGIN
                c.outcome, c.seqs - c.erased
           FROM closures c WHERE c.seqs <> c.erased
     )
-    SELECT j.job_id, j.slot, l.queue,
+    SELECT j.job_id, j.slot, j.queue,
            (SELECT e.kind FROM awa.ready_entries e WHERE e.slot = j.slot AND e.ctid = j.address)
-      FROM jobs j JOIN awa.lanes l ON l.lane_id = j.lane_id;
+      FROM jobs j;
 END $$;
 
 -- Overwrites what the ring still stores of jobs, except their kind and times.
