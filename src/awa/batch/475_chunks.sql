@@ -135,4 +135,5 @@ BEGIN
               FROM sums) c
      WHERE b.id = p_id
     RETURNING b.* INTO operation;
+    operation := awa.for_chunks(operation);
 END $$;

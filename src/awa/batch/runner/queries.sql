@@ -275,11 +275,12 @@ WITH due AS (
      ORDER BY o.state = 'cancelling' DESC, o.priority, o.state = 'pending', o.submitted_at, o.id
      LIMIT %(side_by_side)s
 )
-SELECT b.*
-  FROM awa.batch_operations b
- WHERE b.id = (SELECT k.id FROM due k
-                ORDER BY k.state = 'cancelling' DESC, k.priority, k.updated_at, k.id LIMIT 1)
-   FOR NO KEY UPDATE
+SELECT o.*
+  FROM (SELECT b FROM awa.batch_operations b
+         WHERE b.id = (SELECT k.id FROM due k
+                        ORDER BY k.state = 'cancelling' DESC, k.priority, k.updated_at, k.id
+                        LIMIT 1)
+           FOR NO KEY UPDATE) locked, awa.for_chunks(locked.b) o
 
 
 -- name: next_due
