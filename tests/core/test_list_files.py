@@ -28,6 +28,8 @@ def file(content: str | bytes) -> File:
         "name;orderId;total\nAda;17;1,50\nBo;007;2,50\nCy;A-9;3,50\n",
         "Orders to cancel, 26 December 2026\n\nname\torder_id\nAda\t17\n\t007\nCy\tA-9\n",
         "Orders to cancel;;\n;;\n;Number;\n;17;\n;007;\n;A-9;\n",
+        "name order_id\nAda 17\nBo  007\nCy A-9\n",
+        "```text\n17\n007\nA-9\n```\n",
         "sep=^\nname^order_id\nAda^17\nBo^007\nCy^A-9\n",
         "name:order_id\nAda:17\nBo:007\nCy:A-9\n",
         'order_id\n17.00\n="007"\n"A-9"\n',
@@ -71,7 +73,7 @@ def test_no_value_is_lost_or_changed(content: str, values: list[str]) -> None:
         "id,job_id\n8,1\n9,2\n",
         '{"job_id": 1, "state": "processed"}\n{"job_id": 2, "state": "skipped"}\n',
         '{"items": [{"id": 1}, {"id": 2}], "next_before_id": null}',
-        "ID  KIND  RUN AT  TAGS\n 1  mail  07:00   a, b\n 2  mail  07:00\n",
+        "ID  KIND  RUN AT  TAGS\n 1  mail  07:00   a, b\n 2  mail  07:00\nMore: --before-id 2\n",
     ],
 )
 def test_ids_are_read_from_lists_and_reports(content: str) -> None:
@@ -100,6 +102,7 @@ def test_order_numbers_are_not_taken_for_job_ids() -> None:
     [
         ("", "no values"),
         ("order_id\n", "no values"),
+        ("order_id,name\n", "no values"),
         ("order_id,order_id\n1,2\n", "several columns"),
         ("1,234\n5,678\n", "2 columns"),
         ("name,order_id\nAda,1\nBo, Jr.,2\n", "line 3 .* more cells"),

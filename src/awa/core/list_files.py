@@ -11,6 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain, islice
 from typing import Any, Final
 
@@ -25,18 +26,21 @@ SAMPLE_ROWS: Final = 50
 TITLE_MAX_ROWS: Final = 10
 SHOWN_MAX_COLUMNS: Final = 12
 
-_ID_COLUMNS: Final = ("job_id", "id")
-_SEPARATORS: Final = "\t;,|│"
+_ID_COLUMNS: Final = ("job_id", "job", "id")
+_SEPARATORS: Final[tuple[str, ...]] = tuple("\t;,|│")
+_GAP: Final = " {2,}"  # a pattern for the space between the columns of Awa's own tables
 # These also occur inside of values, so they count only if they separate the wanted column's name.
-_RARE_SEPARATORS: Final = ":^~#\x1f\x01 "
+_RARE_SEPARATORS: Final[tuple[str, ...]] = (*":^~#\x1f\x01", _GAP, " +")
 _DECLARED: Final = re.compile(r'"?sep=(.)"?\n', re.IGNORECASE)
-# The rules and footers of psql and Markdown tables.
-_DECORATION: Final = re.compile(r"[-+=|: ─-╿]*[-=─═]{2}[-+=|: ─-╿]*|\(\d+ \w+\)|Time: [\d.,]+ ms.*")
+# The rules and footers of the tables of psql, Markdown and Awa.
+_DECORATION: Final = re.compile(
+    r"[-+=|: ─-╿]*[-=─═]{2}[-+=|: ─-╿]*"
+    r"|\(\d+ \w+\)|Time: [\d.,]+ ms.*|```\w*|More: --.*"
+)
 _ROUNDED: Final = re.compile(r"\d[.,]\d+E\+\d+")
 # The ways to keep a spreadsheet from changing a text: ="007" and '=1+1.
 _PROTECTED: Final = re.compile(r"""="(.*)"|'([-=+@].*)""")
 _JSON: Final = re.compile(r'\s*(\[\s*([-\d"{\]])|\{\s*")')
-_GAP: Final = " {2,}"  # between the columns of Awa's own tables
 _SPACE: Final = re.compile(r"\s*")
 _LIKE_DATA: Final = re.compile(r"\S*[\d@]\S*")
 
@@ -144,7 +148,10 @@ class _Reader:
         if declared:
             return _split(self.file, "\n" + text[declared.end() :], declared[1])
         lines = list(islice(filter(_has_content, io.StringIO(text[: 1024 * 1024])), SAMPLE_ROWS))
-        if len(lines) == 1 and self.column is None:
+        is_header = any(
+            self._header([_sample_cells(lines[0], one)]) for one in _SEPARATORS if lines
+        )
+        if len(lines) == 1 and self.column is None and not is_header:
             return self._of_line(text.strip())
         return _split(self.file, text, self._separator(lines))
 
@@ -246,7 +253,7 @@ def _has_content(line: str) -> bool:
 def _sample_cells(line: str, separator: str) -> list[str]:
     """Split a line roughly, to compare separators."""
     plain = re.sub(r'"([^"]*)"', lambda quoted: quoted[1].replace(separator, "_"), line)
-    return re.split(_GAP, plain.strip()) if separator == " " else plain.split(separator)
+    return re.split(separator, plain.strip()) if len(separator) > 1 else plain.split(separator)
 
 
 def _usual_width(table: Sequence[list[str]]) -> tuple[int, int]:
@@ -257,8 +264,8 @@ def _usual_width(table: Sequence[list[str]]) -> tuple[int, int]:
 
 def _split(file: File, text: str, separator: str) -> Iterator[Row]:
     lines: Iterable[str] = (found[0] for found in re.finditer(".+\n?|\n", text))
-    if separator == " ":
-        lines, separator = (re.sub(_GAP, "\t", line.strip()) for line in lines), "\t"
+    if len(separator) > 1:
+        lines, separator = map(partial(re.sub, separator, "\t"), map(str.strip, lines)), "\t"
     is_drawn = separator in "|│"  # psql doesn't quote
     reader = csv.reader(
         lines,
