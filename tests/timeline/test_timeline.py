@@ -211,3 +211,12 @@ async def test_export_has_every_event_and_no_formula(client, api, awa, monkeypat
     assert (await asyncio.to_thread(awa, "events", "--output", "all.xlsx")).code == 2
     lines = (await api.get("/api/events/export.ndjson", params={"queue": "q1"})).json()
     assert lines["actor"] == "=SUM(A1)"
+
+
+async def test_request_for_approval_follows_its_submission(client):
+    await client.set_approval_policy(irreversible=True, reason="audit")
+    operation = await client.submit_batch_operation("discard", {}, filter={"queue": "a"})
+    await client.reject_batch_operation(operation["id"])
+    assert (await actions(client))[:4] == [
+        "policy.changed", "operation.submitted", "operation.approval_requested", "operation.rejected",
+    ]  # fmt: skip

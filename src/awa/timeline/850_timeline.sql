@@ -49,6 +49,19 @@ BEGIN
                                       'operation_id}')), p_actor, p_reason);
 END $$;
 
+CREATE OR REPLACE FUNCTION awa.add_submission_event() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.add_selection_event('operation.submitted', new.id, new.filter, new.spec,
+                                    jsonb_build_object('op_kind', new.op_kind), new.submitted_by,
+                                    new.reason);
+    RETURN NULL;
+END $$;
+
+-- Triggers fire in the order of their names, and this one comes before a request for approval.
+CREATE OR REPLACE TRIGGER add_to_timeline AFTER INSERT ON awa.batch_operations
+    FOR EACH ROW WHEN (new.state = 'pending') EXECUTE FUNCTION awa.add_submission_event();
+
 CREATE OR REPLACE FUNCTION awa.add_operation_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -58,17 +71,15 @@ DECLARE
       FROM awa.batch_operations o WHERE o.id = new.operation_id);
     happened constant text := CASE
         WHEN new.action IS NOT NULL THEN new.action
-        WHEN new.from_state IS NULL AND new.to_state = 'pending' THEN 'submitted'
         WHEN new.from_state = new.to_state THEN 'changed'
         WHEN new.from_state = 'paused' AND new.to_state IN ('pending', 'scanning', 'running')
             THEN 'resumed'
         WHEN new.to_state NOT IN ('pending', 'scanning', 'running') THEN new.to_state END;
     details jsonb;
 BEGIN
-    IF happened IS NULL THEN RETURN NULL; END IF;  -- a step of the runner
+    IF happened IS NULL THEN RETURN NULL; END IF;  -- the submission, or a step of the runner
     operation := coalesce(operation, new.changes, '{}');  -- the event of a purge describes it
-    details := awa.only_keys(operation, CASE WHEN happened = 'submitted' THEN '{op_kind}'
-                                        ELSE '{op_kind,processed,skipped,errored}' END::text[]);
+    details := awa.only_keys(operation, '{op_kind,processed,skipped,errored}');
     IF happened = 'changed' THEN
         details := details || jsonb_build_object('changes', new.changes);
     END IF;

@@ -60,7 +60,7 @@ SHORT_ID_CHARS: Final = 8
 
 def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
     """Return a sentence such as "Paused the queue email", also for an action of a newer release."""
-    if action.startswith(("operation.", "rule.")):
+    if action.startswith("operation."):
         subject = subject[:SHORT_ID_CHARS]
     if action not in ACTIONS:
         return f"{action}: {subject}"
