@@ -53,6 +53,15 @@ if TYPE_CHECKING:
     from awa.core.states import JobState
     from awa.core.task import CallNext, JobEvent, TaskOptions
     from awa.jobs.client import Transaction
+    from awa.workflows.calls import receive, sleep, step
+    from awa.workflows.errors import (
+        ChildFailed,
+        ChildFailure,
+        SignalTimedOut,
+        WorkflowChanged,
+        WorkflowError,
+    )
+    from awa.workflows.gather import gather
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -90,6 +99,15 @@ else:
             "awa.core.states": ["JobState"],
             "awa.core.task": ["CallNext", "JobEvent", "TaskOptions"],
             "awa.jobs.client": ["Transaction"],
+            "awa.workflows.calls": ["receive", "sleep", "step"],
+            "awa.workflows.errors": [
+                "ChildFailed",
+                "ChildFailure",
+                "SignalTimedOut",
+                "WorkflowChanged",
+                "WorkflowError",
+            ],
+            "awa.workflows.gather": ["gather"],
         },
     )
 
@@ -103,6 +121,8 @@ __all__ = [
     "CallbackTimedOut",
     "CallbackToken",
     "Cancel",
+    "ChildFailed",
+    "ChildFailure",
     "Client",
     "Conflict",
     "DatabaseError",
@@ -129,6 +149,7 @@ __all__ = [
     "RetryAfter",
     "SchemaNotMigrated",
     "Settings",
+    "SignalTimedOut",
     "Snooze",
     "TaskOptions",
     "TerminalError",
@@ -139,7 +160,13 @@ __all__ = [
     "UnknownJobKind",
     "ValidationError",
     "WaitForCallback",
+    "WorkflowChanged",
+    "WorkflowError",
     "bridge",
     "current_job",
+    "gather",
     "metrics_registry",
+    "receive",
+    "sleep",
+    "step",
 ]

@@ -22,21 +22,22 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     -- These describe what happened to the original.
     own_metadata constant text[] := '{_awa_progress,_awa_callback,_awa_trace,_awa_original_queue,'
-        '_awa_original_priority}';
+        '_awa_original_priority,_awa_parent,_awa_awaits}';
     open_slot constant smallint := (SELECT g.current_slot FROM awa.ring g);
     done record;
 BEGIN
     PERFORM awa.require_read_committed();
     WITH old AS NOT MATERIALIZED (
         SELECT r.job_id, s.queue, s.priority, r.max_attempts, r.route_shard, r.kind, r.args, r.tags,
-               r.metadata, r.kept_columns
+               r.metadata, r.unique_key, r.route_key, r.concurrency_key, r.concurrency_limit,
+               NULL::bigint AS parent_step  -- a workflow must not count a copy of its child
           FROM awa.lane_states_of(p_ids) s
          CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                               WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r
          WHERE s.state = 'completed'
         UNION ALL
         SELECT f.job_id, f.queue, f.priority, f.max_attempts, f.route_shard, f.kind, f.args, f.tags,
-               f.metadata, f.kept_columns
+               f.metadata, f.unique_key, f.route_key, f.concurrency_key, f.concurrency_limit, NULL
           FROM (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = ANY (p_ids) OFFSET 0) f
          WHERE f.state = 'completed'
     ), new AS MATERIALIZED (  -- because a plan that reads it twice would draw positions twice

@@ -6,7 +6,7 @@ Names and attributes of the spans follow the semantic conventions for messaging.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
 from opentelemetry import context, propagate, trace
@@ -29,14 +29,14 @@ def instrument(
     uninstrument(client)
     tracer = _Tracer(trace.get_tracer("awa", tracer_provider=tracer_provider))
     _middleware(client).insert(0, tracer)
-    tracing.producer = tracer.produce
+    tracing.producer, tracing.step = tracer.produce, tracer.step
 
 
 def uninstrument(client: AsyncClient | Client) -> None:
     """Undo `instrument`."""
     middleware = _middleware(client)
     middleware[:] = [one for one in middleware if not isinstance(one, _Tracer)]
-    tracing.producer = tracing.untraced
+    tracing.producer, tracing.step = tracing.untraced, nullcontext
 
 
 def _middleware(client: AsyncClient | Client) -> list[Any]:
@@ -63,6 +63,11 @@ class _Tracer:
                 for one in options:
                     one["metadata"] = one.get("metadata", {}) | stored
             yield span
+
+    def step(self, key: str) -> AbstractContextManager[Span]:
+        """Open a span for an inline step of a workflow."""
+        name = key.rpartition("/")[2].rpartition("#")[0]
+        return self._tracer.start_as_current_span(f"step {name}", attributes={"awa.step": key})
 
     async def __call__(self, job: Job[Any], call_next: CallNext) -> object:
         """Run an attempt in a consumer span."""

@@ -24,6 +24,7 @@ A = TypeVar("A")
 
 # Jobs with one of these options may depend on each other, so the database checks them one by one.
 DEPENDENT: Final = frozenset({"unique_opts", "concurrency_key", "concurrency_limit"})
+WORKFLOW_KEY: Final = "_awa_workflow"  # in the metadata of a workflow's job
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -208,6 +209,8 @@ def _handler_type(task: Task[Any] | None) -> type[Any] | None:
 def complete_options(options: Options, kind: str | None, task: Task[Any] | None) -> Options:
     """Add the options that the job's task defines, unless the insert sets them."""
     defaults = {} if task is None else task.defaults
+    if task is not None and task.is_workflow:
+        options = options | {"metadata": options.get("metadata", {}) | {WORKFLOW_KEY: True}}
     return {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
 
 

@@ -71,7 +71,7 @@ class Signature:
         self._all = self._wrapping.signature
         self._by_name = all(one.kind in _NAMED for one in self._all.parameters.values())
         self._globals = getattr(layers(function)[-1], "__globals__", {})
-        self._locals = locals_of_caller(self._globals)
+        self.names = locals_of_caller(self._globals)
         first = next(iter(self._all.parameters.values()), None)
         self._has_self = first is not None and first.name == "self" and is_untyped(first)
 
@@ -249,7 +249,7 @@ class Signature:
 
     @cached_property
     def _codec(self) -> call_json.Codec:
-        return call_json.Codec(self.name, self._locals)
+        return call_json.Codec(self.name, self.names)
 
     def _is_basic(self, parameter: Parameter) -> bool:
         """Return whether a parameter is known to be storable, without loading pydantic."""
@@ -278,7 +278,7 @@ class Signature:
         written = call_json.Unannotated if is_empty else parameter.annotation
         try:
             holder = SimpleNamespace(__annotations__={"it": written})
-            return get_type_hints(holder, self._globals, self._locals, include_extras=True)["it"]
+            return get_type_hints(holder, self._globals, self.names, include_extras=True)["it"]
         except NameError as problem:
             raise invalid_field(
                 "args",

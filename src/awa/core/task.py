@@ -213,6 +213,8 @@ class Task(Generic[A]):
     origin: Origin | None = None  # of a task that runs in the process pool
     timeout_s: float | None = None
     is_wrapped: bool = False  # so a plain call may return a coroutine
+    aliases: tuple[str, ...] = ()
+    is_workflow: bool = False
 
     @property
     def in_process(self) -> bool:
@@ -277,9 +279,11 @@ class Tasks:
             origin=Origin(function, kind) if options.get("executor") == "process" else None,
             timeout_s=options.get("timeout"),
             is_wrapped=signature is not None or len(layers(function)) > 1,
+            aliases=tuple(_aliases(options)),
+            is_workflow=getattr(handler, "is_workflow", False) is True,
         )
         _check_execution(task, options.get("executor"))
-        named = {kind: task} | {one: replace(task, kind=one) for one in _aliases(options)}
+        named = {kind: task} | {one: replace(task, kind=one) for one in task.aliases}
         for name in named.keys() & self._by_kind.keys():
             other = getattr(self._by_kind[name].function, "__qualname__", "another handler")
             raise Conflict(

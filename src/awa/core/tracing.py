@@ -18,4 +18,5 @@ def untraced(operation: str, options: Sequence[Options], jobs: int) -> nullconte
     return nullcontext()
 
 
+step: Callable[[str], AbstractContextManager[Any]] = nullcontext  # around a step of a workflow
 producer: Callable[[str, Sequence[Options], int], AbstractContextManager[Any]] = untraced

@@ -18,12 +18,14 @@ from awa.apps.worker.attempt import RETURNED, Attempt, HeldAttempts
 from awa.apps.worker.callbacks import CallbackClient
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.threads import Threads
+from awa.apps.worker.workflows import journals_in
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.engine import runtimes
 from awa.core.engine.claim import claim
 from awa.core.engine.duties import promote
 from awa.core.options import check_run_at
 from awa.testing.running import Ran, attempted, build_result
+from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000
 
@@ -51,7 +53,8 @@ async def drain(
     Returns each result.
 
     The default queues are those of the client's tasks, and "default". Jobs run by priority, then in
-    order. `now`, an aware datetime, replaces the current time for scheduled jobs and retries.
+    order. `now`, an aware datetime, replaces the current time for scheduled jobs, retries and the
+    timers of workflows. Workflows replay after every step, to find code that isn't deterministic.
     `reraise` raises a handler's error after storing the result. Raises DrainedTooMany after
     `max_jobs`.
     """
@@ -59,7 +62,7 @@ async def drain(
     if now is not None:
         check_run_at(now, field="now")
     ran: list[Ran] = []
-    async with _runtime(client, queues) as drainer:
+    async with _runtime(client, queues, now) as drainer:
         while (attempt := await drainer.next(queues, now)) is not None:
             if len(ran) >= max_jobs:
                 await drainer.hand_back(attempt)
@@ -81,6 +84,7 @@ class _Drainer:
     async def next(self, queues: list[str], now: datetime | None) -> Attempt | None:
         """Claim a job from the first queue that has one."""
         async with self._client.connection() as conn:
+            await advance_unread(conn, now)
             await promote(conn, now=now)
             for queue in queues:
                 more = True
@@ -106,7 +110,9 @@ class _Drainer:
 
 
 @asynccontextmanager
-async def _runtime(client: AsyncClient, queues: list[str]) -> AsyncIterator[_Drainer]:
+async def _runtime(
+    client: AsyncClient, queues: list[str], now: datetime | None
+) -> AsyncIterator[_Drainer]:
     """Register a runtime for the duration of the block."""
     runtime_id, threads = uuid4(), Threads()
 
@@ -127,7 +133,9 @@ async def _runtime(client: AsyncClient, queues: list[str]) -> AsyncIterator[_Dra
         db_now = await runtimes.register(conn, runtime_id, ("worker",), dict.fromkeys(queues, 1))
     try:
         callbacks = CallbackClient(client.pool, client.settings)
-        yield _Drainer(client, HeldAttempts(runtime_id, db_now, flush, callbacks), threads)
+        ledger = HeldAttempts(runtime_id, db_now, flush, callbacks)
+        ledger.journals = journals_in(client.pool, client.tasks, now=now, verifies=True)
+        yield _Drainer(client, ledger, threads)
     finally:
         threads.stop()
         async with client.connection() as conn:

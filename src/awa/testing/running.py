@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from time import monotonic
@@ -25,6 +25,7 @@ from awa.core.options import DEFAULTS, JOB_OPTIONS, JobOptions, check_options
 from awa.core.outcome import decision_in
 from awa.core.prepare import NewJob, prepare
 from awa.core.task import Task, Tasks
+from awa.testing.workflows import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Following:
-    """A follow-up of another job."""
+    """A follow-up of another job, or a child of a workflow."""
 
     kind: str
     queue: str
@@ -57,6 +58,7 @@ class Ran:
     error: dict[str, Any] | None = None  # as it is stored with the job
     # From job.follow_up, on_completed or on_failed. For a waiting job, assumes it completes.
     follow_ups: tuple[Following, ...] = ()
+    children: tuple[Following, ...] = ()  # that a workflow has started in `run_job`
 
 
 class Recording(Tasks):
@@ -173,6 +175,8 @@ async def run_job(
     attempt: int | None = None,
     cancelled: bool = False,
     reraise: bool = True,
+    children: Mapping[Any, object] | None = None,
+    signals: Mapping[str, object] | None = None,
     **options: Unpack[JobOptions],
 ) -> Ran:
     """Run the handler of a job, and return the result.
@@ -181,6 +185,10 @@ async def run_job(
     converted to JSON and back, as in production. `attempt` is the number of the attempt. With
     `cancelled`, the job is cancelled from the start. Errors of the handler are raised, unless
     `reraise=False`. Raises ValidationError, UnknownJobKind.
+
+    A workflow replays after every step, and its timers expire at once. `children` maps the tasks
+    that it runs to a result, an exception, or a function of the arguments; it can also replace the
+    functions of inline steps. `signals` has the payloads that were sent to it, by name.
     """
     row = _row_of_job(client, given) if isinstance(given, Job) else _row(client, given, options)
     client.tasks.need(row.kind)
@@ -189,6 +197,7 @@ async def run_job(
     attempt_ = Attempt(
         row, HeldAttempts(uuid4(), datetime.now(UTC), _keep, _Callbacks()), monotonic()
     )
+    store = attempt_.ledger.journals = MemoryStore(client.tasks, children or {}, signals or {})
     attempt_.why = StopReason.CANCELLED if cancelled else None
     threads = Threads()
     try:
@@ -198,7 +207,8 @@ async def run_job(
     if reraise and kept.exception is not None:
         raise kept.exception
     job = kept.job or RunningJob(attempt_, orjson.loads(row.args))
-    return build_result(attempt_, job, ending, kept)
+    ran = build_result(attempt_, job, ending, kept)
+    return replace(ran, children=tuple(map(_following, store.started)))
 
 
 async def _keep(attempt: Attempt) -> None:

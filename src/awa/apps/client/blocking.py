@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from awa.apps.client.client import AsyncClient
+from awa.apps.client.workflows import signal_sync
 from awa.batch.shorthands import Shorthands
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.toolkit.portal import Portal
@@ -93,6 +94,16 @@ class Client:
         """
         with self._portal.entered(self.aio.transaction()) as entered:
             yield Transaction(self._portal, entered)
+
+    def signal(self, *args: Any, connection: object = None, **options: Any) -> int:
+        if isinstance(connection, Transaction):
+            connection = connection.aio
+        elif connection is not None:
+            return signal_sync(connection, *args, **options)
+        return self._portal.run(self.aio.signal(*args, connection=connection, **options))
+
+    signal.__doc__ = AsyncClient.signal.__doc__
+    signal.__signature__ = inspect.signature(AsyncClient.signal)
 
     def close(self) -> None:
         """Stop the worker if it runs, then close the pool and the thread."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Any, ClassVar, Protocol
 
-from awa.apps.client.tasks import TaskMethods
+from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
@@ -148,7 +148,7 @@ def _roles(roles: Iterable[str]) -> frozenset[str]:
 
 class AsyncClient(
     RunMethods,
-    TaskMethods,
+    WorkflowMethods,
     ResultMethods,
     QueueMethods,
     BatchMethods,

@@ -26,6 +26,7 @@ from awa.cron import duties as cron
 from awa.dead_letters import duties as dead_letters
 from awa.monitoring import duties as monitoring
 from awa.rules import duties as rules
+from awa.workflows import duties as workflows
 
 # For the lease, for batch operations, and a spare one.
 OTHER_CONNECTIONS = 3
@@ -45,7 +46,7 @@ async def own_pool(pool: Pool, duties: int) -> AsyncIterator[Pool]:
 
 def duties(settings: Settings) -> list[Duty]:
     """Return the duties of all features. A round runs them in this order, frequent ones first."""
-    features = (engine, rules, cron, callbacks, dead_letters, batch, monitoring)
+    features = (engine, rules, workflows, cron, callbacks, dead_letters, batch, monitoring)
     table = [duty for feature in features for duty in feature.duties(settings)]
     return sorted(table, key=lambda duty: duty.interval_s)
 

@@ -2,7 +2,8 @@
 -- Returns the seconds until batch operations and each non-periodic duty next have work (null:
 -- nothing is known).
 -- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
---        (next_fire_at), the partial index of active operations; runtimes is small
+--        (next_fire_at), the partial indexes of active operations and workflow_inbox;
+--        runtimes is small
 -- bound: the active operations, the runtimes, and those of awa.deadline_passed
 -- params: stale_after_s (see awa.rescue), check_s (seconds until the next check), keep_rules_s
 -- An ended runtime is examined until it is settled.
@@ -10,6 +11,8 @@ SELECT extract(epoch FROM (
            SELECT d.run_at FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')
             ORDER BY d.run_at, d.job_id LIMIT 1) - k.now)::float8 AS promotion,
        (SELECT 0::float8 FROM awa.parked_jobs LIMIT 1) AS admission,
+       (SELECT -1::float8 FROM awa.workflow_inbox i WHERE i.unread
+         ORDER BY i.added_at LIMIT 1) AS workflows,
        CASE WHEN EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL)
                  OR (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
                       ORDER BY d.held_by LIMIT 1) IS NOT NULL THEN -1::float8 END AS rules,

@@ -19,6 +19,7 @@ from awa.core.engine.claim import ClaimedJob
 from awa.core.options import JobOptions, check_metadata, merge_metadata
 from awa.core.prepare import NewJob
 from awa.core.task import Task, Tasks
+from awa.workflows.store import Store
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -208,6 +209,7 @@ class HeldAttempts:
         "dead",
         "flush_progress",
         "forgotten",
+        "journals",
         "kinds",
         "on_failed",
         "open",
@@ -232,6 +234,7 @@ class HeldAttempts:
         self.dead = False
         # None in awa.testing, which runs all handlers in the process of the test.
         self.run_in_process: Callable[[Attempt, Task[Any], Any], Awaitable[object]] | None = None
+        self.journals: Store | None = None  # of workflows
         self.stopping = False  # the worker is shutting down
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []

@@ -36,6 +36,7 @@ from awa.apps.worker.failures import FailureLog
 from awa.apps.worker.follow_ups import insert_follow_ups
 from awa.apps.worker.hooks import Hooks
 from awa.apps.worker.pacing import Retry
+from awa.apps.worker.workflows import advance_after
 from awa.callbacks.service import keep_follow_ups
 from awa.core.db.errors import is_unstorable, may_have_committed
 from awa.core.db.pool import Pool, connection
@@ -59,6 +60,7 @@ SATURATED_INTERVAL_S: Final = 0.01
 LOGGED_MAX_IDS: Final = 20
 # How often a single attempt is sent if the worker's own code raises an error: for about 8 seconds.
 UNEXPECTED_MAX_TRIES: Final = 8
+_ATTEMPT: Final = attrgetter("attempt")
 _QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
 
 log = Log("awa.worker")
@@ -169,7 +171,8 @@ class Finisher:
     async def _send_calls(self) -> None:
         for endings in split_into_calls(self._batch):
             await self._send(endings)
-        self._batch = []
+        batch, self._batch = self._batch, []
+        await advance_after(self._pool, map(_ATTEMPT, batch))
 
     async def wait_for_capacity(self) -> None:
         """Wait while too many outcomes are unsent. Otherwise fast claims would fill the memory."""

@@ -37,6 +37,7 @@ from awa.apps.worker.slots import SharedSlots
 from awa.apps.worker.status import WorkerStatus
 from awa.apps.worker.threads import Threads
 from awa.apps.worker.watchdog import Watchdog
+from awa.apps.worker.workflows import journals_in
 from awa.core.db.errors import mapped_errors
 from awa.core.db.listener import Connect, Listener
 from awa.core.db.pool import Pool, connection, pool_like
@@ -93,6 +94,7 @@ class Worker:
         self.lifetime: Lifetime | None = None
         self.gate = Gate()
         self.callbacks = CallbackClient(self.pool, settings)
+        self.journals = journals_in(pool, tasks)
         self.heartbeat = Heartbeat(self)
         self.watchdog = Watchdog(self)
         self.hooks = Hooks(hooks) if hooks and any(hooks.values()) else None
@@ -295,7 +297,7 @@ class Worker:
             )
             await publish_keys(conn, self.tasks)
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
-        ledger.on_failed, ledger.kinds = on_failed, kinds
+        ledger.on_failed, ledger.kinds, ledger.journals = on_failed, kinds, self.journals
         ledger.stopping, ledger.run_in_process = self.stopping, self.processes.run
         return ledger
 

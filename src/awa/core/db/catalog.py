@@ -26,7 +26,13 @@ STORAGES: Final[tuple[Storage, ...]] = (LANES, CANONICAL)
 
 # Columns that keep their values when a job's row is copied to another table. In SQL files,
 # `kept_columns` is replaced by all of them, and `j.kept_columns` by those of the alias `j`.
-KEPT_COLUMNS: Final = ("unique_key", "route_key", "concurrency_key", "concurrency_limit")
+KEPT_COLUMNS: Final = (
+    "unique_key",
+    "route_key",
+    "concurrency_key",
+    "concurrency_limit",
+    "parent_step",
+)
 
 # `unless_large(j.args, 64)` expands to the column, or to a placeholder if the value exceeds 64 KiB
 # times the transaction's awa.omit_large, if set. Only the stored size is known without reading a

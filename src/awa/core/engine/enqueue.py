@@ -85,7 +85,7 @@ async def enqueue_many(conn: Connection, jobs: Sequence[NewJob]) -> list[Inserte
             hint="insert them in smaller sets",
         )
     inserted: list[Inserted] = []
-    for chunk in _chunks(jobs, lambda job: len(job.args_json)):
+    for chunk in chunks(jobs, lambda job: len(job.args_json)):
         rows = await run.tuples(
             conn,
             "engine/enqueue_many",
@@ -112,7 +112,7 @@ async def enqueue_alike(
     alone = alone and conn not in run.needs_transaction
     statement = "engine/enqueue_alone" if alone else "engine/enqueue"
     inserted: list[InsertedAlike] = []
-    for chunk in _chunks(args_json, len):
+    for chunk in chunks(args_json, len):
         params = {"args": json_array(chunk), "options": json.dumps(options).decode()}
         try:
             rows = await run.tuples(conn, statement, params, binary=True)
@@ -137,7 +137,7 @@ def fits_one_statement(sizes: Iterable[int], jobs: int) -> bool:
     return jobs <= CHUNK_JOBS and sum(sizes) <= CHUNK_BYTES
 
 
-def _chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[J]]:
+def chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[J]]:
     """Yield parts of at most 10,000 jobs and 16 MiB of arguments; a single job may be larger."""
     chunk: list[J] = []
     size = 0

@@ -47,17 +47,21 @@ BEGIN
                    FROM ROWS FROM (unnest(ids), unnest(options)) WITH ORDINALITY AS u(id);
 END $$;
 
+DROP FUNCTION IF EXISTS
+    awa.insert_jobs(xid8, timestamptz, bigint[], bytea[], json[], awa.job_options[]);
+
 -- Writes new jobs whose ids are known, and wakes idle workers.
 -- moves: nothing -> available | scheduled
 -- index: appends to ready_entries and deferred_jobs, then those of awa.admit
 -- bound: the given rows
 -- params: the transaction's id, taken before the ids were drawn; the time of the call; ids; recipes
---         (null: not unique); arguments and options, checked
+--         (null: not unique); arguments and options, checked; the steps of workflows that they
+--         belong to (null: none)
 -- Jobs with a concurrency key wait in deferred_jobs. As many as their keys have room for go on to
 -- their lanes at once.
 CREATE OR REPLACE FUNCTION awa.insert_jobs(
     p_txid xid8, p_started timestamptz, p_ids bigint[], p_recipes bytea[], p_args json[],
-    p_options awa.job_options[]) RETURNS void
+    p_options awa.job_options[], p_parent_steps bigint[] DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     WITH queues AS MATERIALIZED (
@@ -67,8 +71,8 @@ BEGIN
     ), given AS MATERIALIZED (
         SELECT u.*, awa.shard_for(q.shards, u.ordering_key) AS shard,
                coalesce(u.run_at > p_started, false) AS later
-          FROM ROWS FROM (unnest(p_ids), unnest(p_recipes), unnest(p_args), unnest(p_options))
-               AS u(id, recipe, args)
+          FROM ROWS FROM (unnest(p_ids), unnest(p_recipes), unnest(p_args), unnest(p_parent_steps),
+                          unnest(p_options)) AS u(id, recipe, args, parent_step)
           JOIN queues q ON q.queue = u.queue
     ), lanes AS MATERIALIZED (
         -- In one order, so that two transactions that create the same lanes can't deadlock.
@@ -79,21 +83,22 @@ BEGIN
     ), deferred AS (
         INSERT INTO awa.deferred_jobs
                (job_id, created_at, run_at, priority, max_attempts, route_shard, state, queue, kind,
-                args, tags, metadata, unique_key, route_key, concurrency_key, concurrency_limit)
+                args, tags, metadata, unique_key, route_key, concurrency_key, concurrency_limit,
+                parent_step)
         SELECT g.id, p_started, coalesce(g.run_at, p_started), g.priority, g.max_attempts,
                CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END,
                CASE WHEN g.later THEN 'scheduled' ELSE 'available' END, g.queue, g.kind, g.args,
                g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key),
                g.concurrency_key,
-               CASE WHEN g.concurrency_key IS NOT NULL THEN g.concurrency_limit END
+               CASE WHEN g.concurrency_key IS NOT NULL THEN g.concurrency_limit END, g.parent_step
           FROM given g WHERE g.later OR g.concurrency_key IS NOT NULL
     )
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
-            route_shard, kind, args, tags, metadata, unique_key, route_key)
+            route_shard, kind, args, tags, metadata, unique_key, route_key, parent_step)
     SELECT g.id, g.id, p_txid, p_started, p_started, g.run_at, l.lane_id, c.current_slot,
            g.max_attempts, CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END, g.kind, g.args,
-           g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key)
+           g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key), g.parent_step
       FROM given g
       JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
      CROSS JOIN awa.ring c

@@ -6,6 +6,9 @@ BEGIN
     INSERT INTO awa.job_results (job_id, slot, value)
     SELECT u.id, (SELECT s.slot FROM awa.result_slots s WHERE s.state = 'current'), u.value
       FROM unnest(p_ids, p_values) u(id, value);
+    IF current_setting('awa.completed_children', true) <> '' THEN
+        PERFORM awa.keep_child_values(p_ids, p_values);
+    END IF;
 END $$;
 
 -- Returns the result of a job, or null. VOLATILE, so that it sees the result of each job that

@@ -138,10 +138,14 @@ BEGIN
         SELECT awa.release_places(p_txid, array_agg(j.job_id), array_agg(j.concurrency_key))
           FROM job j WHERE j.concurrency_key IS NOT NULL
            AND j.outcome <> 'returned' HAVING count(*) > 0
+    ), children AS MATERIALIZED (
+        SELECT awa.count_children(array_agg(j.job_id), array_agg(j.parent_step))
+          FROM job j WHERE j.parent_step IS NOT NULL
+           AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0
     )
     -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
     SELECT j.lane_seq, awa.state_after(j.outcome) FROM job j CROSS JOIN closed LEFT
-      JOIN keys ON true LEFT JOIN places ON true;
+      JOIN keys ON true LEFT JOIN places ON true LEFT JOIN children ON true;
     PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l
       WHERE 'returned' = ANY (p_outcomes) AND l.lane_id = ANY (p_lanes);
 END $$;

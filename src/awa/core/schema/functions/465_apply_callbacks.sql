@@ -18,7 +18,7 @@ DECLARE
 BEGIN
     IF coalesce(cardinality(p_ids), 0) = 0 THEN RETURN; END IF;
     WITH due AS MATERIALIZED (
-        SELECT c.lane_seq, c.attempted_at, c.resolution, d.*,
+        SELECT c.lane_seq, c.attempted_at, c.resolution, c.payload, d.*,
                CASE WHEN c.resolution = 'complete' THEN 'completed'
                    WHEN c.resolution = 'resume' THEN 'available'
                     WHEN c.resolution = 'fail' OR d.attempt >= d.max_attempts THEN 'failed'
@@ -70,12 +70,22 @@ BEGIN
     ), marked AS (
         UPDATE awa.callbacks c SET applied_at = now_, led_to = u.goes FROM due u
             WHERE c.callback_id = u.callback_id
+    ), children AS MATERIALIZED (
+        SELECT array_agg(u.job_id) AS ids, array_agg(u.parent_step) AS steps,
+               array_agg(nullif(u.payload, 'null')::json) AS payloads
+          FROM due u WHERE u.parent_step IS NOT NULL AND u.goes = 'completed'
     )
-    SELECT array_agg(u.callback_id) AS ids, array_agg(u.lane_seq) AS seqs,
+    SELECT (SELECT c.ids FROM children c) AS children, (SELECT c.steps FROM children c) AS steps,
+           (SELECT c.payloads FROM children c) AS payloads,
+           array_agg(u.callback_id) AS ids, array_agg(u.lane_seq) AS seqs,
            array_agg(u.goes) AS states,
            array_agg(u.job_id) FILTER (WHERE u.goes = 'available') AS resumed,
            array_agg(DISTINCT u.queue) FILTER (WHERE u.goes = 'available') AS queues INTO moved
       FROM due u LEFT JOIN keys ON true;  -- PostgreSQL doesn't run a CTE that nothing reads
+    IF moved.children IS NOT NULL THEN  -- the payload is the result that their workflow gets
+        PERFORM awa.count_children(moved.children, moved.steps);
+        PERFORM awa.keep_child_values(moved.children, moved.payloads);
+    END IF;
     PERFORM awa.insert_kept_follow_ups(moved.ids, moved.states);
     IF moved.resumed IS NOT NULL THEN
         PERFORM awa.make_ready(p_txid, moved.resumed);

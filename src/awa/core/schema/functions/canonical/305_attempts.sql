@@ -40,7 +40,7 @@ END $$;
 -- Returns whether the end of this job needs more than marking its row, like lane_claims.keyed.
 CREATE OR REPLACE FUNCTION awa.is_keyed(p_job awa.ready_entries) RETURNS boolean
 LANGUAGE sql IMMUTABLE RETURN p_job.unique_key IS NOT NULL
-    OR p_job.concurrency_key IS NOT NULL;
+    OR p_job.concurrency_key IS NOT NULL OR p_job.parent_step IS NOT NULL;
 
 -- Closes attempts that the caller owns. Completed jobs keep their row; others leave it, and
 -- past_places records where they were.

@@ -103,7 +103,8 @@ BEGIN
                count(*)::int AS n, max(q.lane_seq) AS last, min(q.slot) AS slot,
                min(q.slot) = max(q.slot) AND NOT bool_or(q.keyed) AS plain INTO found
           FROM (SELECT r.lane_seq, r.slot,
-                       r.unique_key IS NOT NULL OR r.concurrency_key IS NOT NULL AS keyed
+                       r.unique_key IS NOT NULL OR r.concurrency_key IS NOT NULL
+                           OR r.parent_step IS NOT NULL AS keyed
                   FROM awa.ready_entries r
                  WHERE r.lane_id = p_lane AND r.lane_seq >= cursor_ AND r.lane_seq < window_end
                    AND (r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))
@@ -179,7 +180,8 @@ BEGIN
                    range_agg(int8range(k.lane_seq, k.lane_seq + 1)) FILTER (WHERE k.keyed)
               FROM (SELECT r.slot, r.lane_seq, r.keyed FROM unnest(taken) g CROSS JOIN LATERAL (
                        SELECT e.slot, e.lane_seq, e.unique_key IS NOT NULL
-                           OR e.concurrency_key IS NOT NULL AS keyed FROM awa.ready_entries e
+                           OR e.concurrency_key IS NOT NULL OR e.parent_step IS NOT NULL AS keyed
+                         FROM awa.ready_entries e
                         WHERE e.lane_id = p_lane AND e.lane_seq >= lower(g)
                           AND e.lane_seq < upper(g) OFFSET 0) r) k
              GROUP BY k.slot

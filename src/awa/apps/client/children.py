@@ -1,0 +1,86 @@
+"""`task.run`, which calls a task from a workflow."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+
+from awa.core import lazy
+from awa.core.errors import invalid_field
+from awa.core.job import Job
+from awa.core.options import JobOptions
+from awa.core.prepare import Call, NewJob, prepare
+from awa.core.signature import Signature
+from awa.core.task import Task
+from awa.workflows.definition import CURRENT_REPLAY
+
+if TYPE_CHECKING:
+    from awa.workflows.children import Child
+else:
+    Child = lazy.name("awa.workflows.children", "Child")
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+R = TypeVar("R")
+T = TypeVar("T")
+
+
+class ChildCalls(Generic[P, R]):
+    """The part of a function task that workflows use."""
+
+    _task: Task[Any]
+    _signature: Signature
+    _connection: Any
+    _place: dict[str, Any]
+    _step: str | None = None
+
+    if TYPE_CHECKING:
+
+        def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+
+        def _options_now(self) -> JobOptions: ...
+
+        def _call(
+            self, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: JobOptions
+        ) -> Call: ...
+
+    @overload
+    def run(  # type: ignore[misc]
+        self: Callable[Concatenate[Job[Any], Q], Coroutine[Any, Any, T]],
+        /,
+        *args: Q.args,
+        **kwargs: Q.kwargs,
+    ) -> Awaitable[T]: ...
+    @overload
+    def run(  # type: ignore[misc]
+        self: Callable[Concatenate[Job[Any], Q], T], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Awaitable[T]: ...
+    @overload
+    def run(  # type: ignore[misc]
+        self: Callable[Q, Coroutine[Any, Any, T]], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Awaitable[T]: ...
+    @overload
+    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[R]: ...
+    def run(self, /, *args: Any, **kwargs: Any) -> Awaitable[Any]:
+        """Call the task from a workflow, as a child job, and return its result.
+
+        The job starts at the first `await`, and the workflow frees its slot until the job has
+        ended. The return annotation decodes the result. Raises ChildFailed.
+        """
+
+        def new_job() -> NewJob:
+            if self._connection is not None or self._place:
+                hint = "remove the option: a child commits with its step, in the same database"
+                raise invalid_field("options", "has a connection, key or database", hint=hint)
+            return prepare(self._call(args, kwargs, self._options_now()), {})
+
+        return Child(self._task, self._step, lambda: self._signature.bind(args, kwargs), new_job)
+
+    def _refuse_in_workflow(self) -> None:
+        """Stop a workflow whose body enqueues, because each replay would add another job."""
+        if (replay := CURRENT_REPLAY.get()) is not None:
+            kind = self._task.kind
+            replay.refuse(
+                f"the workflow {replay.job.kind} would enqueue {kind} again in each replay",
+                f"await {kind}.run(…), or enqueue it in an awa.step",
+            )

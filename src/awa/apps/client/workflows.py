@@ -1,0 +1,115 @@
+"""`client.workflow` and `client.signal`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+
+from awa.apps.client.tasks import FunctionTask, TaskMethods
+from awa.core import lazy
+from awa.core.job import Job
+from awa.core.signature import Signature, refuse_method
+from awa.core.task import TaskOptions
+from awa.jobs.client import Transaction
+from awa.toolkit.fleet import in_job_database
+from awa.workflows.definition import STEPS_MAX, VALUES_MAX_BYTES, Workflow
+
+if TYPE_CHECKING:
+    from awa.bridge import at_once
+    from awa.bridge.facade import Facade
+    from awa.bridge.recognise import adapter_for
+    from awa.core.db.run import Connection
+    from awa.workflows.service import send_signal
+else:
+    at_once = lazy.name("awa.bridge", "at_once")
+    Facade = lazy.name("awa.bridge.facade", "Facade")
+    adapter_for = lazy.name("awa.bridge.recognise", "adapter_for")
+    send_signal = lazy.name("awa.workflows.service", "send_signal")
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class WorkflowDecorator(Protocol):
+    """The result of `client.workflow(queue=…)`."""
+
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
+
+
+class WorkflowMethods(TaskMethods):
+    """The client's methods for workflows."""
+
+    @overload
+    def workflow(
+        self, function: Callable[P, Coroutine[Any, Any, R]]
+    ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
+    @overload
+    def workflow(
+        self,
+        *,
+        max_steps: int = ...,
+        max_bytes: int = ...,
+        **options: Unpack[TaskOptions[Any]],
+    ) -> WorkflowDecorator: ...
+    def workflow(
+        self,
+        function: Any = None,
+        *,
+        max_steps: int = STEPS_MAX,
+        max_bytes: int = VALUES_MAX_BYTES,
+        **options: Unpack[TaskOptions[Any]],
+    ) -> Any:
+        """Turn the decorated `async def` into a workflow, which is enqueued like a task.
+
+        It can await `task.run`, `awa.step`, `awa.gather`, `awa.sleep` and `awa.receive`. After each
+        wait it runs again from the top, and finished calls return their recorded values.
+        `max_steps` (10,000) and `max_bytes` (64 MiB) limit its journal. The other options are those
+        of `task`.
+        """
+
+        def register(function: Callable[..., Any]) -> FunctionTask[..., Any]:
+            refuse_method(function)
+            workflow = Workflow(Signature(function), max_steps, max_bytes)
+            workflow.check(options)
+            task = self.tasks.add(dict, workflow, workflow.signature, **options)
+            return FunctionTask(self, task, workflow.signature)
+
+        return register if function is None else register(function)
+
+    async def signal(
+        self,
+        job: Job[Any] | int,
+        name: str,
+        payload: object = None,
+        *,
+        connection: object = None,
+        by: str | None = None,
+    ) -> int:
+        """Send a signal to a workflow, which keeps it until `awa.receive`. Returns the signal's id.
+
+        With `connection`, the signal becomes part of its transaction. It is an `awa.Transaction`,
+        or a connection or session that `awa.bridge` accepts. `by` names the sender. Raises
+        ValidationError, NotFound, and Conflict if the workflow has ended.
+        """
+        if connection is None:
+            return await self._signal(job, name, payload, by)
+        if isinstance(connection, Transaction):
+            async with connection._turn:
+                return await send_signal(connection.connection, job, name, payload, by=by)
+        conn = cast("Connection", Facade(adapter_for(connection, blocking=False)))
+        return await send_signal(conn, job, name, payload, by=by)
+
+    @in_job_database()
+    async def _signal(
+        self, job_id: Job[Any] | int, name: str, payload: object, by: str | None
+    ) -> int:
+        async with self.connection() as conn:
+            return await send_signal(conn, job_id, name, payload, by=by)
+
+
+def signal_sync(connection: object, *args: Any, **options: Any) -> int:
+    """Send a signal through a blocking connection, in the thread that owns it."""
+    conn = cast("Connection", Facade(adapter_for(connection, blocking=True)))
+    return at_once(send_signal(conn, *args, **options))

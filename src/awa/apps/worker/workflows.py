@@ -1,0 +1,57 @@
+"""The worker's part in workflows: their journals, and waking them after their children."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from datetime import datetime
+from functools import partial
+
+from awa.apps.worker.attempt import Attempt
+from awa.core.checks import JOB_ID_MAX
+from awa.core.db.pool import Pool, connection
+from awa.core.db.run import Connection
+from awa.core.errors import AwaError
+from awa.core.logs import Log
+from awa.core.task import Tasks
+from awa.jobs.client import Transaction
+from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
+from awa.workflows.service import advance
+from awa.workflows.store import DatabaseStore
+
+log = Log("awa.worker")
+
+
+def journals_in(
+    pool: Pool, tasks: Tasks, *, now: datetime | None = None, verifies: bool = False
+) -> DatabaseStore:
+    """Return the journals of the database behind the application's pool."""
+    return DatabaseStore(pool, partial(_transaction, tasks), now=now, verifies=verifies)
+
+
+@asynccontextmanager
+async def _transaction(tasks: Tasks, conn: Connection) -> AsyncIterator[Transaction]:
+    async with conn.transaction():
+        transaction = Transaction(conn, tasks)
+        try:
+            yield transaction
+        finally:
+            transaction._connection = None
+
+
+async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
+    """Wake the workflows that can continue, now that the ends of these attempts are committed."""
+    ids = set()
+    for attempt in ended:
+        if (metadata := attempt.row.metadata) is not None:
+            parent = metadata.get(PARENT_KEY)  # any program can write metadata
+            if type(parent) is int and 0 < parent <= JOB_ID_MAX:
+                ids.add(parent)
+        if attempt.changes is not None and attempt.changes.get(AWAITS_KEY):
+            ids.add(attempt.row.job_id)
+    if ids:
+        try:
+            async with connection(pool) as conn:
+                await advance(conn, ids)
+        except AwaError as problem:
+            log.warning("waking workflows failed and is left to the leader: %s", problem)

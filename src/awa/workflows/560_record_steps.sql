@@ -1,0 +1,92 @@
+-- Adds entries to the journals of running workflows, together with their children. Returns the
+-- numbers of the attempts that the caller no longer owned, whose entries aren't added.
+-- moves: nothing -> available | scheduled
+-- index: those of awa.own_positions and awa.add_children; workflow_steps (workflow_id, key)
+-- bound: the given rows
+-- params: runtime; arrays with the job, lane, claim_no and lane_seq of each attempt; the entries as
+--         objects, in which `attempt` is a subscript of these arrays, and their values; then the
+--         children as for awa.add_children, with the number of their entry instead of its id
+-- A call can be repeated. An entry that comes with its `id` and `children` must be new.
+CREATE OR REPLACE FUNCTION awa.record_steps(
+    p_runtime uuid, p_ids bigint[], p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
+    p_entries jsonb, p_values json[],
+    p_entry_nos int[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS int[]
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    lost int[];
+    step_ids bigint[];  -- 0 for entries that aren't added
+    added jsonb;
+BEGIN
+    PERFORM awa.require_read_committed();
+    -- The commit of a step's transaction must not wait for its checks while it holds the claim.
+    SET CONSTRAINTS ALL IMMEDIATE;
+    PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
+    PERFORM awa.pause_point('record.after_locks');
+    -- A new statement, so that it sees closures committed before the locks were granted.
+    lost := ARRAY(
+        SELECT u.no FROM unnest(p_claim_nos, p_seqs) WITH ORDINALITY u(claim_no, lane_seq, no)
+          LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
+            ON o.claim_no = u.claim_no AND o.own @> u.lane_seq
+         WHERE o.own IS NULL);
+    step_ids := ARRAY(
+        SELECT CASE WHEN e.attempt = ANY (lost) THEN 0
+                    ELSE coalesce(e.id, (SELECT 0 FROM awa.workflow_steps s
+                                          WHERE s.workflow_id = p_ids[e.attempt] AND s.key = e.key),
+                                  nextval('awa.workflow_step_ids')) END
+          FROM jsonb_to_recordset(p_entries) e(attempt int, id bigint, key text));
+    IF cardinality(p_args) > 0 THEN
+        added := awa.add_children(ARRAY(SELECT step_ids[no] FROM unnest(p_entry_nos) no), p_args,
+                                  p_options, p_option_nos);
+    END IF;
+    WITH recorded AS (
+        INSERT INTO awa.workflow_steps AS s
+               (id, workflow_id, key, type, digest, wake_at, signal_id, child_count, value,
+                children)
+        SELECT e.id, p_ids[e.attempt], e.key, e.type, e.digest, to_timestamp(e.wake_at_s),
+               e.signal_id, e.child_count, CASE WHEN e.has_value THEN e.value END,
+               coalesce(e.children, added ->> e.id::text)::int8multirange
+          FROM ROWS FROM (unnest(step_ids), unnest(p_values), jsonb_to_recordset(p_entries) AS (
+                   attempt int, key text, type text, digest bigint, wake_at_s float8,
+                   signal_id bigint, child_count int, has_value boolean, children text))
+               e(id, value)
+         WHERE e.id <> 0
+        RETURNING s.workflow_id, s.id, s.child_count
+    )
+    INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta, unread)
+    SELECT r.workflow_id, r.id, r.child_count, false FROM recorded r WHERE r.child_count > 0;
+    RETURN lost;
+END $$;
+
+-- Inserts children, and returns an object with the ids of each step's children as a multirange.
+-- moves: nothing -> available | scheduled
+-- index: those of awa.insert_jobs
+-- bound: the given rows; the caller splits it at 10,000 jobs
+-- params: the step (0: skip this child) and the arguments of each child; the distinct options, as
+--         for awa.enqueue_many; the number of each child's options
+-- The ids ascend in the order given, which is how results find their calls.
+CREATE OR REPLACE FUNCTION awa.add_children(
+    p_steps bigint[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS jsonb
+LANGUAGE plpgsql VOLATILE SET default_toast_compression = pglz SET jit = off AS $$
+DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
+    options constant awa.job_options[]
+        := ARRAY(SELECT jsonb_populate_recordset(awa.default_options(), p_options));
+    ids bigint[];
+BEGIN
+    PERFORM awa.check_jobs(options);
+    IF 0 = ANY (p_steps) THEN
+        SELECT array_agg(u.step), array_agg(u.args), array_agg(u.no)
+          INTO p_steps, p_args, p_option_nos
+          FROM unnest(p_steps, p_args, p_option_nos) u(step, args, no) WHERE u.step <> 0;
+        IF p_steps IS NULL THEN RETURN NULL; END IF;
+    END IF;
+    IF pg_column_size(p_args) > 1500 THEN PERFORM awa.prefer_lz4(); END IF;
+    ids := ARRAY(SELECT nextval('awa.job_positions') FROM generate_series(1, cardinality(p_args)));
+    PERFORM awa.insert_jobs(own_txid, clock_timestamp(), ids, NULL, p_args,
+                            ARRAY(SELECT options[no] FROM unnest(p_option_nos) no), p_steps);
+    RETURN (SELECT jsonb_object_agg(k.step, k.children::text)
+              FROM (SELECT u.step, range_agg(int8range(u.id, u.id + 1)) AS children
+                      FROM unnest(p_steps, ids) u(step, id) GROUP BY u.step) k);
+END $$;

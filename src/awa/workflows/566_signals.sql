@@ -1,0 +1,63 @@
+-- Returns the signals that a workflow hasn't received yet.
+-- index: workflow_signals primary key, workflow_steps (workflow_id, key)
+-- bound: the signals of the workflow, and its entries if it has any signal
+CREATE OR REPLACE FUNCTION awa.unreceived_signals(p_workflow bigint)
+RETURNS TABLE (id bigint, name text, payload json, sent_at timestamptz)
+LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT g.id, g.name, g.payload, g.sent_at FROM awa.workflow_signals g
+     WHERE g.workflow_id = p_workflow
+       AND g.id NOT IN (SELECT s.signal_id FROM awa.workflow_steps s
+                         WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL);
+END;
+
+-- Stores a signal in the caller's transaction. Returns its id, or null and the reason: missing, the
+-- state of an ended job, or full. It takes no lock, so the caller can't hold up the workflow.
+-- index: those of awa.find_job; workflow_signals primary key
+-- bound: 10,000 signals of the job
+CREATE OR REPLACE FUNCTION awa.send_signal(
+    p_job_id bigint, p_name text, p_payload json, p_by text, OUT signal_id bigint, OUT refused text)
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
+DECLARE
+    state constant text := (SELECT j.state FROM awa.find_job(p_job_id) j);
+BEGIN
+    IF coalesce(length(p_name), 0) NOT BETWEEN 1 AND 200 THEN
+        RAISE EXCEPTION 'the name of a signal must have 1 to 200 characters, this one has %',
+            coalesce(length(p_name), 0) USING ERRCODE = '22023';
+    ELSIF octet_length(p_payload::text) > 1048576 THEN
+        RAISE EXCEPTION 'a payload can have at most 1 MiB, this one has % bytes',
+            octet_length(p_payload::text) USING ERRCODE = '22023';
+    END IF;
+    PERFORM awa.check_name('the name of a signal', p_name);
+    refused := CASE WHEN state IS NULL THEN 'missing'
+                    WHEN state IN ('completed', 'failed', 'cancelled') THEN state
+                    WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals g
+                           WHERE g.workflow_id = p_job_id) THEN 'full' END;
+    IF refused IS NOT NULL THEN RETURN; END IF;
+    INSERT INTO awa.workflow_signals AS g (workflow_id, sent_by, name, payload)
+    VALUES (p_job_id, coalesce(p_by, session_user), p_name, coalesce(p_payload, 'null'))
+    RETURNING g.id INTO signal_id;
+    INSERT INTO awa.workflow_inbox (workflow_id) VALUES (p_job_id);
+END $$;
+
+-- Sends a signal to a workflow in the caller's transaction, and returns the signal's id. Fails if
+-- there is no such job, or if it has ended.
+-- index: those of awa.send_signal
+CREATE OR REPLACE FUNCTION awa.signal(
+    job_id bigint, name text, payload json DEFAULT 'null', sent_by text DEFAULT NULL) RETURNS bigint
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    sent record;
+BEGIN
+    SELECT * INTO sent FROM awa.send_signal(job_id, name, payload, sent_by);
+    IF sent.refused = 'missing' THEN
+        RAISE EXCEPTION 'job % does not exist', job_id USING ERRCODE = 'P0002';
+    ELSIF sent.refused = 'full' THEN
+        RAISE EXCEPTION 'job % has 10000 signals, which is the limit', job_id
+            USING ERRCODE = '54000';
+    ELSIF sent.refused IS NOT NULL THEN
+        RAISE EXCEPTION 'job % is % and receives no signals', job_id, sent.refused
+            USING ERRCODE = '55000';
+    END IF;
+    RETURN sent.signal_id;
+END $$;

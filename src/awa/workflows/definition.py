@@ -1,0 +1,58 @@
+"""What defining a workflow needs. This module loads neither psycopg nor pydantic."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Final
+
+from awa.core import lazy
+from awa.core.checks import check_whole_number
+from awa.core.errors import invalid_field
+from awa.core.job import Job
+from awa.core.signature import Signature
+from awa.core.task import TaskOptions, is_async
+
+STEPS_MAX: Final = 10_000
+VALUES_MAX_BYTES: Final = 64 * 1024 * 1024
+CHILDREN_MAX_JOBS: Final = 1_000_000
+
+# Keys of the metadata. The first is that of a workflow that has begun: null, or the `steps`, the
+# `signals` and the time (`until`) that it waits for.
+AWAITS_KEY: Final = "_awa_awaits"
+PARENT_KEY: Final = "_awa_parent"  # of a child: the id of its workflow
+
+_ATTEMPT: Final = "awa.workflows.attempt"
+
+# The replay that is running the body of a workflow. None inside an inline step.
+CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Workflow:
+    """The handler of a workflow's task."""
+
+    signature: Signature
+    max_steps: int = STEPS_MAX
+    max_bytes: int = VALUES_MAX_BYTES
+    steps: dict[object, Any] = field(default_factory=dict, repr=False)  # see `values.describe`
+
+    is_workflow: ClassVar[bool] = True
+
+    def check(self, options: TaskOptions[Any]) -> None:
+        """Raise ValidationError if this can't be a workflow."""
+        name = self.signature.name
+        if not is_async(self.signature.function):
+            raise invalid_field("handler", f"the workflow {name} must be an `async def`")
+        if self.signature.args_type() is not None:
+            raise invalid_field("args", f"the workflow {name} must take arguments as parameters")
+        if options.get("executor") is not None:
+            hint = "set it for the tasks that it runs"
+            raise invalid_field("executor", "is not an option of a workflow", hint=hint)
+        check_whole_number(self.max_steps, "max_steps", 1, 1_000_000)
+        check_whole_number(self.max_bytes, "max_bytes", 1, 16 * VALUES_MAX_BYTES)
+
+    def __call__(self, job: Job[Any]) -> Awaitable[object]:
+        run_workflow: Callable[..., Awaitable[object]] = lazy.load(_ATTEMPT, "run_workflow")
+        return run_workflow(self, job)

@@ -1,0 +1,77 @@
+"""The exceptions of workflows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from awa.core.errors import AwaError
+from awa.core.outcome import TerminalError
+
+
+@dataclass(frozen=True, slots=True)
+class ChildFailure:
+    """A child that has failed or was cancelled. `error_kind` is the name of its exception."""
+
+    step: str
+    job_id: int
+    state: str
+    error_kind: str | None
+    error: str | None
+
+    def __str__(self) -> str:
+        ended = "was cancelled" if self.state == "cancelled" else "failed"
+        why = [part for part in (self.error_kind, self.error) if part]
+        return ": ".join([f"step {self.step} (job {self.job_id}) {ended}", *why])
+
+
+class ChildFailed(TerminalError):
+    """Children of a workflow have failed for good, or were cancelled.
+
+    `failures` describes each. After `awa.gather`, `results` has the results in the order of the
+    calls, with a `ChildFailed` in place of each that failed.
+    """
+
+    def __init__(self, failures: Sequence[ChildFailure], results: Sequence[Any] = ()) -> None:
+        super().__init__(failures, results)
+        self.failures = tuple(failures)
+        self.results = list(results)
+
+    def __str__(self) -> str:
+        more = len(self.failures) - 1
+        return f"{self.failures[0]} (and {more} more)" if more else str(self.failures[0])
+
+
+class SignalTimedOut(TerminalError):
+    """The signal that `awa.receive` waited for wasn't sent in time."""
+
+
+class WorkflowChanged(AwaError):
+    """A workflow's code doesn't fit its journal at `step`.
+
+    The workflow can't catch it. Its attempt is retried, so deploying code that fits repairs it.
+    """
+
+    code = "workflow_changed"
+
+    def __init__(self, step: str, problem: str, *, hint: str) -> None:
+        super().__init__(f"step {step} {problem}", hint=hint, details={"step": step})
+        self.step = step
+
+
+class WorkflowError(AwaError, TerminalError):
+    """A call is in the wrong place, a value can't be stored, or a limit is exceeded.
+
+    The workflow can't catch it, and fails. It keeps its journal, so a retry continues it.
+    """
+
+    code = "workflow_error"
+
+
+class Suspended(BaseException):
+    """The branch has to wait. It isn't an Exception, so `except Exception` lets it pass."""
+
+
+class Stopped(BaseException):
+    """The whole replay ends, for the reason that it has noted."""

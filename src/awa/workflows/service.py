@@ -1,0 +1,67 @@
+"""Send signals, and wake the workflows that can continue."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime
+from typing import Any, Final
+
+from awa.core.checks import check_actor, check_kind
+from awa.core.db import run
+from awa.core.db.arrays import int8_array, json_array
+from awa.core.db.run import Connection
+from awa.core.engine.change import check_job_id
+from awa.core.engine.results import encode_result
+from awa.core.errors import Conflict, NotFound, invalid_field
+from awa.core.job import Job
+from awa.core.outcome import TerminalError
+
+ADVANCE_MAX_ROWS: Final = 1_000
+
+
+async def send_signal(
+    conn: Connection,
+    job: Job[Any] | int,
+    name: str,
+    payload: object = None,
+    *,
+    by: str | None = None,
+) -> int:
+    """Store a signal in the caller's transaction, and return its id.
+
+    Raises ValidationError, NotFound, and Conflict if the job has ended. None of them aborts the
+    transaction.
+    """
+    job_id = job.id if isinstance(job, Job) else check_job_id(job)
+    try:
+        text = encode_result(payload)
+    except TerminalError as problem:
+        reason = str(problem).removeprefix("the result ").partition("; ")[0]
+        raise invalid_field("payload", reason) from None
+    params = {
+        "job_id": job_id,
+        "name": check_kind(name, field="name"),
+        "payload": json_array([text]),
+        "by": None if by is None else check_actor(by, field="by"),
+    }
+    ((signal_id, refused),) = await run.tuples(conn, "workflows/signal", params)
+    if refused == "missing":
+        raise NotFound(f"job {job_id} does not exist")
+    if refused == "full":
+        hint = "continue in a new workflow"
+        raise Conflict(f"job {job_id} has 10000 signals, which is the limit", hint=hint)
+    if refused is not None:
+        message = f"job {job_id} is {refused} and receives no signals"
+        raise Conflict(message, details={"state": refused})
+    return int(signal_id)
+
+
+async def advance(conn: Connection, workflow_ids: Collection[int]) -> None:
+    """Wake those of these workflows that can continue, in a transaction of its own."""
+    await run.frequent_tuples(conn, "workflows/advance", {"ids": int8_array(list(workflow_ids))})
+
+
+async def advance_unread(conn: Connection, now: datetime | None = None) -> int:
+    """Read the oldest inboxes that workers have left. Returns how many."""
+    params = {"ids": None, "limit": ADVANCE_MAX_ROWS, "now": now}
+    return int(await run.value(conn, "awa.advance_workflows", params))

@@ -1,0 +1,275 @@
+"""Read and write the journals of a worker's workflows, in batches.
+
+While one call runs, the next batch collects. So a single workflow never waits for others, and
+batches grow under load.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from contextvars import Context
+from datetime import datetime
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from uuid import UUID
+
+from awa.core import json
+from awa.core.db import run
+from awa.core.db.arrays import int4_array, int8_array, json_array
+from awa.core.db.errors import is_lost_connection, is_transient, is_unstorable
+from awa.core.db.pool import Pool, connection
+from awa.core.db.run import Connection
+from awa.core.engine import metrics
+from awa.core.engine.enqueue import CHUNK_BYTES, CHUNK_JOBS, chunks
+from awa.core.errors import AwaError, Conflict
+from awa.core.options import Options
+from awa.core.prepare import NewJob
+from awa.core.waiting import Backoff
+from awa.workflows.calls import Step
+from awa.workflows.journal import Entry, Journal, load_journals
+
+Q = TypeVar("Q")
+R = TypeVar("R")
+
+BATCH_MAX_WORKFLOWS: Final = 500
+# A fan-out with more children has a transaction of its own, so that it delays no other workflow.
+BATCH_MAX_CHILDREN: Final = 2_000
+# With these pauses, a call is repeated for about half a minute before it costs an attempt.
+CALL_MAX_TRIES: Final = 12
+PAUSE_FIRST_S: Final = 0.05
+PAUSE_MAX_S: Final = 5.0
+
+
+class Owner(NamedTuple):
+    """An attempt of a workflow. Only the open one can write to the journal."""
+
+    runtime_id: UUID
+    job_id: int
+    lane_id: int
+    claim_no: int
+    lane_seq: int
+
+
+class Store(Protocol):
+    """Where an attempt reads and writes its journal."""
+
+    now: datetime | None
+    """Timers up to this time count as expired."""
+    verifies: bool
+    """Replay after every step, to find code that isn't deterministic."""
+
+    async def load(self, job_id: int, max_bytes: int) -> Journal: ...
+
+    async def record(self, owner: Owner, entries: Sequence[Entry]) -> None: ...
+
+    async def run(
+        self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
+    ) -> None:
+        """Await `call`, which gives the entry its value. For a step with a transaction, pass one,
+        and record the entry in it.
+        """
+
+
+class _Batches(Generic[Q, R]):
+    """Sends requests together. `weight` returns how much of a batch a request takes, up to 1."""
+
+    def __init__(
+        self, send: Callable[[list[Q]], Awaitable[Sequence[R]]], weight: Callable[[Q], float]
+    ) -> None:
+        self._send = send
+        self._weight = weight
+        self._waiting: deque[tuple[Q, asyncio.Future[R]]] = deque()
+        self._sender: asyncio.Task[None] | None = None
+
+    def ask(self, request: Q) -> asyncio.Future[R]:
+        """Return the response to a request, which is dropped if the caller is cancelled early."""
+        loop = asyncio.get_running_loop()
+        self._waiting.append((request, response := loop.create_future()))
+        if self._sender is None or self._sender.done():
+            self._sender = loop.create_task(self._run(), name="awa-journals", context=Context())
+        return response
+
+    async def _run(self) -> None:
+        while self._waiting:
+            batch, room = [], 1.0
+            while self._waiting and room > 0:
+                batch.append(self._waiting.popleft())
+                room -= max(self._weight(batch[-1][0]), 1 / BATCH_MAX_WORKFLOWS)
+            await self._respond(batch)
+
+    async def _respond(self, batch: list[tuple[Q, asyncio.Future[R]]]) -> None:
+        pause = Backoff(PAUSE_FIRST_S, PAUSE_MAX_S)
+        for tries in range(1, CALL_MAX_TRIES + 1):
+            if not (batch := [one for one in batch if not one[1].done()]):
+                return
+            try:
+                results = await self._send([request for request, _ in batch])
+            except Exception as problem:
+                if tries < CALL_MAX_TRIES and _may_pass(problem):
+                    await asyncio.sleep(pause.advance())
+                elif len(batch) > 1 and isinstance(problem, AwaError) and is_unstorable(problem):
+                    await self._respond(batch[: len(batch) // 2])
+                    await self._respond(batch[len(batch) // 2 :])
+                else:
+                    for _, response in batch:
+                        if not response.done():
+                            response.set_exception(problem)
+                continue
+            for (_, response), result in zip(batch, results, strict=True):
+                if not response.done():
+                    response.set_result(result)
+
+
+def _may_pass(problem: Exception) -> bool:
+    return is_lost_connection(problem) or is_transient(problem)
+
+
+class DatabaseStore:
+    """The journals in a database. `transaction` opens an `awa.Transaction` on a connection."""
+
+    def __init__(
+        self,
+        pool: Pool,
+        transaction: Callable[[Connection], AbstractAsyncContextManager[object]],
+        *,
+        now: datetime | None = None,
+        verifies: bool = False,
+    ) -> None:
+        self.now, self.verifies = now, verifies
+        self._pool = pool
+        self._transaction = transaction
+        self._loads = _Batches(self._load_all, lambda request: 0)
+        self._records = _Batches(self._record_all, lambda request: _weight(request[1]))
+
+    async def load(self, job_id: int, max_bytes: int) -> Journal:
+        """Return the journal of a workflow."""
+        return await self._loads.ask((job_id, max_bytes))
+
+    async def _load_all(self, requests: list[tuple[int, int]]) -> list[Journal]:
+        async with connection(self._pool) as conn:
+            journals = await load_journals(conn, dict(requests), self.now)
+            # A replay changes its journal, so a second attempt of the same job needs its own.
+            return [
+                journals.pop(job_id, None) or (await load_journals(conn, {job_id: limit}))[job_id]
+                for job_id, limit in requests
+            ]
+
+    async def record(self, owner: Owner, entries: Sequence[Entry]) -> None:
+        """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
+        jobs = [job for entry in entries for job in entry.jobs]
+        if len(jobs) > BATCH_MAX_CHILDREN or _weight(entries) > 1:
+            async with connection(self._pool) as conn, conn.transaction():
+                for entry in entries:
+                    await _add_children(conn, entry)
+                await _record_last(conn, owner, entries)
+        elif not await self._records.ask((owner, entries)):
+            raise _not_owned(owner)
+        for queue, count in Counter(job.options["queue"] for job in jobs).items() if jobs else ():
+            metrics.INSERTED.add(count, queue)
+
+    async def _record_all(self, requests: list[tuple[Owner, Sequence[Entry]]]) -> list[bool]:
+        lost: set[Owner] = set()
+        async with connection(self._pool) as conn:
+            for runtime_id in {owner.runtime_id for owner, _ in requests}:
+                own = [request for request in requests if request[0].runtime_id == runtime_id]
+                lost |= await record_steps(conn, own)
+        return [owner not in lost for owner, _ in requests]
+
+    async def run(
+        self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
+    ) -> None:
+        """Run an inline step. One with a transaction commits together with its entry."""
+        if not step.takes_transaction:
+            await call()
+            return
+        async with connection(self._pool) as conn, self._transaction(conn) as transaction:
+            await call(transaction)
+            await _record_last(conn, owner, [entry])
+
+
+def _weight(entries: Sequence[Entry]) -> float:
+    jobs = size = 0
+    for entry in entries:
+        jobs += len(entry.jobs)
+        size += len(entry.value or b"") + sum([len(job.args_json) for job in entry.jobs])
+    return max(jobs / CHUNK_JOBS, size / CHUNK_BYTES)
+
+
+async def _record_last(conn: Connection, owner: Owner, entries: Sequence[Entry]) -> None:
+    """Record at the end of a long transaction, because it locks the claim until the commit."""
+    if await record_steps(conn, [(owner, entries)]):
+        raise _not_owned(owner)
+
+
+def _not_owned(owner: Owner) -> Conflict:
+    return Conflict(
+        f"this attempt of job {owner.job_id} has already ended and can't record a step",
+        hint="it was cancelled, ran past its deadline, or was rescued",
+    )
+
+
+async def _add_children(conn: Connection, entry: Entry) -> None:
+    """Insert the children of an entry in parts, ahead of the entry."""
+    if not entry.jobs:
+        return
+    entry.id = await run.value(conn, "workflows/new_step_id")
+    ranges = []
+    for jobs in chunks(entry.jobs, lambda job: len(job.args_json)):
+        params = {"step": entry.id, "jobs": len(jobs), **_children(jobs)}
+        ranges.append((await run.value(conn, "workflows/add_children", params)).strip("{}"))
+    entry.children = "{" + ",".join(ranges) + "}"
+
+
+def _children(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    options: list[Options] = []
+    numbers = []
+    for job in jobs:
+        if not options or job.options is not options[-1]:
+            options.append(job.options)
+        numbers.append(len(options))
+    return {
+        "args": json_array([job.args_json for job in jobs]),
+        "options": json.dumps(options).decode(),
+        "option_nos": int4_array(numbers),
+    }
+
+
+async def record_steps(
+    conn: Connection, requests: Sequence[tuple[Owner, Sequence[Entry]]]
+) -> set[Owner]:
+    """Record the entries of one runtime's attempts. Returns the attempts that have ended."""
+    rows, values, jobs, entry_nos = [], [], [], []
+    for attempt, (_, entries) in enumerate(requests, 1):
+        for entry in entries:
+            row = {"attempt": attempt, "key": entry.key, "type": entry.type, "digest": entry.digest}
+            value = None if entry.type == "signal" else entry.value  # the signal has it
+            values.append(value.encode() if isinstance(value, str) else value or b"0")
+            if value is not None:
+                row["has_value"] = True
+            if entry.type != "step":
+                row |= {name: getattr(entry, name) for name in _OPTIONAL}
+            if entry.children is not None:
+                row |= {"id": entry.id, "children": entry.children}
+            elif entry.jobs:
+                jobs += entry.jobs
+                entry_nos += [len(values)] * len(entry.jobs)
+            rows.append(row)
+    owners = [owner for owner, _ in requests]
+    params = {
+        "runtime": owners[0].runtime_id,
+        "ids": int8_array([owner.job_id for owner in owners]),
+        "lanes": int4_array([owner.lane_id for owner in owners]),
+        "claim_nos": int8_array([owner.claim_no for owner in owners]),
+        "seqs": int8_array([owner.lane_seq for owner in owners]),
+        "entries": json.dumps(rows).decode(),
+        "values": json_array(values),
+        "entry_nos": int4_array(entry_nos),
+        **_children(jobs),
+    }
+    ((lost,),) = await run.tuples(conn, "workflows/record", params, binary=True)
+    return {owners[number - 1] for number in lost}
+
+
+_OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")

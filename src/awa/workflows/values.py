@@ -1,0 +1,215 @@
+"""Digests of arguments, and the values that a journal stores."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import lru_cache, partial
+from hashlib import blake2b
+from types import SimpleNamespace, UnionType
+from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+import pydantic
+from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
+
+from awa.core.engine.results import encode_result
+from awa.core.errors import text_of
+from awa.core.json import bounded
+from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
+from awa.core.pydantic_errors import field_problems
+from awa.workflows.definition import Workflow
+
+CACHED_MAX_FUNCTIONS: Final = 2_048
+ERROR_MAX_CHARS: Final = 4_000
+_SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_OUTCOMES: Final = (RetryAfter, Snooze, Cancel, WaitForCallback)
+# What functions like `uuid4` and `datetime.now` return. They have no annotations.
+_TAG: Final = "_awa_type"
+_TAGGED: Final = {one.__name__: one for one in (UUID, datetime, date, timedelta, Decimal)}
+
+
+def digest_of(arguments: object) -> bytes:
+    """Return a digest that is the same in all processes and releases."""
+    text = ascii(_canonical(arguments)).encode()
+    return blake2b(text, digest_size=8).digest()
+
+
+def combined(digests: Sequence[bytes]) -> int:
+    """Return the digest of consecutive calls, as it is stored."""
+    return int.from_bytes(blake2b(b"".join(digests), digest_size=8).digest(), signed=True)
+
+
+def _canonical(value: Any) -> object:
+    """Leave out what doesn't belong to the value: the order of keys, names of classes, fields that
+    have their default, and objects such as connections.
+    """
+    if type(value) in _SCALARS:
+        return value
+    if isinstance(value, list | tuple):
+        return [_canonical(item) for item in value]
+    if isinstance(value, Mapping):
+        return sorted([(ascii(_canonical(key)), _canonical(item)) for key, item in value.items()])
+    if isinstance(value, set | frozenset):
+        return sorted(ascii(_canonical(item)) for item in value)
+    if isinstance(value, Enum):
+        return _canonical(value.value)
+    if isinstance(value, pydantic.BaseModel):
+        defaults = {name: field.default for name, field in type(value).model_fields.items()}
+        return _fields(value, defaults)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return _fields(value, {field.name: field.default for field in dataclasses.fields(value)})
+    if not hasattr(value, "__next__"):  # reading an iterator would use it up
+        with suppress(PydanticSerializationError):
+            return to_jsonable_python(value)
+    return ...
+
+
+def _fields(value: object, defaults: Mapping[str, object]) -> object:
+    given = {name: getattr(value, name, None) for name in defaults}
+    return _canonical(
+        {
+            name: item
+            for name, item in given.items()
+            if type(item) is not type(defaults[name]) or item != defaults[name]
+        }
+    )
+
+
+class Reader:
+    """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
+
+    def __init__(self, hint: Any) -> None:
+        if get_origin(hint) in (Union, UnionType) or hint in _OUTCOMES:
+            kinds = [one for one in get_args(hint) or [hint] if one not in _OUTCOMES]
+            hint = Union[tuple(kinds)] if kinds else Any  # noqa: UP007 -- built at run time
+        self._is_typed = hint is not Any
+        self._name = hint.__name__ if isinstance(hint, type) else str(hint)
+        try:
+            self._validator = pydantic.TypeAdapter(hint).validator
+        except pydantic.PydanticUserError:
+            raise ValueError(f"the type {self._name} has no JSON form") from None
+
+    def read(self, text: str | bytes) -> Any:
+        """Return the value of this JSON."""
+        try:
+            return self._validator.validate_json(text)
+        except pydantic.ValidationError as problem:
+            found = field_problems(problem.errors(include_url=False), show_values=False)
+            said = "; ".join(f"{one.field}: {one.message}".removeprefix(": ") for one in found[:3])
+            raise ValueError(f"it isn't a valid {self._name}: {said}") from None
+
+    def read_step(self, text: str | bytes) -> Any:
+        """Return the value that `write_step` has written."""
+        value = self.read(text)
+        if not self._is_typed and type(value) is dict and value.get(_TAG) in _TAGGED:
+            return reader_of(_TAGGED[value[_TAG]]).read(to_json(value["value"]))
+        return value
+
+    def write_step(self, value: object) -> tuple[bytes, Any]:
+        """Return the JSON of a step's value, and the value as each replay will read it."""
+        is_tagged = not self._is_typed and type(value) in _TAGGED.values()
+        tagged = {_TAG: type(value).__name__, "value": value} if is_tagged else value
+        try:
+            text = encode_result(tagged)
+        except TerminalError as problem:
+            raise ValueError(str(problem).partition(": ")[2].partition("; ")[0]) from None
+        read = self.read_step(text)
+        if not self._is_typed and read != value:
+            raise ValueError(
+                f"without a return annotation, its {type(value).__name__} would change in JSON"
+            )
+        return text, read
+
+
+reader_of: Callable[[Any], Reader] = lru_cache(CACHED_MAX_FUNCTIONS)(Reader)
+
+
+class StepFunction(NamedTuple):
+    """What the annotations of an inline step say."""
+
+    reader: Reader
+    takes_transaction: bool
+
+
+def unwrapped(function: Any) -> Any:
+    """Return the function behind decorators and `partial`."""
+    while isinstance(function := inspect.unwrap(function), partial):
+        function = function.func
+    return function
+
+
+def describe(function: Callable[..., Any], workflow: Workflow) -> StepFunction:
+    """Read the annotations of a step. Raises ValueError."""
+    inner = unwrapped(function)
+    # By its code, because a function inside a workflow is a new object in each replay.
+    code = getattr(inner, "__code__", None)
+    hints = getattr(inner, "__annotations__", None) if code is not None else None
+    if not hints:
+        return StepFunction(reader_of(Any), takes_transaction=False)
+    key = (code, hints.get("return"), type(function))
+    if (found := workflow.steps.get(key)) is None:
+        first = next(iter(inspect.signature(function).parameters.values()), None)
+        written = None if first is None else first.annotation
+        if isinstance(written, str):  # it may be imported for type checkers only
+            takes = written == "awa.Transaction" or _is_transaction(inner.__globals__.get(written))
+        else:
+            takes = _is_transaction(written)
+        if len(workflow.steps) >= CACHED_MAX_FUNCTIONS:
+            workflow.steps.clear()
+        reader = result_reader(inner, workflow.signature.names)
+        found = workflow.steps[key] = StepFunction(reader, takes)
+    described: StepFunction = found
+    return described
+
+
+def _is_transaction(hint: object) -> bool:
+    return getattr(hint, "__name__", "") == "Transaction" and hint.__module__.startswith("awa.")
+
+
+def result_reader(function: Any, names: Mapping[str, Any]) -> Reader:
+    """Return the reader for the return annotation of a function. Raises ValueError."""
+    inner = unwrapped(function)
+    written = getattr(inner, "__annotations__", {}).get("return", Any)
+    holder = SimpleNamespace(__annotations__={"it": written})
+    try:
+        hints = get_type_hints(holder, getattr(inner, "__globals__", {}), names, True)
+    except NameError as problem:
+        raise ValueError(f"its return annotation can't be resolved: {problem}") from None
+    return Reader(hints["it"])
+
+
+def write_error(error: TerminalError) -> bytes:
+    """Return a step's error as JSON, with those of its attributes that are plain values."""
+    attributes = {name: item for name, item in vars(error).items() if _is_json(item)}
+    text = bounded(text_of(error), ERROR_MAX_CHARS)
+    kind = type(error)
+    stored = {"kind": kind.__qualname__, "module": kind.__module__, "error": text}
+    return to_json(stored | {"attributes": attributes})
+
+
+def _is_json(value: object) -> bool:
+    try:
+        return bool(from_json(encode_result(value)) == value)
+    except TerminalError:
+        return False
+
+
+def read_error(text: str | bytes) -> TerminalError:
+    """Return the error that `write_error` has written. Raises ValueError if its class is gone."""
+    stored = from_json(text)
+    kinds = [TerminalError]
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+    named = [kind for kind in kinds if kind.__qualname__ == stored["kind"]]
+    if not named:
+        raise ValueError(f"no TerminalError is named {stored['kind']}")
+    kind = max(reversed(named), key=lambda one: one.__module__ == stored["module"])
+    error = kind.__new__(kind, stored["error"])
+    vars(error).update(stored["attributes"])
+    return error
