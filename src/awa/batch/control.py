@@ -29,7 +29,7 @@ from awa.core.logs import Log
 log = Log("awa.operations")
 
 _LOCK_TIMEOUT = "55P03"
-_NOTHING_UNDER_WAY = frozenset({OperationState.PENDING, OperationState.PAUSED})
+_IDLE_STATES = frozenset({OperationState.PENDING, OperationState.PAUSED})
 
 
 async def cancel(
@@ -50,7 +50,7 @@ async def cancel(
     wanted = as_uuid(operation_id)
     async with conn.transaction():
         operation = await _held(conn, wanted)
-        at_once = operation.state in _NOTHING_UNDER_WAY
+        at_once = operation.state in _IDLE_STATES
         after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
         await move(conn, operation, after, **who, retention_days=retention_days, now=now)
     return await read.get(conn, wanted)

@@ -2,7 +2,7 @@
 -- Does what begin_notice does, for the events of trials and approvals that need a person.
 -- index: batch_operation_events (at), event_notices primary key
 -- params: age_max_s, retry_s
-WITH begun AS (
+WITH started AS (
     INSERT INTO awa.event_notices AS n (event_id, operation_id, retry_at)
     SELECT e.id, o.id, now() + make_interval(secs => %(retry_s)s)
       FROM awa.batch_operation_events e JOIN awa.batch_operations o ON o.id = e.operation_id
@@ -20,7 +20,7 @@ WITH begun AS (
 )
 SELECT o.*, awa.fleet_name() AS database, f.databases, f.left_out, b.event_id, e.action, e.actor,
        e.reason AS event_reason
-  FROM begun b JOIN awa.batch_operations o ON o.id = b.operation_id
+  FROM started b JOIN awa.batch_operations o ON o.id = b.operation_id
   JOIN awa.batch_operation_events e ON e.id = b.event_id
   LEFT JOIN awa.fleet_operations f ON f.operation_id = o.id
 
@@ -30,7 +30,7 @@ SELECT o.*, awa.fleet_name() AS database, f.databases, f.left_out, b.event_id, e
 -- it also returns the name of this database and those of the other parts.
 -- index: batch_operations (finalized_at), operation_notices primary key
 -- params: age_max_s, retry_s (the wait after the first attempt; it doubles each time)
-WITH begun AS (
+WITH started AS (
     INSERT INTO awa.operation_notices AS n (operation_id, retry_at)
     SELECT o.id, now() + make_interval(secs => %(retry_s)s)
       FROM awa.batch_operations o LEFT JOIN awa.operation_notices k ON k.operation_id = o.id
@@ -44,7 +44,7 @@ WITH begun AS (
     RETURNING n.operation_id
 )
 SELECT o.*, awa.fleet_name() AS database, f.databases, f.left_out
-  FROM begun b JOIN awa.batch_operations o ON o.id = b.operation_id
+  FROM started b JOIN awa.batch_operations o ON o.id = b.operation_id
   LEFT JOIN awa.fleet_operations f ON f.operation_id = o.id
 
 

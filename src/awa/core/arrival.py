@@ -33,7 +33,9 @@ T = TypeVar("T")
 PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict, orjson.Fragment})
 _SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
 # Types as given and as read. JSON has strings for all of them, and the conversion changes values.
-_CONFUSED: Final = frozenset({(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)})
+_LOSSY_CONVERSIONS: Final = frozenset(
+    {(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)}
+)
 _DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
 
 _ANNOTATE: Final = "annotate it with its type, or pass JSON values"
@@ -114,7 +116,7 @@ def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
         else:
             keys = [one.name for one in dataclasses.fields(read) if one.init]
             pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
-    elif (type(given), type(read)) in _CONFUSED:
+    elif (type(given), type(read)) in _LOSSY_CONVERSIONS:
         yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
     elif isinstance(given, dict) and isinstance(read, dict):
         pairs = [(given[key], read[key]) for key in given if key in read]

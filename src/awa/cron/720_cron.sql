@@ -14,7 +14,7 @@ DECLARE
     schedule awa.cron_jobs;
     ids bigint[] := '{}';
     tick timestamptz;
-    came record;
+    enqueued record;
     every interval;
     epoch constant timestamptz := to_timestamp(0);
 BEGIN
@@ -34,8 +34,8 @@ BEGIN
                           WHERE date_bin(every, t, epoch) >= p_seen ORDER BY 1);
     END IF;
     FOREACH tick IN ARRAY p_ticks LOOP
-        SELECT e.job_id, e.outcome INTO came FROM awa.enqueue_scheduled(schedule, tick) e;
-        IF came.outcome IN ('inserted', 'replaced') THEN ids := ids || came.job_id; END IF;
+        SELECT e.job_id, e.outcome INTO enqueued FROM awa.enqueue_scheduled(schedule, tick) e;
+        IF enqueued.outcome IN ('inserted', 'replaced') THEN ids := ids || enqueued.job_id; END IF;
     END LOOP;
     UPDATE awa.cron_jobs c
        SET next_fire_at = p_next, last_error = NULL,

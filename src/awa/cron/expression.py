@@ -30,7 +30,7 @@ EVERY: Final = "@every "
 _UNITS: Final = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
 _ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) ?", re.I)
 _RANGE: Final = re.compile(r"(\w+)-(\w+)(?:/([0-9]+))?")
-_FIELDS_ARE: Final = "five fields (minute hour day month weekday) or six with seconds first"
+_EXPECTED_FIELDS: Final = "five fields (minute hour day month weekday) or six with seconds first"
 
 
 class Field(NamedTuple):
@@ -162,7 +162,7 @@ def _expanded(shorthand: str) -> str:
 def _checked_fields(text: str) -> str:
     count = len(text.split())
     if count not in (5, 6):
-        raise _invalid(f"expected {_FIELDS_ARE}, got {count} in {text!r}", _remedy(text))
+        raise _invalid(f"expected {_EXPECTED_FIELDS}, got {count} in {text!r}", _remedy(text))
     standard = " ".join(
         ",".join(_unwrapped(field, term) for term in part.split(","))
         for field, part in fields_of(text)

@@ -39,7 +39,7 @@ RETURNS jsonb LANGUAGE sql STABLE
         || CASE WHEN p_changes -> 'dlq' <> 'null' THEN '{"dlq": null}'::jsonb ELSE '{}' END
         || CASE WHEN p_changes ?| '{queue,priority}' THEN jsonb_build_object(
                     'queue', p_queue, 'priority', p_priority, 'shard', p_shard,
-                    'metadata', coalesce(awa.only_stamps(p_metadata), '{}')) ELSE '{}' END;
+                    'metadata', coalesce(awa.origin_stamps(p_metadata), '{}')) ELSE '{}' END;
 
 -- Makes failed jobs dead letters.
 -- params: job ids, and for each an object with `reason` and `at` (default: now)

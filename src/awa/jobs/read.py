@@ -22,9 +22,9 @@ from awa.core.rows import StoredJob
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change, timeline
 
-STAYS_MAX_ROWS: Final = 200
+HISTORY_MAX_ROWS: Final = 200
 OPERATIONS_MAX_ROWS: Final = 50
-OPERATIONS_LOOKED_MAX: Final = 500
+OPERATIONS_SCAN_MAX_ROWS: Final = 500
 
 _CANCELLABLE: Final = WAITING_STATES | {JobState.RUNNING, JobState.WAITING_EXTERNAL}
 _RETRYABLE: Final = frozenset(
@@ -99,8 +99,10 @@ async def detail(
         job = await engine.read_job(conn, job_id)
         if job is None:
             raise engine.no_job(job_id)
-        stays = await run.rows(conn, "awa.job_stations", {"id": job_id, "max_rows": STAYS_MAX_ROWS})
-        bounds = {"looked_max": OPERATIONS_LOOKED_MAX, "max_rows": OPERATIONS_MAX_ROWS}
+        stays = await run.rows(
+            conn, "awa.job_stations", {"id": job_id, "max_rows": HISTORY_MAX_ROWS}
+        )
+        bounds = {"looked_max": OPERATIONS_SCAN_MAX_ROWS, "max_rows": OPERATIONS_MAX_ROWS}
         operations = await run.rows(conn, "jobs/job_operations", {"id": job_id, **bounds})
         changes = await run.rows(conn, "jobs/job_changes", {"id": job_id, **bounds})
         runtime = await _runtime(conn, job, stays)

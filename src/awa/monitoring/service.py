@@ -50,7 +50,7 @@ BACKLOG_MAX_ROWS: Final = 10
 THROUGHPUT: Final = {"enqueued": "arrived"} | {
     name: name for name in ("started", "completed", "failed", "retried")
 }
-KEEPING_UP_S: Final = 10
+CAUGHT_UP_S: Final = 10
 OPERATIONS_MAX_ROWS: Final = 20
 
 
@@ -175,7 +175,7 @@ def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
         "empty_in_s": max((row["empty_in_s"] or s for row, s in moving), default=None),
         # A queue that keeps up with its new jobs is never quite empty, but it has no backlog.
         "growing": [
-            row["queue"] for row, s in moving if row["empty_in_s"] is None and s > KEEPING_UP_S
+            row["queue"] for row, s in moving if row["empty_in_s"] is None and s > CAUGHT_UP_S
         ],
         "stalled": [row["queue"] for row in backlog if row["paused"] or row["started_per_s"] == 0],
         "failing": [row["queue"] for row in backlog if row["trend"] == "failing"],

@@ -26,7 +26,7 @@ SEARCH_MAX_CHARS: Final = 200
 ELSEWHERE_LEAST: Final = 1_000
 RUNTIMES_MAX_ROWS: Final = 100
 OPERATIONS_MAX_ROWS: Final = 10
-OPERATIONS_LOOKED_MAX: Final = 500
+OPERATIONS_SCAN_MAX_ROWS: Final = 500
 # A smaller net outflow, as a share of the inflow, counts as steady.
 STEADY_SHARE: Final = 0.02
 
@@ -100,7 +100,7 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
     check_queue(queue)
     async with bounded(conn, f"reading queue {queue!r}", "try again in a moment"):
         found = await service.existing(conn, queue, await _names(conn, 1, names=[queue]))
-        looked = {"looked_max": OPERATIONS_LOOKED_MAX, "max_rows": OPERATIONS_MAX_ROWS}
+        looked = {"looked_max": OPERATIONS_SCAN_MAX_ROWS, "max_rows": OPERATIONS_MAX_ROWS}
         queries: dict[str, Query[Any]] = {
             "operations": Query("queues/queue_operations", {"queue": queue, **looked}, list),
             "noted": statistics.notes("queue", queue),
@@ -328,10 +328,10 @@ def _running() -> Query[Callable[[str], Count]]:
         for row in rows:
             held[row["queue"]] = held.get(row["queue"], 0) + row["jobs"]
         looked = rows[0]["looked"] if rows else 0
-        bound: Bound = "exact" if looked < runtimes.HELD_LOOKED_MAX else "at_least"
+        bound: Bound = "exact" if looked < runtimes.HELD_SCAN_MAX_ROWS else "at_least"
         return lambda name: Count(held.get(name, 0), bound)
 
-    params = {"runtimes": None, "looked_max": runtimes.HELD_LOOKED_MAX}
+    params = {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
     return Query("engine/held", params, convert)
 
 

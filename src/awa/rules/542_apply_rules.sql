@@ -15,7 +15,7 @@ DECLARE
     k record;
     lanes int[];
     omitted bigint[];
-    gone int8multirange := '{}';
+    diverted int8multirange := '{}';
     limits uuid[];
     admitted int8multirange[];
 BEGIN
@@ -38,7 +38,7 @@ BEGIN
             IF limits IS NOT NULL THEN  -- another limit may have held some of these jobs
                 SELECT array_agg(u.id), array_agg(p_lane), array_agg(u.seq), array_agg(u.slot)
                   INTO k.ids, lanes, k.seqs, k.slots
-                  FROM unnest(k.ids, k.seqs, k.slots) u(id, seq, slot) WHERE NOT gone @> u.seq;
+                  FROM unnest(k.ids, k.seqs, k.slots) u(id, seq, slot) WHERE NOT diverted @> u.seq;
                 CONTINUE WHEN k.ids IS NULL;
             END IF;
             limits := limits || k.rule_id;
@@ -48,7 +48,7 @@ BEGIN
               FROM awa.without_jobs(k.ids, lanes, k.seqs, k.slots, omitted);
         END IF;
         CONTINUE WHEN cardinality(k.ids) = 0;
-        gone := gone + (SELECT coalesce(range_agg(int8range(s, s + 1)), '{}')
+        diverted := diverted + (SELECT coalesce(range_agg(int8range(s, s + 1)), '{}')
                           FROM unnest(k.seqs) s WHERE s IS NOT NULL);
         IF k.action IN ('hold', 'limit') THEN
             PERFORM awa.hold_jobs(k.rule_id, k.ids, lanes, k.seqs, k.slots,
@@ -61,10 +61,10 @@ BEGIN
           WHERE l.lane_id = p_lane AND k.action = 'limit' AND p_claim_no IS NULL;
     END LOOP;
     IF p_claim_no IS NOT NULL AND limits IS NOT NULL THEN
-        PERFORM awa.count_starts(u.id, p_lane, u.seqs - gone, p_claim_no)
-           FROM unnest(limits, admitted) u(id, seqs) WHERE NOT isempty(u.seqs - gone);
+        PERFORM awa.count_starts(u.id, p_lane, u.seqs - diverted, p_claim_no)
+           FROM unnest(limits, admitted) u(id, seqs) WHERE NOT isempty(u.seqs - diverted);
     END IF;
-    RETURN gone;
+    RETURN diverted;
 END $$;
 
 -- Parks locked available jobs for a rule. They keep their state, and with it their unique keys, and
@@ -104,7 +104,7 @@ BEGIN
            AND nullif(d.state, 'available') IS NULL  -- so that only the primary key is of use
            AND d.held_by IS DISTINCT FROM p_rule
         RETURNING d.job_id, d.attempt
-    ), noted AS (
+    ), recorded AS (
         INSERT INTO awa.rule_jobs AS c (rule_id, job_id, outcome, problem, attempt, held_from)
         SELECT p_rule, r.job_id, 'held', p_problem, r.attempt,
                int8multirange(int8range(r.lane_seq, r.lane_seq + 1)) FROM ready r
@@ -140,7 +140,7 @@ BEGIN
        FOR KEY SHARE SKIP LOCKED;
     IF FOUND THEN
         PERFORM awa.pause_point('rules.before_change');
-        WITH done AS (
+        WITH results AS (
             SELECT * FROM awa.cancel_many(p_ids, p_lanes, p_seqs, p_slots, coalesce(
                               rule.spec ->> 'reason', format('cancelled by rule %s', p_rule)))
              WHERE rule.action = 'cancel'
@@ -148,18 +148,18 @@ BEGIN
             SELECT * FROM awa.relocate(p_ids, p_lanes, p_seqs, p_slots, rule.spec ->> 'queue',
                                        (rule.spec ->> 'priority')::int)
              WHERE rule.action <> 'cancel'
-        ), noted AS (
+        ), recorded AS (
             INSERT INTO awa.rule_jobs
                    (rule_id, job_id, outcome, attempt, lane_id, lane_seq, slot, before)
             SELECT p_rule, d.job_id, 'changed', d.attempt, d.lane_id, d.lane_seq, d.slot, d.before
-              FROM done d WHERE d.outcome = 'moved'
+              FROM results d WHERE d.outcome = 'moved'
             ON CONFLICT (rule_id, job_id) DO UPDATE
                SET outcome = 'changed', problem = NULL, at = excluded.at, held_from = NULL,
                    attempt = excluded.attempt, lane_id = excluded.lane_id,
                    lane_seq = excluded.lane_seq, slot = excluded.slot, before = excluded.before
             RETURNING job_id
         )
-        SELECT array_agg(n.job_id) INTO changed FROM noted n;
+        SELECT array_agg(n.job_id) INTO changed FROM recorded n;
         IF cardinality(changed) = cardinality(p_ids) THEN RETURN; END IF;
         problem := 'unique_conflict';
     END IF;

@@ -41,13 +41,13 @@ WITH old AS MATERIALIZED (
      WHERE c.ctid = ANY (ARRAY(SELECT k.ctid FROM awa.rule_jobs k
                                 WHERE k.rule_id = (SELECT id FROM old) LIMIT %(limit)s))
     RETURNING 1
-), gone AS (
+), deleted AS (
     DELETE FROM awa.rules r USING old WHERE r.id = old.id AND (SELECT count(*) FROM jobs) < %(limit)s
     RETURNING r.id
 ), events AS (
     DELETE FROM awa.rule_events e
-     WHERE e.at < awa.audit_horizon() AND EXISTS (SELECT FROM gone)
-       AND (e.rule_id IN (SELECT id FROM gone)
+     WHERE e.at < awa.audit_horizon() AND EXISTS (SELECT FROM deleted)
+       AND (e.rule_id IN (SELECT id FROM deleted)
             OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = e.rule_id))
 )
 SELECT EXISTS (SELECT FROM old) AS found

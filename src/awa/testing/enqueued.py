@@ -34,7 +34,7 @@ Kind: TypeAlias = "str | type[Any] | FunctionTask[..., Any] | None"
 WAITING: Final = (JobState.AVAILABLE, JobState.SCHEDULED, JobState.RETRYABLE)
 SHOWN_MAX_JOBS: Final = 10
 SHOWN_MAX_CHARS: Final = 200
-LOOKED_AT_MAX_JOBS: Final = 10_000
+SCAN_MAX_JOBS: Final = 10_000
 _DOCUMENTS: Final = ("args", "tags", "metadata", "errors", "progress")
 
 
@@ -104,7 +104,7 @@ async def _in_state(conn: Connection, wanted: Mapping[str, Any], state: JobState
     """Return all jobs in this state, up to a limit that no test should reach."""
     predicate = compile_filter(JobFilter.parse({**wanted, "state": state}))
     jobs: list[Job[Any]] = []
-    while len(jobs) < LOOKED_AT_MAX_JOBS:
+    while len(jobs) < SCAN_MAX_JOBS:
         rows = await walk.read_jobs(
             conn,
             predicate.sql,

@@ -48,10 +48,10 @@ def in_each_database(merge: Callable[..., Any], ignore: Errors = NotFound) -> Ca
     """
 
     async def route(members: Members, method: Any, /, *args: Any, **named: Any) -> Any:
-        found = await members.each(lambda client: method(client, *args, **named))
+        outcome = await members.each(lambda client: method(client, *args, **named))
         options = (method.__kwdefaults__ or {}) | named
         limit = [options["limit"]] if "limit" in options else []
-        return merge(found.check(ignore), *limit)
+        return merge(outcome.check(ignore), *limit)
 
     return _routed(route)
 
@@ -121,9 +121,9 @@ def holder_of(read: Callable[[Connection], Awaitable[object]]) -> Locate:
     """Locate an object with a unique id. `read` raises NotFound in the other databases."""
 
     async def locate(databases: Databases) -> str:
-        found = await gather(databases, lambda _, conn: read(conn))
+        outcome = await gather(databases, lambda _, conn: read(conn))
         # Once the object is found, a busy database elsewhere doesn't matter.
-        return next(iter(found.results or found.check(NotFound).results))
+        return next(iter(outcome.results or outcome.check(NotFound).results))
 
     return locate
 

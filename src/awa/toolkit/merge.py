@@ -41,26 +41,26 @@ class Listed(list[T]):
         self.unreachable = unreachable
 
 
-def first(found: Gathered[T]) -> T:
+def first(outcome: Gathered[T]) -> T:
     """Return the result of the first database."""
-    return next(iter(found.results.values()))
+    return next(iter(outcome.results.values()))
 
 
-def total(found: Gathered[int]) -> int:
+def total(outcome: Gathered[int]) -> int:
     """Return the sum. A number can't show that a database is missing, so that is an error."""
-    changed = sum(found.results.values())
-    found.check_all(f"changed in the other databases: {changed:,}; repeat the call later")
+    changed = sum(outcome.results.values())
+    outcome.check_all(f"changed in the other databases: {changed:,}; repeat the call later")
     return changed
 
 
-def row(found: Gathered[Row]) -> Row:
+def row(outcome: Gathered[Row]) -> Row:
     """Return the totals, with the row of each of the `databases` and the `unreachable` ones."""
-    rows = list(found.results.values())
+    rows = list(outcome.results.values())
     totals = {name: how(given) for name, how in _COMBINED.items() if (given := values(rows, name))}
-    if found.unreachable:  # the flag may be false there
+    if outcome.unreachable:  # the flag may be false there
         totals |= {name: None for name in _FLAGS if totals.get(name)}
     shared = {name: value for name, value in rows[0].items() if name != "warnings"}
-    whole = shared | totals | {"databases": found.results, "unreachable": found.unreachable}
+    whole = shared | totals | {"databases": outcome.results, "unreachable": outcome.unreachable}
     return remarks.added(whole, remarks.in_all(rows))
 
 
@@ -69,10 +69,10 @@ def rows_by(
 ) -> Callable[[Gathered[Any]], Listed[Row]]:
     """Combine the rows that have the same value in a column, and sort them by it."""
 
-    def merge(found: Gathered[Any]) -> Listed[Row]:
-        parts = parts_by(column, found.results)
-        rows = (combine(Gathered(parts[value], found.errors)) for value in sorted(parts))
-        return Listed(rows, found.unreachable)
+    def merge(outcome: Gathered[Any]) -> Listed[Row]:
+        parts = parts_by(column, outcome.results)
+        rows = (combine(Gathered(parts[value], outcome.errors)) for value in sorted(parts))
+        return Listed(rows, outcome.unreachable)
 
     return merge
 
@@ -81,26 +81,26 @@ def page(
     cursor: Cursor[Any],
     *key: str,
     descending: bool = False,
-    rows: Callable[[Gathered[Any]], list[Row]] = lambda found: labelled(found.results),
+    rows: Callable[[Gathered[Any]], list[Row]] = lambda outcome: labelled(outcome.results),
 ) -> Callable[[Gathered[Any], int], tuple[Listed[Row], str | None]]:
     """Merge pages that are sorted by the `key` columns, and return the next cursor as well."""
 
-    def merge(found: Gathered[Any], limit: int) -> tuple[Listed[Row], str | None]:
-        lists = Gathered({name: own for name, (own, _) in found.results.items()}, found.errors)
+    def merge(outcome: Gathered[Any], limit: int) -> tuple[Listed[Row], str | None]:
+        lists = Gathered({name: own for name, (own, _) in outcome.results.items()}, outcome.errors)
         merged = sorted(rows(lists), key=itemgetter(*key), reverse=descending)
-        shown = Listed(merged[:limit], found.unreachable)
-        has_more = len(merged) > limit or any(more for _, more in found.results.values())
+        shown = Listed(merged[:limit], outcome.unreachable)
+        has_more = len(merged) > limit or any(more for _, more in outcome.results.values())
         return shown, cursor.encode(itemgetter(*key)(shown[-1])) if has_more else None
 
     return merge
 
 
-def jobs(found: Gathered[list[Job[Any]]], limit: int) -> Listed[Job[Any]]:
+def jobs(outcome: Gathered[list[Job[Any]]], limit: int) -> Listed[Job[Any]]:
     """Return jobs by descending id: database by database, and newest first in each."""
-    merged = sorted((job for own in found.results.values() for job in own), key=lambda j: -j.id)
+    merged = sorted((job for own in outcome.results.values() for job in own), key=lambda j: -j.id)
     # Old ids can repeat, and the next page begins below the last id.
     least = merged[:limit][-1].id if merged else 0
-    return Listed([job for job in merged if job.id >= least], found.unreachable)
+    return Listed([job for job in merged if job.id >= least], outcome.unreachable)
 
 
 def labelled(lists: Lists) -> list[Row]:

@@ -73,13 +73,13 @@ async def test_short_jobs_are_forgotten_soon_when_jobs_become_long(clock):
     slots = Slots(10)
     await run_at(slots, clock, 30_000, 1.0, backlog=True)
     for _ in range(3):
-        clock.now_s += worker.FULL_LOOK_S
+        clock.now_s += worker.FULL_CHECK_INTERVAL_S
         await slots.wait_for_room(backlog=True)
     assert slots.ahead == 0
 
 
 async def test_next_claim_waits_until_half_of_the_jobs_claimed_ahead_have_started(monkeypatch):
-    monkeypatch.setattr(worker, "FULL_LOOK_S", 60.0)
+    monkeypatch.setattr(worker, "FULL_CHECK_INTERVAL_S", 60.0)
     monkeypatch.setattr(Slots, "_look_ahead", lambda self: setattr(self, "ahead", 100))
     slots = Slots(10)
     slots.take(110)
@@ -153,7 +153,7 @@ async def test_jobs_claimed_ahead_are_returned_if_the_running_jobs_take_long(
     worker_of: Callable[[awa.AsyncClient], Worker],
 ) -> None:
     monkeypatch.setattr("awa.apps.worker.queue_loop.CLAIMED_AHEAD_MAX_S", 0.0)
-    monkeypatch.setattr("awa.apps.worker.slots.FULL_LOOK_S", 0.01)
+    monkeypatch.setattr("awa.apps.worker.slots.FULL_CHECK_INTERVAL_S", 0.01)
 
     def as_after_quick_jobs(slots: Slots) -> None:
         slots.ahead = slots.ahead if slots.held else 20

@@ -84,8 +84,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "412_change_jobs",
-                "    IF done.leaving IS NOT NULL THEN PERFORM awa.release_places(own_txid, "
-                "done.leaving, done.left_keys); END IF;\n",
+                "    IF result.leaving IS NOT NULL THEN PERFORM awa.release_places(own_txid, "
+                "result.leaving, result.left_keys); END IF;\n",
                 "",
             ),
         ),

@@ -53,7 +53,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a response to an ended attempt is rejected as over",
-        (Rewrite("460_callbacks", "NOT waits AND NOT awa.attempt_is_open(c)", "false"),),
+        (Rewrite("460_callbacks", "NOT is_waiting AND NOT awa.attempt_is_open(c)", "false"),),
         test_callback_races.test_rescued_attempt_cannot_start_to_wait_for_its_callback,
     ),
     Mutation(

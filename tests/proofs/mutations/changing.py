@@ -9,11 +9,12 @@ from tests.proofs import (
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
-STILL_WAITING = """ FROM awa.still_waiting(a.ids, a.lanes, a.seqs, a.slots, a.txids) w,
+STILL_WAITING = """ FROM awa.still_waiting(locked.ids, locked.lanes, locked.seqs,
+                                            locked.slots, locked.txids) w,
                                  unnest(w.ids, w.lanes, w.seqs, w.slots) u;
 """
 
-NOT_ASKED_AGAIN = """ FROM unnest(a.ids, a.lanes, a.seqs, a.slots) u;
+NOT_ASKED_AGAIN = """ FROM unnest(locked.ids, locked.lanes, locked.seqs, locked.slots) u;
 """
 
 LOCK_NEWEST = "r.lane_seq + 0 = n.newest\n"

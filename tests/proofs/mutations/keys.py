@@ -65,7 +65,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a copied claim keeps the recorded positions",
-        (Rewrite("607_carry", "nullif(c.keyed * still, '{}')", "NULL"),),
+        (Rewrite("607_carry", "nullif(c.keyed * open_seqs, '{}')", "NULL"),),
         test_unique_races.test_completion_releases_the_key_of_a_carried_job,
     ),
     Mutation(
@@ -95,8 +95,8 @@ MUTATIONS = (
         (
             Rewrite(
                 FOLLOW,
-                "awa.held_key(u.recipe, u.queue) AND k.job_id = u.id AND (u.entered",
-                "awa.held_key(u.recipe, u.queue) AND (u.entered",
+                "awa.held_key(u.recipe, u.queue) AND k.job_id = u.id AND (u.to_state",
+                "awa.held_key(u.recipe, u.queue) AND (u.to_state",
             ),
         ),
         test_unique_races.test_cancelling_a_job_that_lost_its_key_does_not_release_the_new_holders_key,
@@ -121,7 +121,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a move releases the key of the old queue",
-        (Rewrite("405_move_keys", "WHERE u.id <> ALL (coalesce(kept, '{}'));", "WHERE false;"),),
+        (Rewrite("405_move_keys", "WHERE u.id <> ALL (coalesce(refused, '{}'));", "WHERE false;"),),
         test_unique_races.test_insert_gets_the_key_of_a_job_that_is_moved_to_another_queue,
     ),
     Mutation(
@@ -154,7 +154,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a dead letter isn't retried if another job has its key",
-        (Rewrite("412_change_jobs", "skipped.ids || kept.ids", "skipped.ids"),),
+        (Rewrite("412_change_jobs", "skipped.ids || refused.ids", "skipped.ids"),),
         partial(
             test_unique_changes.test_retry_of_a_dead_letter_does_not_wait_for_an_insert_of_its_unique_key,
             commit=True,

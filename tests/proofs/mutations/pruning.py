@@ -23,7 +23,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "610_prune",
-                "IF awa.has_newer_rows(p_slot, at_count) THEN RETURN 'busy'; END IF;",
+                "IF awa.has_newer_rows(p_slot, count_snapshot) THEN RETURN 'busy'; END IF;",
                 "",
             ),
         ),
@@ -120,8 +120,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "610_prune",
-                "seen_at = NULL, counted = at_count",
-                "seen_at = clock_timestamp(), counted = at_count",
+                "seen_at = NULL, counted = count_snapshot",
+                "seen_at = clock_timestamp(), counted = count_snapshot",
             ),
         ),
         test_prune_races.test_slot_is_not_truncated_in_the_transaction_that_retires_it,

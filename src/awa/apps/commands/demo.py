@@ -199,7 +199,7 @@ _MOVE: Final = (
     f"""    --filter '{{"queue": "{WAITING_QUEUE}", "tag": "repo:Codertocat/Hello-World"}}' \\""",
     """    --spec '{"queue": "hello-world"}'""",
 )
-TO_TRY: Final = (
+SUGGESTED_STEPS: Final = (
     "awa --embedded queue list",
     "awa --embedded job list --limit 5",
     *_MOVE,
@@ -255,7 +255,7 @@ def _announce(out: Output, running: Running) -> None:
     if running.seeded:
         out.say(f"Seeded with {quantity(running.seeded, 'job')}; {WAITING_QUEUE} waits for you.")
     out.say("\nTry in another terminal:", style="bold")
-    for command in TO_TRY:
+    for command in SUGGESTED_STEPS:
         out.literally(f"  {command}", style="cyan")
     out.say("\nCtrl-C stops everything and keeps the data.")
 

@@ -32,7 +32,7 @@ DELIVERY_KEY: Final = "delivery"
 REPOSITORY_TAG: Final = "repo:"
 NO_REPOSITORY: Final = "(no repository)"
 
-_FORGERS_SECRET: Final = b"not the secret that was agreed on"
+_WRONG_SECRET: Final = b"not the secret that was agreed on"
 
 
 class Trouble(StrEnum):
@@ -93,7 +93,7 @@ def sign(body: bytes, secret: bytes) -> str:
 def jobs(secret: bytes, queue: str, numbers: range) -> Iterator[NewJob]:
     """Yield the jobs of these delivery numbers, which repeat the data file."""
     signed = [_signed(delivery, secret) for delivery in deliveries()]
-    forged = [_signed(delivery, _FORGERS_SECRET) for delivery in deliveries()]
+    forged = [_signed(delivery, _WRONG_SECRET) for delivery in deliveries()]
     for number in numbers:
         source = forged if trouble(number) is Trouble.FORGED else signed
         delivery, signature = source[number % len(source)]

@@ -18,7 +18,7 @@ from awa.toolkit.http.forms import ANONYMOUS_MAX_BYTES, read_form
 from awa.toolkit.http.origin import came_by_https
 from awa.toolkit.http.paths import safe_next, site_path
 
-A_YEAR_S = 365 * 24 * 3600
+YEAR_S = 365 * 24 * 3600
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -69,7 +69,7 @@ async def theme(request: Request) -> Response:
     response.set_cookie(
         THEME_COOKIE,
         chosen if chosen in THEMES else "system",
-        max_age=A_YEAR_S,
+        max_age=YEAR_S,
         path=site_path(request) or "/",
         secure=came_by_https(request),
         samesite="lax",

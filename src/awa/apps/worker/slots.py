@@ -79,9 +79,9 @@ CLAIM_MAX_JOBS: Final = 2_000
 # If more jobs wait than there are free slots, a claim waits this long for more slots.
 LINGER_S: Final = 0.002
 # How often a full queue checks whether jobs claimed in advance wait too long.
-FULL_LOOK_S: Final = 0.5
+FULL_CHECK_INTERVAL_S: Final = 0.5
 # With a backlog, jobs that are shorter than this are claimed in advance for this long.
-AHEAD_S: Final = 0.02
+CLAIM_AHEAD_S: Final = 0.02
 _MEMORY: Final = 0.7  # weight of the past in the averages
 _MEMORY_S: Final = 0.05  # a longer time counts as several measurements of the rate
 _NO_WAITER: Final = 1 << 62
@@ -187,7 +187,7 @@ class Slots:
         self._look_ahead()
         # Half of the jobs claimed in advance keep the handlers busy during the next claim.
         if self.room < (half := max(self.ahead // 2, 1)):
-            await self._wait(half, FULL_LOOK_S)
+            await self._wait(half, FULL_CHECK_INTERVAL_S)
         elif (
             backlog
             and self._shared is None
@@ -210,7 +210,7 @@ class Slots:
         self._ended, self._ended_at_s = 0, now_s
         due = int(self._rate_hz * self.round_trip_s * 1.5)
         if self._has_backlog:
-            due = max(due, int(self._rate_hz * AHEAD_S / self.limit) * self.limit)
+            due = max(due, int(self._rate_hz * CLAIM_AHEAD_S / self.limit) * self.limit)
         self.ahead = min(due, CLAIM_MAX_JOBS) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:

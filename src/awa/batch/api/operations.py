@@ -276,7 +276,7 @@ async def purge_operations(
     return {"operations": operations, "items": items, "more": done.more}
 
 
-_AS_IT_IS = UndoRequest()
+_DEFAULT_UNDO = UndoRequest()
 
 
 @router.post(
@@ -307,7 +307,7 @@ async def preview_of_undo(request: Request, id: OperationId) -> dict[str, Any]:
 )
 @needs(Right.CHANGE)
 async def undo_operation(
-    request: Request, id: OperationId, body: Annotated[UndoRequest, Body()] = _AS_IT_IS
+    request: Request, id: OperationId, body: Annotated[UndoRequest, Body()] = _DEFAULT_UNDO
 ) -> dict[str, Any]:
     """Submit the undo of an ended operation. `undo_of` of the new operation is its id.
 

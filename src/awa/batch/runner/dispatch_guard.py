@@ -35,7 +35,7 @@ USUAL_CLAIMS_S: Final = 10.0
 RECENT_MAX_CLAIMS: Final = 200
 USUAL_MAX_CLAIMS: Final = 1_000
 # The waits that are compared: the longest of ten, and the longest of a hundred.
-ONE_IN: Final = (10, 100)
+QUANTILE_WINDOWS: Final = (10, 100)
 # Waits must not double, and the guard needs a second to react.
 LATE_FACTOR: Final = 1.5
 # Longer waits come from a backlog, and say nothing about the database.
@@ -144,7 +144,7 @@ class DispatchGuard:
             self._usual_ms = {
                 (queue, one_in): quantiles(waits, n=one_in, method="inclusive")[-1]
                 for queue, waits in before.items()
-                for one_in in ONE_IN
+                for one_in in QUANTILE_WINDOWS
                 if len(waits) >= one_in
             }
         if not self._usual_ms or active["urgent"] or active["searching"]:

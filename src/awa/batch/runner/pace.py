@@ -21,7 +21,7 @@ PAGE_MIN_ROWS: Final = 100
 PAGE_MAX_ROWS: Final = 20_000
 GROWTH_MAX: Final = 2.0
 # Lower than the limit, because the duration of chunks varies.
-CHUNK_AIM: Final = 0.55
+CHUNK_TARGET_SHARE: Final = 0.55
 # A page locks no jobs. It only delays a pause and other operations.
 PAGE_AIM: Final = 2.0
 SAMPLES_MAX: Final = 12
@@ -84,7 +84,7 @@ class Pace:
 
 def chunk_pace(target_ms: int, rows: int = CHUNK_START_ROWS) -> Pace:
     """Return the chunk size of a run."""
-    return Pace(CHUNK_AIM * target_ms / 1000, rows)
+    return Pace(CHUNK_TARGET_SHARE * target_ms / 1000, rows)
 
 
 def page_pace(target_ms: int) -> Pace:

@@ -182,7 +182,7 @@ CREATE TABLE IF NOT EXISTS awa.schema_migrations (
 
 -- name: note_objects
 -- Records the objects of the migrated schema, for the check in `awa doctor`.
-WITH gone AS (
+WITH deleted AS (
     DELETE FROM awa.schema_objects o WHERE (o.kind, o.name) NOT IN (SELECT p.kind, p.name
         FROM awa.present_objects() p)
 )

@@ -103,7 +103,7 @@ WITH recorded AS (
                                      now()) - make_interval(secs => %(keep_s)s::float8)
        AND NOT EXISTS (SELECT FROM awa.dlq_entries d WHERE d.job_id = f.job_id)
      ORDER BY f.finalized_at LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED
-), gone AS MATERIALIZED (
+), deleted AS MATERIALIZED (
     DELETE FROM awa.finished_jobs f
      WHERE f.job_id IN (SELECT k.job_id FROM (SELECT r.job_id FROM recorded r UNION ALL
                                                      SELECT o.job_id FROM others o) k
@@ -112,9 +112,9 @@ WITH recorded AS (
     SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                            array_agg(g.state),
                            array_agg('gone'::text))
-      FROM gone g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
+      FROM deleted g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
 )
-SELECT count(*) FROM gone LEFT JOIN keys ON true
+SELECT count(*) FROM deleted LEFT JOIN keys ON true
 
 
 -- name: record_kinds
@@ -159,8 +159,8 @@ SELECT u.queue, u.kind, u.workers, u.knowing, w.jobs, w.since
 -- params: kinds, limit
 DELETE FROM awa.owed_follow_ups o
  USING (SELECT k.id FROM awa.owed_follow_ups k WHERE k.kind = ANY (%(kinds)b::text[])
-         ORDER BY k.id LIMIT %(limit)s FOR UPDATE SKIP LOCKED) mine
- WHERE o.id = mine.id
+         ORDER BY k.id LIMIT %(limit)s FOR UPDATE SKIP LOCKED) locked
+ WHERE o.id = locked.id
 RETURNING o.id AS owed_id, o.job_id AS id, o.kind, o.queue, 'failed' AS state, o.priority,
           o.attempt, o.max_attempts, o.args::text AS args, o.tags,
           o.metadata, o.errors, o.progress, o.run_at, o.created_at, o.attempted_at, o.finalized_at

@@ -17,7 +17,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.documents import documents
 from awa.core.paging import BY_TIME
 
-HELD_LOOKED_MAX: Final = 50_000
+HELD_SCAN_MAX_ROWS: Final = 50_000
 # A runtime is shown as stale after this time. By default, the leader declares it dead after twice
 # as long.
 STALE_AFTER_S: Final = 15.0
@@ -87,14 +87,14 @@ def counts_query(stale_after_s: float) -> Query[Row]:
 async def _held(
     conn: Connection, ids: list[UUID], queue: str | None
 ) -> tuple[dict[UUID, int], bool]:
-    params = {"runtimes": ids, "looked_max": HELD_LOOKED_MAX}
+    params = {"runtimes": ids, "looked_max": HELD_SCAN_MAX_ROWS}
     held: dict[UUID, int] = {}
     looked = 0
     for row in await run.rows(conn, "engine/held", params):
         if queue in (None, row["queue"]):
             held[row["runtime_id"]] = held.get(row["runtime_id"], 0) + row["jobs"]
         looked = row["looked"]
-    return held, looked < HELD_LOOKED_MAX
+    return held, looked < HELD_SCAN_MAX_ROWS
 
 
 class HeartbeatResult(NamedTuple):

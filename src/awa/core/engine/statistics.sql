@@ -3,7 +3,7 @@
 -- index: callbacks (applied_at)
 -- bound: the callbacks of the interval
 -- params: since (null: from the beginning), until
-WITH answered AS MATERIALIZED (
+WITH outcomes AS MATERIALIZED (
     SELECT c.queue, c.kind, CASE c.led_to WHEN 'retryable' THEN 'retried'
            WHEN 'available' THEN 'returned' ELSE c.led_to END AS outcome
       FROM awa.callbacks c
@@ -12,9 +12,9 @@ WITH answered AS MATERIALIZED (
 )
 SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
     SELECT a.queue, a.outcome, count(*) AS jobs, NULL::text AS kind, NULL::float8 AS weight
-      FROM answered a GROUP BY a.queue, a.outcome
+      FROM outcomes a GROUP BY a.queue, a.outcome
     UNION ALL
-    SELECT a.queue, a.outcome, NULL, a.kind, count(*)::float8 FROM answered a
+    SELECT a.queue, a.outcome, NULL, a.kind, count(*)::float8 FROM outcomes a
      GROUP BY a.queue, a.outcome, a.kind) k
 
 

@@ -146,14 +146,14 @@ async def for_each(
     finally:
         await end_tasks(running, 0.0)
         await asyncio.gather(*calls.values(), return_exceptions=True)  # marks errors as retrieved
-    found: Gathered[T] = Gathered({}, {})
+    outcome: Gathered[T] = Gathered({}, {})
     for name, call in calls.items():
         try:
             if call not in running:
-                found.results[name] = call.result()
+                outcome.results[name] = call.result()
         except AwaError as error:
-            found.errors[name] = with_name(name, error)
-    return found
+            outcome.errors[name] = with_name(name, error)
+    return outcome
 
 
 def with_name(name: str, error: AwaError) -> AwaError:

@@ -26,7 +26,7 @@ MEDIA_TYPES: Final = {
 }
 _PACKED: Final = frozenset({".css", ".js", ".svg"})
 _FOR_A_YEAR: Final = "public, max-age=31536000, immutable"
-_ASK_EACH_TIME: Final = "no-cache"
+_REVALIDATE: Final = "no-cache"
 
 router = APIRouter(include_in_schema=False)
 
@@ -74,7 +74,7 @@ async def static_file(request: Request, digest: str, name: str) -> Response:
     if asset is None:
         raise HTTPException(404)
     headers = {
-        "cache-control": _FOR_A_YEAR if digest == every.digest else _ASK_EACH_TIME,
+        "cache-control": _FOR_A_YEAR if digest == every.digest else _REVALIDATE,
         "vary": "accept-encoding",
     }
     body = asset.body

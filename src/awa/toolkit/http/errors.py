@@ -72,9 +72,9 @@ STATUS_OF_CODE: Mapping[str, int] = {
     "schema_not_migrated": 503,
 }
 # Failures that are caused by the data or our SQL, so that repeating the request is useless.
-_OUR_MISTAKES = frozenset({Failure.BAD_ROW, Failure.PERMANENT})
+_NOT_RETRIABLE = frozenset({Failure.BAD_ROW, Failure.PERMANENT})
 # The details of these errors are for the log only.
-_KEPT_TO_THE_LOG = {"database": "the database is not available"}
+_PUBLIC_MESSAGES = {"database": "the database is not available"}
 _CODE_OF_STATUS = {
     400: "invalid",
     404: "not_found",
@@ -136,13 +136,13 @@ def _short(text: str) -> str:
 def of_awa_error(error: AwaError) -> Response:
     """Return the response for an AwaError."""
     status = STATUS_OF_CODE.get(error.code)
-    if status is None or (isinstance(error, DatabaseError) and classify(error) in _OUR_MISTAKES):
+    if status is None or (isinstance(error, DatabaseError) and classify(error) in _NOT_RETRIABLE):
         return of_unexpected(error)
     message, hint = error.message, error.hint
-    if error.code in _KEPT_TO_THE_LOG and not (error.details or {}).get("retryable"):
+    if error.code in _PUBLIC_MESSAGES and not (error.details or {}).get("retryable"):
         reference = _log_database_error(error)
         message, hint = (
-            _KEPT_TO_THE_LOG[error.code],
+            _PUBLIC_MESSAGES[error.code],
             f"see the server's log, reference {reference}",
         )
         if (error.details or {}).get("outcome_unknown"):

@@ -16,7 +16,7 @@ LANGUAGE sql VOLATILE
                      NOT IN ('read committed', 'read uncommitted') THEN awa.refuse_isolation() END;
 
 -- Waits for the lock of a pause point, without the lock_timeout of the calling function.
-CREATE OR REPLACE FUNCTION awa.stand_at(place text) RETURNS void
+CREATE OR REPLACE FUNCTION awa.wait_at_pause_point(place text) RETURNS void
 LANGUAGE plpgsql VOLATILE SET lock_timeout = 0 AS $$
 BEGIN
     PERFORM pg_advisory_lock(4714, hashtext(place));
@@ -27,4 +27,4 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.pause_point(place text) RETURNS void
 LANGUAGE sql VOLATILE
     RETURN CASE WHEN place = ANY (string_to_array(current_setting('awa.pause_points', true), ','))
-                THEN awa.stand_at(place) ELSE ''::void END;
+                THEN awa.wait_at_pause_point(place) ELSE ''::void END;

@@ -55,19 +55,20 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.foreign_locks() RETURNS TABLE (pid int, class int, key int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    seen jsonb[];
+    candidates jsonb[];
 BEGIN
     IF NOT has_table_privilege('pg_locks', 'SELECT') THEN RETURN; END IF;
     FOR reading IN 1 .. 3 LOOP
-        seen := ARRAY(
+        candidates := ARRAY(
             WITH held AS MATERIALIZED (
                 SELECT l.* FROM pg_locks l JOIN pg_database d ON d.oid = l.database
                  WHERE d.datname = current_database()
             )
-            SELECT one FROM held h, jsonb_build_array(h.pid, h.classid::int, h.objid::int) one
+            SELECT lock_id FROM held h,
+                 jsonb_build_array(h.pid, h.classid::int, h.objid::int) lock_id
              WHERE h.locktype = 'advisory' AND h.objsubid = 2 AND h.granted
                AND h.classid IN (4711, 4712, 4715, 4717, 4718, 4719)
-               AND (reading = 1 OR one IN (SELECT unnest(seen)))
+               AND (reading = 1 OR lock_id IN (SELECT unnest(candidates)))
                AND ((h.virtualtransaction, h.classid IN (4712, 4717)) NOT IN (
                    SELECT t.virtualtransaction,
                           c.relname = 'bypassed_locks' AND t.mode = 'RowShareLock'
@@ -80,10 +81,10 @@ BEGIN
                               WHEN 4718 THEN has_schema_privilege(r.oid, 'awa', 'USAGE')
                               ELSE has_table_privilege(r.oid, 'awa.bypassed_locks', 'UPDATE')
                               END))));
-        EXIT WHEN seen = '{}' OR reading = 3;
+        EXIT WHEN candidates = '{}' OR reading = 3;
         PERFORM pg_sleep(0.05);
     END LOOP;
-    RETURN QUERY SELECT (s ->> 0)::int, (s ->> 1)::int, (s ->> 2)::int FROM unnest(seen) s;
+    RETURN QUERY SELECT (s ->> 0)::int, (s ->> 1)::int, (s ->> 2)::int FROM unnest(candidates) s;
 END $$;
 
 -- Stops using the advisory lock of a lane, queue or gate if another program holds it. It is used

@@ -17,24 +17,26 @@ DECLARE
 BEGIN
     IF 'gone' = ANY (p_to) THEN
         INSERT INTO awa.kept_unique_keys (job_id, key, state, kept_until)
-        SELECT u.id, k.key, u.left_, awa.period_end(u.recipe)
-          FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, left_, entered)
+        SELECT u.id, k.key, u.from_state, awa.period_end(u.recipe)
+          FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to)
+               u(id, recipe, queue, from_state, to_state)
           JOIN awa.unique_keys k ON k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
-         WHERE u.entered = 'gone' AND awa.period_end(u.recipe) > now()
+         WHERE u.to_state = 'gone' AND awa.period_end(u.recipe) > now()
         ON CONFLICT DO NOTHING;
     END IF;
     DELETE FROM awa.unique_keys k
-     USING unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, left_, entered)
-     WHERE awa.holds_key_in(u.recipe, u.left_) AND NOT awa.holds_key_in(u.recipe, u.entered)
+     USING unnest(p_ids, p_recipes, p_queues, p_from, p_to)
+           u(id, recipe, queue, from_state, to_state)
+     WHERE awa.holds_key_in(u.recipe, u.from_state) AND NOT awa.holds_key_in(u.recipe, u.to_state)
        AND k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
-       AND (u.entered = 'gone' AND awa.period_end(u.recipe) > now()) IS NOT TRUE;
+       AND (u.to_state = 'gone' AND awa.period_end(u.recipe) > now()) IS NOT TRUE;
     SELECT array_agg(w.key ORDER BY w.key, w.id) AS keys,
            array_agg(w.id ORDER BY w.key, w.id) AS ids INTO wanted
       FROM (SELECT awa.held_key(u.recipe, u.queue) AS key, u.id
-              FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, left_,
-                  entered)
-             WHERE NOT awa.holds_key_in(u.recipe, u.left_)
-               AND awa.holds_key_in(u.recipe, u.entered)) w;
+              FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, from_state,
+                  to_state)
+             WHERE NOT awa.holds_key_in(u.recipe, u.from_state)
+               AND awa.holds_key_in(u.recipe, u.to_state)) w;
     IF wanted.keys IS NOT NULL THEN PERFORM awa.take_free_keys(wanted.keys, wanted.ids); END IF;
 END $$;
 
@@ -67,11 +69,12 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.follow_claimed(p_lane int, p_keyed int8multirange) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    a record;
+    claimed record;
 BEGIN
     SELECT array_agg(r.job_id) AS ids, array_agg(r.unique_key) AS recipes,
            array_agg(l.queue) AS queues,
-           array_agg('available'::text) AS left_, array_agg('running'::text) AS entered INTO a
+           array_agg('available'::text) AS from_state, array_agg('running'::text) AS to_state
+      INTO claimed
       FROM awa.lanes l
      CROSS JOIN unnest(p_keyed) g
      CROSS JOIN LATERAL (SELECT e.job_id, e.unique_key FROM awa.ready_entries e
@@ -81,8 +84,10 @@ BEGIN
      WHERE l.lane_id = p_lane AND awa.holds_key_in(r.unique_key,
                                                    'available') <> awa.holds_key_in(r.unique_key,
                                                        'running');
-    IF a.ids IS NOT NULL THEN PERFORM awa.follow_keys(a.ids, a.recipes, a.queues, a.left_,
-                                                      a.entered); END IF;
+    IF claimed.ids IS NOT NULL THEN
+        PERFORM awa.follow_keys(claimed.ids, claimed.recipes, claimed.queues, claimed.from_state,
+                                claimed.to_state);
+    END IF;
 END $$;
 
 -- Takes the keys that jobs need to enter a state, and returns the jobs that can't have theirs, with

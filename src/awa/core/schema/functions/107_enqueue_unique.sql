@@ -12,14 +12,14 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     started constant timestamptz := clock_timestamp();
-    a record;
+    batch record;
     wanted record;
     taken record;
 BEGIN
     SELECT array_agg(k.id ORDER BY k.ord) AS ids, array_agg(k.recipe ORDER BY k.ord) AS recipes,
            array_agg(awa.held_key(k.recipe, k.queue) ORDER BY k.ord) AS keys,
            array_agg(CASE WHEN k.run_at > started THEN 'scheduled' ELSE 'available' END
-                     ORDER BY k.ord) AS states INTO a
+                     ORDER BY k.ord) AS states INTO batch
       FROM (SELECT u.ordinality AS ord, u.queue, u.run_at, nextval('awa.job_positions') AS id,
                    CASE WHEN u.unique_opts IS NOT NULL
                         THEN awa.unique_recipe(u.kind, u.args, u.unique_opts,
@@ -28,34 +28,36 @@ BEGIN
     SELECT array_agg(k.key ORDER BY k.key) AS keys, array_agg(k.id ORDER BY k.key) AS ids
       INTO wanted
       FROM (SELECT u.key, min(u.id) FILTER (WHERE awa.holds_key_in(u.recipe, u.state)) AS id
-              FROM unnest(a.ids, a.recipes, a.keys, a.states) u(id, recipe, key, state)
+              FROM unnest(batch.ids, batch.recipes, batch.keys, batch.states)
+                   u(id, recipe, key, state)
              WHERE u.key IS NOT NULL GROUP BY u.key) k;
     SELECT wanted.keys, awa.settle_keys(wanted.keys, wanted.ids) AS holders INTO taken;
     -- Jobs whose key was taken by an earlier job, of this set or another.
     RETURN QUERY
-    SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (a.ids) THEN t.holder END, 'conflict',
+    SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (batch.ids) THEN t.holder END, 'conflict',
            NULL::text, started
-      FROM ROWS FROM (unnest(a.ids), unnest(a.keys), unnest(p_options)) WITH ORDINALITY
+      FROM ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options)) WITH ORDINALITY
            AS u(id, key)
       JOIN unnest(taken.keys, taken.holders) t(key, holder) ON t.key = u.key
-     WHERE t.holder <> u.id AND (t.holder < u.id OR t.holder <> ALL (a.ids))
+     WHERE t.holder <> u.id AND (t.holder < u.id OR t.holder <> ALL (batch.ids))
        AND u.unique_opts ->> 'on_conflict' IS DISTINCT FROM 'ignore'
      ORDER BY u.ordinality;
     IF FOUND THEN
         DELETE FROM awa.unique_keys k USING unnest(taken.keys, taken.holders) t(key, holder)
-         WHERE k.key = t.key AND k.job_id = t.holder AND t.holder = ANY (a.ids);
+         WHERE k.key = t.key AND k.job_id = t.holder AND t.holder = ANY (batch.ids);
         RETURN;
     END IF;
     RETURN QUERY
     WITH settled AS MATERIALIZED (
-        SELECT u.*, CASE WHEN t.holder < u.id OR t.holder <> ALL (a.ids) THEN t.holder END AS holder
-          FROM (SELECT generate_subscripts(a.ids, 1) AS ord, unnest(a.ids) AS id,
-                       unnest(a.recipes) AS recipe, unnest(a.keys) AS key,
-                       unnest(a.states) AS state, unnest(p_args) AS args,
+        SELECT u.*, CASE WHEN t.holder < u.id OR t.holder <> ALL (batch.ids)
+                         THEN t.holder END AS holder
+          FROM (SELECT generate_subscripts(batch.ids, 1) AS ord, unnest(batch.ids) AS id,
+                       unnest(batch.recipes) AS recipe, unnest(batch.keys) AS key,
+                       unnest(batch.states) AS state, unnest(p_args) AS args,
                        unnest(p_options) AS options) u
           LEFT JOIN unnest(taken.keys, taken.holders) t(key, holder)
             ON t.key = u.key AND t.holder <> u.id
-    ), put AS MATERIALIZED (
+    ), stored AS MATERIALIZED (
         SELECT awa.insert_jobs(own_txid, started, array_agg(s.id ORDER BY s.ord),
                                array_agg(s.recipe ORDER BY s.ord),
                                array_agg(s.args ORDER BY s.ord),
@@ -65,7 +67,7 @@ BEGIN
     SELECT s.ord, coalesce(s.holder, s.id),
            CASE WHEN s.holder IS NULL THEN 'inserted' ELSE 'ignored' END,
            CASE WHEN s.holder IS NULL THEN s.state END, started
-      FROM settled s LEFT JOIN put ON true ORDER BY s.ord;  -- a CTE that nothing reads isn't run
+      FROM settled s LEFT JOIN stored ON true ORDER BY s.ord;  -- a CTE that nothing reads isn't run
 END $$;
 
 -- Does the same as awa.settle_key for several keys, and returns the holders in the order given.
@@ -108,20 +110,20 @@ RETURNS TABLE (ord int, job_id bigint, outcome text, state text, created_at time
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
-    one record;
+    added record;
     ids bigint[] := '{}';
     outcomes text[] := '{}';
     states text[] := '{}';
-    fresh bigint[] := '{}';
+    new_ids bigint[] := '{}';
     started constant timestamptz := clock_timestamp();
 BEGIN
     BEGIN
         FOR i IN 1 .. cardinality(p_args) LOOP
-            SELECT * INTO one FROM awa.enqueue_one(p_args[i], p_options[i]);
-            ids := ids || one.job_id;
-            outcomes := outcomes || one.outcome;
-            states := states || one.state;
-            IF one.outcome = 'inserted' THEN fresh := fresh || one.job_id; END IF;
+            SELECT * INTO added FROM awa.enqueue_one(p_args[i], p_options[i]);
+            ids := ids || added.job_id;
+            outcomes := outcomes || added.outcome;
+            states := states || added.state;
+            IF added.outcome = 'inserted' THEN new_ids := new_ids || added.job_id; END IF;
         END LOOP;
         IF 'conflict' = ANY (outcomes) THEN
             RAISE EXCEPTION 'undone' USING ERRCODE = 'AW003';
@@ -130,7 +132,7 @@ BEGIN
         SELECT u.ord::int, u.id, u.outcome, u.state, started
           FROM unnest(ids, outcomes, states) WITH ORDINALITY u(id, outcome, state, ord);
     EXCEPTION WHEN SQLSTATE 'AW003' THEN
-        RETURN QUERY SELECT u.ord::int, CASE WHEN u.id <> ALL (fresh) THEN u.id END, u.outcome,
+        RETURN QUERY SELECT u.ord::int, CASE WHEN u.id <> ALL (new_ids) THEN u.id END, u.outcome,
                             NULL::text, started
                        FROM unnest(ids, outcomes) WITH ORDINALITY u(id, outcome, ord)
                       WHERE u.outcome = 'conflict';

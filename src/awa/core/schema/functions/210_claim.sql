@@ -22,22 +22,22 @@ DECLARE
     aged_share int := 0;
     served int := 0;
     room int;
-    more boolean := false;
+    has_more boolean := false;
     lane awa.lanes;
-    turns awa.lanes[];
-    aged_turns int := 0;
-    one record;
+    lane_order awa.lanes[];
+    aged_left int := 0;
+    taken record;
     meta record;
-    cut record;
+    queue_limit record;
     note awa.claimed_job;  -- has a kind if something reduced this claim
-    ruled boolean;
-    flooded boolean := false;
+    has_rules boolean;
+    has_held boolean := false;
     sweeps int := 4;  -- how often this claim may clear the way before it returns
     again_s float8;
 BEGIN
     -- Locked before the rules are read, so that awa.confirm_rule can wait for this claim.
     LOCK TABLE awa.rules IN ROW SHARE MODE;
-    ruled := EXISTS (SELECT FROM awa.active_rules r
+    has_rules := EXISTS (SELECT FROM awa.active_rules r
                       WHERE r.queues IS NULL OR p_queue = ANY (r.queues));
     SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
@@ -50,49 +50,51 @@ BEGIN
         RETURN;
     END IF;
     IF meta.limited THEN
-        SELECT * INTO cut FROM awa.limit_claim(p_queue, p_limit);
-        p_limit := cut.allowed;
+        SELECT * INTO queue_limit FROM awa.limit_claim(p_queue, p_limit);
+        p_limit := queue_limit.allowed;
         claimed_at_ := clock_timestamp();  -- keeps the claim times of a limited queue in order
-        note.kind := cut.held; note.claimed_at := claimed_at_;
-        note.run_at := claimed_at_ + make_interval(secs => cut.again_s);
+        note.kind := queue_limit.held; note.claimed_at := claimed_at_;
+        note.run_at := claimed_at_ + make_interval(secs => queue_limit.again_s);
     END IF;
-    IF ruled THEN flooded := EXISTS (SELECT FROM awa.limits_holding(p_queue)); END IF;
+    IF has_rules THEN has_held := EXISTS (SELECT FROM awa.limits_holding(p_queue)); END IF;
     deadline := claimed_at_ + make_interval(secs => p_deadline_s);
-    turns := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
-    IF cardinality(turns) > 1 THEN
+    lane_order := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
+    IF cardinality(lane_order) > 1 THEN
         IF random() * 5 < p_limit THEN aged_share := greatest(1, p_limit / 5); END IF;
         SELECT array_agg(l ORDER BY aged.first DESC, l.effective_priority, l.priority, random()),
-               count(*) FILTER (WHERE aged.first) INTO turns, aged_turns
-          FROM unnest(turns) l CROSS JOIN (VALUES (true), (false)) aged(first)
+               count(*) FILTER (WHERE aged.first) INTO lane_order, aged_left
+          FROM unnest(lane_order) l CROSS JOIN (VALUES (true), (false)) aged(first)
          WHERE NOT aged.first OR l.effective_priority < l.priority;
     END IF;
-    FOREACH lane IN ARRAY turns LOOP
-        room := CASE WHEN aged_turns > 0 THEN aged_share ELSE p_limit END - served;
-        aged_turns := aged_turns - 1;
+    FOREACH lane IN ARRAY lane_order LOOP
+        room := CASE WHEN aged_left > 0 THEN aged_share ELSE p_limit END - served;
+        aged_left := aged_left - 1;
         CONTINUE WHEN room <= 0;
         -- One large step is cheaper than meeting the flood with a small claim first.
-        IF flooded THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
+        IF has_held THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
         LOOP
-            one := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline, ruled);
-            more := more OR one.o_more;
-            served := served + one.o_jobs;
-            room := room - one.o_jobs;
-            IF one.o_jobs > 0 THEN
+            taken := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline,
+                                    has_rules);
+            has_more := has_more OR taken.o_more;
+            served := served + taken.o_jobs;
+            room := room - taken.o_jobs;
+            IF taken.o_jobs > 0 THEN
                 -- If the slot is known, only its partition is opened.
                 RETURN QUERY
-                SELECT r.job_id, lane.lane_id, one.o_claim_no, r.lane_seq, p_queue, lane.priority,
+                SELECT r.job_id, lane.lane_id, taken.o_claim_no, r.lane_seq, p_queue, lane.priority,
                        r.kind, r.args, (r.attempt + 1)::smallint, r.max_attempts, r.tags,
                        r.metadata, r.errors, coalesce(r.run_at, r.created_at), r.created_at,
                        r.ready_at, claimed_at_, deadline
-                  FROM (SELECT unnest(one.o_seqs) AS seqs) g
+                  FROM (SELECT unnest(taken.o_seqs) AS seqs) g
                  CROSS JOIN LATERAL (
                        SELECT e.* FROM awa.ready_entries e
                         WHERE e.lane_id = lane.lane_id AND e.lane_seq >= lower(g.seqs)
                           AND e.lane_seq < upper(g.seqs)
-                          AND e.slot BETWEEN coalesce(one.o_slot, 0) AND coalesce(one.o_slot, 32767)
+                          AND e.slot BETWEEN coalesce(taken.o_slot, 0)
+                               AND coalesce(taken.o_slot, 32767)
                         ORDER BY e.lane_seq OFFSET 0) r;
             END IF;
-            EXIT WHEN NOT one.o_diverted;
+            EXIT WHEN NOT taken.o_diverted;
             -- Jobs that a rule has taken make way for others. There may be many more of them.
             again_s := 0;
             sweeps := sweeps - 1;
@@ -100,7 +102,7 @@ BEGIN
             PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
         END LOOP;
     END LOOP;
-    IF ruled AND p_limit > 0 THEN
+    IF has_rules AND p_limit > 0 THEN
         again_s := least(again_s, awa.let_through(p_queue, p_limit));
     END IF;
     IF current_setting('awa.pause_points', true) <> '' THEN
@@ -113,21 +115,22 @@ BEGIN
     IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;
     IF served < p_limit AND again_s IS NOT NULL THEN
         note.kind := 'rule'; note.claimed_at := claimed_at_;
-        note.run_at := claimed_at_ + make_interval(secs => CASE WHEN more THEN 0 ELSE again_s END);
+        note.run_at := claimed_at_ + make_interval(
+            secs => CASE WHEN has_more THEN 0 ELSE again_s END);
         RETURN NEXT note;
         RETURN;
     ELSIF served = 0 THEN
         IF note.kind IS NOT NULL AND p_limit = 0 THEN
             RETURN NEXT note;
-        ELSIF more THEN
+        ELSIF has_more THEN
             RETURN NEXT NULL::awa.claimed_job;
-        ELSIF more IS NULL THEN
+        ELSIF has_more IS NULL THEN
             note.kind := 'locked';
             RETURN NEXT note;
         END IF;
         RETURN;
     END IF;
-    IF served < p_limit THEN note.kind := CASE WHEN more IS NULL THEN 'locked' END; END IF;
+    IF served < p_limit THEN note.kind := CASE WHEN has_more IS NULL THEN 'locked' END; END IF;
     IF note.kind IS NOT NULL THEN RETURN NEXT note; END IF;
 END $$;
 

@@ -36,7 +36,7 @@ BEGIN
     WITH old AS MATERIALIZED (
         SELECT d.job_id, d.state, d.queue, d.unique_key, d.concurrency_key FROM awa.deferred_jobs d
          WHERE d.job_id = ANY (p_ids) AND d.concurrency_key IS NOT NULL
-    ), kept AS (
+    ), marked_available AS (
         UPDATE awa.deferred_jobs d SET state = 'available', deferred_at = clock_timestamp(),
                first_deferred_at = coalesce(d.first_deferred_at, d.deferred_at),
                unknown_until = NULL
@@ -67,11 +67,11 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.enter_lanes(p_txid xid8, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    WITH gone AS MATERIALIZED (
+    WITH removed AS MATERIALIZED (
         DELETE FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids) RETURNING d.*
     ), routed AS MATERIALIZED (
         SELECT g.*, coalesce(g.route_shard, awa.shard_for(m.enqueue_shards, NULL), 0) AS shard
-          FROM gone g LEFT JOIN awa.queue_meta m ON m.queue = g.queue
+          FROM removed g LEFT JOIN awa.queue_meta m ON m.queue = g.queue
     ), lanes AS MATERIALIZED (
         SELECT k.queue, k.priority, k.shard, awa.lane_for(k.queue, k.priority, k.shard) AS lane_id
           FROM (SELECT DISTINCT g.queue, g.priority, g.shard FROM routed g) k
@@ -79,7 +79,7 @@ BEGIN
         SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                                array_agg(g.state),
                                array_agg('available'::text))
-          FROM gone g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
+          FROM removed g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
     )
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, created_at, run_at, lane_id, slot, attempt, max_attempts,

@@ -5,19 +5,19 @@
 CREATE OR REPLACE FUNCTION awa.unknown_kinds(p_limit int)
 RETURNS TABLE (queue text, kind text, workers int, knowing int)
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
-    WITH RECURSIVE found AS (
+    WITH RECURSIVE queue_kinds AS (
         (SELECT d.queue, d.kind FROM awa.deferred_jobs d WHERE d.unknown_until = d.run_at
           ORDER BY d.queue, d.kind LIMIT 1)
         UNION ALL
         -- Skip to the next kind in the index, without reading all jobs of this one.
-        SELECT n.queue, n.kind FROM found f CROSS JOIN LATERAL (
+        SELECT n.queue, n.kind FROM queue_kinds f CROSS JOIN LATERAL (
             SELECT d.queue, d.kind FROM awa.deferred_jobs d
              WHERE d.unknown_until = d.run_at AND (d.queue, d.kind) > (f.queue, f.kind)
              ORDER BY d.queue, d.kind LIMIT 1) n
     )
     SELECT f.queue, f.kind, count(r.id)::int,
            (count(r.id) FILTER (WHERE f.kind = ANY (r.kinds)))::int
-      FROM (SELECT * FROM found LIMIT p_limit) f
+      FROM (SELECT * FROM queue_kinds LIMIT p_limit) f
       LEFT JOIN awa.runtimes r ON r.state = 'alive' AND r.queues ? f.queue
      GROUP BY f.queue, f.kind;
 $$;

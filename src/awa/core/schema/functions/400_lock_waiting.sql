@@ -42,7 +42,7 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
     never_moved constant boolean := p_seqs = p_ids;
     txids xid8[];
-    found record;
+    by_id record;
 BEGIN
     PERFORM awa.require_read_committed();
     ids := '{}'; lanes := '{}'; seqs := '{}'; slots := '{}'; rest := p_ids;
@@ -70,11 +70,11 @@ BEGIN
                coalesce(array_agg(k.lane_id), '{}') AS lanes,
                coalesce(array_agg(k.lane_seq), '{}') AS seqs,
                coalesce(array_agg(k.slot), '{}') AS slots
-          INTO found FROM awa.lock_waiting_by_id(rest) k;
-        ids := ids || found.ids; lanes := lanes || found.lanes; seqs := seqs || found.seqs;
-            slots := slots || found.slots;
-        rest := CASE WHEN found.ids = rest THEN '{}'
-                     ELSE ARRAY(SELECT unnest(rest) EXCEPT SELECT unnest(found.ids) ORDER BY 1) END;
+          INTO by_id FROM awa.lock_waiting_by_id(rest) k;
+        ids := ids || by_id.ids; lanes := lanes || by_id.lanes; seqs := seqs || by_id.seqs;
+            slots := slots || by_id.slots;
+        rest := CASE WHEN by_id.ids = rest THEN '{}'
+                     ELSE ARRAY(SELECT unnest(rest) EXCEPT SELECT unnest(by_id.ids) ORDER BY 1) END;
     END IF;
 END $$;
 
@@ -88,7 +88,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     deferred bigint[];
-    a record;
+    locked record;
 BEGIN
     SELECT array_agg(k.job_id) INTO deferred
       FROM (SELECT d.job_id FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids)
@@ -102,7 +102,7 @@ BEGIN
     -- Only the newest ready row of a job can be live. It is read by id alone: with outdated
     -- statistics, a join or a search by position would read all waiting jobs.
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.lane_seq) AS seqs,
-           array_agg(k.slot) AS slots, array_agg(k.txid) AS txids INTO a
+           array_agg(k.slot) AS slots, array_agg(k.txid) AS txids INTO locked
       FROM (SELECT r.job_id, r.lane_id, r.lane_seq, r.slot, r.txid
               FROM (SELECT unnest(p_ids) AS id EXCEPT SELECT unnest(deferred)) u
               CROSS JOIN LATERAL (SELECT max(e.lane_seq) AS newest FROM awa.ready_entries e
@@ -112,6 +112,7 @@ BEGIN
                                      FOR UPDATE SKIP LOCKED OFFSET 0) r
              ORDER BY r.lane_id, r.lane_seq) k;
     PERFORM awa.pause_point('change.after_locks');
-    RETURN QUERY SELECT u.* FROM awa.still_waiting(a.ids, a.lanes, a.seqs, a.slots, a.txids) w,
+    RETURN QUERY SELECT u.* FROM awa.still_waiting(locked.ids, locked.lanes, locked.seqs,
+                                                   locked.slots, locked.txids) w,
                                  unnest(w.ids, w.lanes, w.seqs, w.slots) u;
 END $$;

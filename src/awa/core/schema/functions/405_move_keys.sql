@@ -10,13 +10,13 @@ RETURNS TABLE (job_id bigint, holder bigint)
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
-    a record;
-    kept bigint[];
+    keyed record;
+    refused bigint[];
     holders bigint[];
 BEGIN
     SELECT array_agg(k.id) AS ids, array_agg(k.recipe) AS recipes, array_agg(k.queue) AS queues,
            array_agg(p_queue) AS new_queues,
-           array_agg(k.state) AS states INTO a
+           array_agg(k.state) AS states INTO keyed
       FROM (SELECT r.job_id AS id, r.unique_key AS recipe, l.queue, 'available' AS state
               FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
               JOIN awa.lanes l ON l.lane_id = g.lane_id AND l.queue <> p_queue
@@ -33,11 +33,11 @@ BEGIN
              WHERE d.queue <> p_queue AND d.unique_key IS NOT NULL
                AND d.state <> 'waiting_external') k
      WHERE awa.held_key(k.recipe, k.queue) <> awa.held_key(k.recipe, p_queue);
-    IF a.ids IS NULL THEN RETURN; END IF;
-    SELECT array_agg(k.job_id), array_agg(k.holder) INTO kept, holders
-      FROM awa.take_keys(a.ids, a.recipes, a.new_queues, a.states) k;
-    RETURN QUERY SELECT * FROM unnest(kept, holders);
+    IF keyed.ids IS NULL THEN RETURN; END IF;
+    SELECT array_agg(k.job_id), array_agg(k.holder) INTO refused, holders
+      FROM awa.take_keys(keyed.ids, keyed.recipes, keyed.new_queues, keyed.states) k;
+    RETURN QUERY SELECT * FROM unnest(refused, holders);
     PERFORM awa.release_keys(array_agg(u.id), array_agg(u.recipe), array_agg(u.queue))
-       FROM unnest(a.ids, a.recipes, a.queues) u(id, recipe, queue)
-      WHERE u.id <> ALL (coalesce(kept, '{}'));
+       FROM unnest(keyed.ids, keyed.recipes, keyed.queues) u(id, recipe, queue)
+      WHERE u.id <> ALL (coalesce(refused, '{}'));
 END $$;

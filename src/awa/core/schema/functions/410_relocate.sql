@@ -21,58 +21,59 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    way record;
-    kept record;
-    had record;
+    moves record;
+    refused record;
+    stamped record;
     placed record;
 BEGIN
     PERFORM awa.require_read_committed();
     IF p_queue IS NOT NULL THEN
-        SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO kept
+        SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO refused
           FROM awa.move_keys(p_ids, p_lanes, p_seqs, p_slots, p_queue) k;
-        IF kept.ids IS NOT NULL THEN
+        IF refused.ids IS NOT NULL THEN
             RETURN QUERY
             SELECT k.id, CASE WHEN k.holder IS NULL THEN 'locked' ELSE 'unique_conflict' END,
                    format('job %s holds its unique key in queue %s', k.holder, p_queue),
                    NULL::jsonb, k.holder,
                    NULL::int, NULL::bigint, NULL::smallint, NULL::smallint
-              FROM unnest(kept.ids, kept.holders) k(id, holder);
+              FROM unnest(refused.ids, refused.holders) k(id, holder);
             SELECT * INTO p_ids, p_lanes, p_seqs, p_slots
-              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, kept.ids);
+              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, refused.ids);
         END IF;
     END IF;
     RETURN QUERY SELECT d.job_id, d.outcome, NULL::text, d.before, NULL::bigint, d.lane_id,
                         NULL::bigint, NULL::smallint, d.attempt
       FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes), p_queue, p_priority, p_before) d
      WHERE cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0;
-    SELECT * INTO way FROM awa.ways_out(
+    SELECT * INTO moves FROM awa.plan_lane_moves(
         CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END,
         p_queue, p_priority);
     -- Read before the jobs move. If each position equals the job's id, no job was moved before, and
     -- this costs one comparison.
-    SELECT k.ids, k.stamps INTO had FROM awa.stamps_of(p_ids, p_lanes, p_seqs, p_slots) k
+    SELECT k.ids, k.stamps INTO stamped FROM awa.stamps_of(p_ids, p_lanes, p_seqs, p_slots) k
      WHERE p_seqs IS DISTINCT FROM p_ids;
     SELECT * INTO placed FROM awa.relocate_ready(
-        own_txid, p_lanes, p_seqs, p_slots, way.lanes, way.widths, way.firsts, way.stamps,
-        way.targets, p_before);
+        own_txid, p_lanes, p_seqs, p_slots, moves.lanes, moves.widths, moves.firsts, moves.stamps,
+        moves.targets, p_before);
     PERFORM awa.notify_if_idle(q.queue)
-       FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (way.targets)) q;
-    IF had.ids IS NULL AND placed.routed IS NULL AND cardinality(way.lanes) = 1 THEN
+       FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (moves.targets)) q;
+    IF stamped.ids IS NULL AND placed.routed IS NULL AND cardinality(moves.lanes) = 1 THEN
         -- Usually all moved jobs had the same values, and nothing has to be looked up per job.
         RETURN QUERY
-        SELECT unnest(placed.ids), 'moved', NULL::text, way.befores[1], NULL::bigint,
+        SELECT unnest(placed.ids), 'moved', NULL::text, moves.befores[1], NULL::bigint,
                unnest(placed.lanes), unnest(placed.seqs), placed.slot, NULL::smallint;
         RETURN QUERY
         SELECT u.id, 'noop', NULL::text, NULL::jsonb, NULL::bigint, NULL::int, NULL::bigint,
                NULL::smallint, NULL::smallint
           FROM unnest(p_ids, p_lanes) u(id, lane_id)
-         WHERE cardinality(placed.ids) < cardinality(p_ids) AND u.lane_id <> way.lanes[1];
+         WHERE cardinality(placed.ids) < cardinality(p_ids) AND u.lane_id <> moves.lanes[1];
         RETURN;
     END IF;
     RETURN QUERY
     SELECT r.job_id, r.outcome, NULL::text, r.before, NULL::bigint, r.lane_id, r.lane_seq,
            CASE WHEN r.lane_seq IS NOT NULL THEN placed.slot END, NULL::smallint
-      FROM awa.relocated(p_ids, p_lanes, way.lanes, way.befores, way.shards, had.ids, had.stamps,
+      FROM awa.relocated(p_ids, p_lanes, moves.lanes, moves.befores, moves.shards, stamped.ids,
+                         stamped.stamps,
                          placed.ids, placed.lanes, placed.seqs, placed.routed, placed.shards) r;
 END $$;
 
@@ -90,7 +91,7 @@ RETURNS TABLE (job_id bigint, outcome text, before jsonb, lane_id int, lane_seq 
 LANGUAGE sql VOLATILE SET enable_nestloop = off AS $$
     SELECT u.id, CASE WHEN m.lane_id IS NULL THEN 'noop' ELSE 'moved' END,
            CASE WHEN s.stamps IS NULL AND (t.shard = m.shard) IS NOT FALSE THEN m.before
-                ELSE awa.with_more(m.before, s.stamps,
+                ELSE awa.with_optional_values(m.before, s.stamps,
                                    nullif(m.shard, coalesce(t.shard, m.shard))) END,
            n.lane_id, n.lane_seq
       FROM unnest(p_ids, p_lanes) u(id, lane_id)
@@ -113,7 +114,7 @@ CREATE OR REPLACE FUNCTION awa.stamps_of(
 LANGUAGE sql VOLATILE AS $$
     SELECT array_agg(r.job_id), array_agg(r.stamps)
       FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
-     CROSS JOIN LATERAL (SELECT e.job_id, e.lane_seq, awa.only_stamps(e.metadata) AS stamps
+     CROSS JOIN LATERAL (SELECT e.job_id, e.lane_seq, awa.origin_stamps(e.metadata) AS stamps
                            FROM awa.ready_entries e
                           WHERE e.slot = g.slot AND e.lane_id = g.lane_id
                             AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
@@ -128,7 +129,7 @@ $$;
 -- params: lanes, queue, priority. Returns the target lanes, and arrays with one entry per source
 --   lane: the destination's shard count, the offset of its target lanes, the origin stamp, the old
 --   values and the shard.
-CREATE OR REPLACE FUNCTION awa.ways_out(
+CREATE OR REPLACE FUNCTION awa.plan_lane_moves(
     p_lanes int[], p_queue text, p_priority int,
     OUT lanes int[], OUT widths int[], OUT firsts int[], OUT stamps jsonb[], OUT befores jsonb[],
     OUT shards smallint[], OUT targets int[])
@@ -147,7 +148,7 @@ LANGUAGE sql VOLATILE AS $$
         SELECT k.*, awa.lane_for(k.new_queue, k.new_priority, k.shard) AS target
           FROM (SELECT DISTINCT l.new_queue, l.new_priority, s.shard
                   FROM left_lanes l, generate_series(0, l.width - 1) s(shard)) k
-    ), ways AS (
+    ), lane_moves AS (
         SELECT l.*, d.shard, d.target,
                (row_number() OVER (ORDER BY l.lane_id, d.shard))::int AS place
           FROM left_lanes l JOIN destinations d ON d.new_queue = l.new_queue
@@ -158,11 +159,11 @@ LANGUAGE sql VOLATILE AS $$
            array_agg(w.place ORDER BY w.place) FILTER (WHERE w.shard = 0),
            array_agg(awa.with_origin(NULL, w.queue, w.priority, w.new_queue, w.new_priority)
                      ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(awa.what_changes(w.queue, w.priority, w.new_queue, w.new_priority)
+           array_agg(awa.changed_values(w.queue, w.priority, w.new_queue, w.new_priority)
                      ORDER BY w.place) FILTER (WHERE w.shard = 0),
            array_agg(w.enqueue_shard ORDER BY w.place) FILTER (WHERE w.shard = 0),
            array_agg(w.target ORDER BY w.place)
-      FROM ways w;
+      FROM lane_moves w;
 $$;
 
 -- As awa.relocate, for deferred jobs: updates the rows that the caller has locked.
@@ -177,7 +178,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH old AS MATERIALIZED (
         SELECT d.ctid AS address, d.job_id, d.queue, d.priority, d.attempt,
                d.state = 'waiting_external' AS waits, d.route_shard,
-               awa.only_stamps(d.metadata) AS stamps, coalesce(p_queue, d.queue) AS new_queue,
+               awa.origin_stamps(d.metadata) AS stamps, coalesce(p_queue, d.queue) AS new_queue,
                coalesce(p_priority, d.priority)::smallint AS new_priority,
                CASE WHEN d.route_shard IS NOT NULL THEN
                    coalesce((p_before ->> 'shard')::int, d.route_shard)
@@ -185,27 +186,29 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                                 WHERE m.queue = coalesce(p_queue, d.queue)), 1)
                END::smallint AS new_shard
           FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids) ORDER BY d.job_id
-    ), ways AS MATERIALIZED (
+    ), lane_moves AS MATERIALIZED (
         SELECT k.queue, k.priority, awa.lane_for(k.new_queue, k.new_priority) AS lane_id,
-               awa.what_changes(k.queue, k.priority, k.new_queue, k.new_priority) AS before,
+               awa.changed_values(k.queue, k.priority, k.new_queue, k.new_priority) AS before,
                awa.with_origin(NULL, k.queue, k.priority, k.new_queue, k.new_priority) AS stamp
           FROM (SELECT DISTINCT o.queue, o.priority, o.new_queue, o.new_priority FROM old o
                  WHERE (o.new_queue, o.new_priority) <> (o.queue, o.priority) AND NOT o.waits) k
     ), routed AS MATERIALIZED (
         SELECT o.*, w.lane_id, w.before, w.stamp
           FROM old o
-          LEFT JOIN ways w ON w.queue = o.queue AND w.priority = o.priority AND NOT o.waits
+          LEFT JOIN lane_moves w ON w.queue = o.queue AND w.priority = o.priority AND NOT o.waits
     ), changed AS (
         UPDATE awa.deferred_jobs d
            SET queue = o.new_queue, priority = o.new_priority, route_shard = o.new_shard,
-               metadata = CASE WHEN p_before IS NOT NULL THEN awa.as_before(d.metadata, p_before)
+               metadata = CASE WHEN p_before IS NOT NULL
+                               THEN awa.restored_metadata(d.metadata, p_before)
                                ELSE coalesce(o.stamp || d.metadata, o.stamp) END
           FROM routed o WHERE d.ctid = o.address AND o.lane_id IS NOT NULL
     )
     SELECT o.job_id, CASE WHEN o.waits THEN 'waiting_external' WHEN o.lane_id IS NULL THEN 'noop'
            ELSE 'moved' END,
            CASE WHEN o.stamps IS NULL AND o.route_shard IS NULL THEN o.before
-                ELSE awa.with_more(o.before, o.stamps, nullif(o.route_shard, o.new_shard)) END,
+                ELSE awa.with_optional_values(o.before, o.stamps,
+                                              nullif(o.route_shard, o.new_shard)) END,
            o.lane_id, CASE WHEN o.lane_id IS NOT NULL THEN o.attempt END
       FROM routed o;
 $$;
@@ -222,7 +225,7 @@ LANGUAGE sql STABLE
         || coalesce(p_metadata, '{}');
 
 -- Returns the old values of what changes, as the items of an operation store them.
-CREATE OR REPLACE FUNCTION awa.what_changes(
+CREATE OR REPLACE FUNCTION awa.changed_values(
     p_queue text, p_priority smallint, p_new_queue text, p_new_priority smallint) RETURNS jsonb
 LANGUAGE sql STABLE
     RETURN jsonb_strip_nulls(jsonb_build_object(
@@ -231,7 +234,8 @@ LANGUAGE sql STABLE
 
 -- Extends the old values with optional fields: existing origin stamps, and the shard of jobs
 -- with an ordering key.
-CREATE OR REPLACE FUNCTION awa.with_more(p_before jsonb, p_stamps jsonb, p_shard smallint)
+CREATE OR REPLACE FUNCTION awa.with_optional_values(p_before jsonb, p_stamps jsonb,
+                                                    p_shard smallint)
     RETURNS jsonb
 LANGUAGE sql STABLE
     RETURN p_before || jsonb_strip_nulls(jsonb_build_object('shard', p_shard, 'metadata',
@@ -242,7 +246,7 @@ LANGUAGE sql STABLE
                    THEN p_stamps -> '_awa_original_priority' END)), '{}')));
 
 -- Returns the origin stamps in a job's metadata, or null.
-CREATE OR REPLACE FUNCTION awa.only_stamps(p_metadata jsonb) RETURNS jsonb
+CREATE OR REPLACE FUNCTION awa.origin_stamps(p_metadata jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN p_metadata ?| '{_awa_original_queue,_awa_original_priority}'
                 THEN jsonb_strip_nulls(jsonb_build_object('_awa_original_queue',
@@ -252,7 +256,7 @@ LANGUAGE sql IMMUTABLE
                                                               END;
 
 -- Returns the metadata of a job that is put back, with the origin stamps that it had before.
-CREATE OR REPLACE FUNCTION awa.as_before(p_metadata jsonb, p_before jsonb) RETURNS jsonb
+CREATE OR REPLACE FUNCTION awa.restored_metadata(p_metadata jsonb, p_before jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
     RETURN nullif((coalesce(p_metadata, '{}') - array_remove(ARRAY[
                        CASE WHEN p_before ? 'queue' THEN '_awa_original_queue' END,

@@ -15,14 +15,14 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    way record;
+    moves record;
     placed record;
 BEGIN
     PERFORM awa.require_read_committed();
     -- A job's first position is its id, so these jobs have no origin stamps from an earlier move.
     IF (p_seqs = p_ids AND p_lanes[1] = ALL (p_lanes)) IS NOT TRUE THEN RETURN; END IF;
-    SELECT * INTO way FROM awa.ways_out(p_lanes[1:1], p_queue, p_priority);
-    IF (cardinality(way.targets) = 1 AND way.shards[1] = 0) IS NOT TRUE THEN RETURN; END IF;
+    SELECT * INTO moves FROM awa.plan_lane_moves(p_lanes[1:1], p_queue, p_priority);
+    IF (cardinality(moves.targets) = 1 AND moves.shards[1] = 0) IS NOT TRUE THEN RETURN; END IF;
     IF p_queue IS NOT NULL AND EXISTS (
         SELECT FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
          CROSS JOIN LATERAL (SELECT FROM awa.ready_entries e
@@ -33,12 +33,12 @@ BEGIN
         RETURN;
     END IF;
     SELECT * INTO placed FROM awa.relocate_ready(
-        own_txid, p_lanes, p_seqs, p_slots, way.lanes, way.widths, way.firsts, way.stamps,
-        way.targets, NULL);
-    PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = way.targets[1];
+        own_txid, p_lanes, p_seqs, p_slots, moves.lanes, moves.widths, moves.firsts, moves.stamps,
+        moves.targets, NULL);
+    PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = moves.targets[1];
     RETURN QUERY
     SELECT CASE WHEN placed.ids = p_ids THEN placed.seqs
                 ELSE ARRAY(SELECT u.seq FROM unnest(placed.ids, placed.seqs) u(id, seq)
                             ORDER BY u.id) END,
-           way.targets[1], placed.slot, way.befores[1];
+           moves.targets[1], placed.slot, moves.befores[1];
 END $$;

@@ -32,8 +32,8 @@ DECLARE
                                       WHERE f.job_id = ANY (outside) AND f.unique_key IS NOT NULL);
     skipped record;
     taken record;
-    kept record;
-    done record;
+    refused record;
+    result record;
 BEGIN
     PERFORM awa.require_read_committed();
     SELECT array_agg(u.id) AS ids, array_agg(u.changes ->> 'skip') AS reasons INTO skipped
@@ -41,7 +41,7 @@ BEGIN
     RETURN QUERY
     SELECT unnest(skipped.ids), unnest(skipped.reasons), NULL::text, NULL::jsonb, NULL::bigint,
            NULL::int, NULL::bigint, NULL::smallint, NULL::smallint;
-    SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO kept
+    SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO refused
       FROM (SELECT array_agg(f.job_id) AS ids, array_agg(f.unique_key) AS recipes,
                    array_agg(coalesce(u.changes ->> 'queue', f.queue)) AS queues,
                    array_agg(u.changes ->> 'state') AS states
@@ -58,8 +58,8 @@ BEGIN
     SELECT k.id, CASE WHEN k.holder IS NULL THEN 'locked' ELSE 'unique_conflict' END,
            format('job %s holds its unique key', k.holder), NULL::jsonb, k.holder, NULL::int,
            NULL::bigint, NULL::smallint, NULL::smallint
-      FROM unnest(kept.ids, kept.holders) k(id, holder);
-    taken := awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, skipped.ids || kept.ids);
+      FROM unnest(refused.ids, refused.holders) k(id, holder);
+    taken := awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, skipped.ids || refused.ids);
     outside := awa.outside_lanes(taken.ids, taken.lanes);
     WITH ready AS NOT MATERIALIZED (
         SELECT r.*, g.queue, g.priority
@@ -77,7 +77,7 @@ BEGIN
         RETURNING d.*
     ), ended AS MATERIALIZED (
         DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside) RETURNING f.*
-    ), found AS (
+    ), old_rows AS (
         SELECT r.job_id, r.created_at, r.run_at, r.priority, r.attempt, r.max_attempts,
                r.route_shard, 'available' AS state, r.queue, r.kind, r.args, r.tags, r.metadata,
                r.errors, r.kept_columns, true AS in_lane, NULL::jsonb AS more
@@ -105,7 +105,7 @@ BEGIN
           FROM ended f
     ), old AS (  -- a full join is never a nested loop, however few rows the planner expects
         SELECT f.*, coalesce(u.changes, p_changes[1]) AS changes
-          FROM found f
+          FROM old_rows f
           FULL JOIN (SELECT unnest(p_ids), unnest(p_changes) WHERE cardinality(p_changes) > 1)
                     u(id, changes) ON u.id = f.job_id
         OFFSET 0
@@ -151,7 +151,8 @@ BEGIN
                                      THEN s.new_attempt + 1 END)::smallint AS new_max_attempts,
                        CASE WHEN (s.new_queue, s.new_priority) = (s.queue, s.priority)
                                  THEN s.metadata
-                            WHEN s.changes ? 'metadata' THEN awa.as_before(s.metadata, s.changes)
+                            WHEN s.changes ? 'metadata'
+                                 THEN awa.restored_metadata(s.metadata, s.changes)
                             ELSE awa.with_origin(s.metadata, s.queue, s.priority, s.new_queue,
                                                  s.new_priority) END AS new_metadata,
                        CASE WHEN s.changes -> 'error' = 'null' THEN nullif(s.errors - -1, '[]')
@@ -220,21 +221,24 @@ BEGIN
                                          AND n.concurrency_key IS NOT NULL) AS leaving,
            array_agg(n.concurrency_key) FILTER (WHERE n.new_state <> 'available'
                                                   AND n.concurrency_key IS NOT NULL) AS left_keys
-      INTO done
+      INTO result
       FROM new n
       -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
       LEFT JOIN dead ON true LEFT JOIN keys ON true;
-    IF done.letters IS NOT NULL THEN PERFORM awa.add_letters(done.letter_ids, done.letters); END IF;
+    IF result.letters IS NOT NULL THEN
+        PERFORM awa.add_letters(result.letter_ids, result.letters);
+    END IF;
     -- Separate statements, so that a freed place isn't passed to a job that this call has just
     -- removed.
-    IF done.leaving IS NOT NULL THEN
-        PERFORM awa.release_places(own_txid, done.leaving, done.left_keys);
+    IF result.leaving IS NOT NULL THEN
+        PERFORM awa.release_places(own_txid, result.leaving, result.left_keys);
     END IF;
-    PERFORM awa.admit(own_txid, done.wanted);
-    PERFORM awa.notify_if_idle(q) FROM unnest(done.queues) q;
+    PERFORM awa.admit(own_txid, result.wanted);
+    PERFORM awa.notify_if_idle(q) FROM unnest(result.queues) q;
     RETURN QUERY
     SELECT u.id, 'moved', NULL::text, u.before, NULL::bigint, u.lane_id, u.lane_seq,
-           CASE WHEN u.lane_seq IS NOT NULL THEN done.slot END, u.attempt
-      FROM (SELECT unnest(done.ids), unnest(done.befores), unnest(done.lanes), unnest(done.seqs),
-                   unnest(done.attempts)) u(id, before, lane_id, lane_seq, attempt);
+           CASE WHEN u.lane_seq IS NOT NULL THEN result.slot END, u.attempt
+      FROM (SELECT unnest(result.ids), unnest(result.befores), unnest(result.lanes),
+                   unnest(result.seqs), unnest(result.attempts))
+           u(id, before, lane_id, lane_seq, attempt);
 END $$;

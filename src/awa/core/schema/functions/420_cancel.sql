@@ -29,23 +29,25 @@ RETURNS TABLE (job_id bigint, lane_seq bigint, runtime_id uuid)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-    a record;
+    active record;
     error constant jsonb := awa.cancellation(p_reason) -> 'error';
 BEGIN
     PERFORM awa.require_read_committed();
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.claim_no) AS nos,
            array_agg(k.lane_seq) AS seqs, array_agg(k.runtime_id) AS runtimes,
-           array_agg(error || jsonb_build_object('runtime_id', k.runtime_id)) AS errors INTO a
+           array_agg(error || jsonb_build_object('runtime_id', k.runtime_id)) AS errors INTO active
       FROM awa.running_attempts(p_ids) k;
-    IF a.ids IS NULL THEN RETURN; END IF;
+    IF active.ids IS NULL THEN RETURN; END IF;
     RETURN QUERY
     SELECT u.id, f.lane_seq, u.runtime_id
-      FROM awa.finish(NULL, a.lanes, a.nos, a.seqs,
-                      array_fill('cancelled'::text, ARRAY[cardinality(a.ids)]), NULL, a.errors) f
-      JOIN unnest(a.ids, a.seqs, a.runtimes) u(id, lane_seq, runtime_id) ON u.lane_seq = f.lane_seq;
+      FROM awa.finish(NULL, active.lanes, active.nos, active.seqs,
+                      array_fill('cancelled'::text, ARRAY[cardinality(active.ids)]), NULL,
+                      active.errors) f
+      JOIN unnest(active.ids, active.seqs, active.runtimes) u(id, lane_seq, runtime_id)
+        ON u.lane_seq = f.lane_seq;
     -- Tells listening workers. Others find out with their next heartbeat. NOTIFY allows 8,000
     -- bytes.
     PERFORM pg_notify('awa_control', json_build_object('cancelled', json_agg(k.seq))::text)
-       FROM (SELECT seq, (row_number() OVER () - 1) / 300 AS part FROM unnest(a.seqs) seq) k
+       FROM (SELECT seq, (row_number() OVER () - 1) / 300 AS part FROM unnest(active.seqs) seq) k
       GROUP BY k.part;
 END $$;

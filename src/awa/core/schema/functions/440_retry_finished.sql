@@ -53,9 +53,9 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
-    more constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts));
+    extra constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts));
     at_once constant jsonb := jsonb_build_object('state', 'available', 'run_at', clock_timestamp())
-                              || more;
+                              || extra;
     changes jsonb[];
 BEGIN
     WITH deferred AS MATERIALIZED (
@@ -77,7 +77,7 @@ BEGIN
     )
     SELECT array_agg(CASE WHEN NOT (k.eligible OR k.due) THEN '{"skip": "filter_drift"}'
                           WHEN NOT k.due AND k.run_at <= clock_timestamp() THEN at_once
-                          ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at) || more
+                          ELSE jsonb_build_object('state', 'scheduled', 'run_at', k.run_at) || extra
                      END ORDER BY k.n)
       INTO changes FROM jobs k;
     RETURN QUERY SELECT * FROM awa.change_jobs(p_ids, p_lanes, p_seqs, p_slots, changes);
@@ -92,13 +92,13 @@ DROP FUNCTION IF EXISTS awa.take_ended_keys, awa.drop_ended_keys;
 CREATE OR REPLACE FUNCTION awa.delete_ended(p_ids bigint[])
 RETURNS TABLE (job_id bigint, kind text, queue text, state text)
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
-    WITH gone AS MATERIALIZED (
+    WITH deleted AS MATERIALIZED (
         DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (p_ids)
         RETURNING f.job_id, f.unique_key, f.kind, f.queue, f.state
     ), keys AS MATERIALIZED (
         SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                                array_agg(g.state), array_agg('gone'::text))
-          FROM gone g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
+          FROM deleted g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
     )
-    SELECT g.job_id, g.kind, g.queue, g.state FROM gone g LEFT JOIN keys ON true;
+    SELECT g.job_id, g.kind, g.queue, g.state FROM deleted g LEFT JOIN keys ON true;
 $$;

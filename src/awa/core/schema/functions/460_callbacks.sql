@@ -75,8 +75,8 @@ LANGUAGE plpgsql VOLATILE SET lock_timeout = '5s' SET enable_seqscan = off SET j
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     c awa.callbacks;
-    waits boolean;
-    came text;
+    is_waiting boolean;
+    decision text;
     state_ text;
 BEGIN
     PERFORM awa.require_read_committed();
@@ -104,35 +104,35 @@ BEGIN
         -- Waits for a concurrent cancel, after which there is no waiting job.
         PERFORM FROM awa.deferred_jobs d WHERE d.job_id = c.job_id
             AND d.callback_id = p_id FOR UPDATE;
-        waits := FOUND;
+        is_waiting := FOUND;
         PERFORM awa.pause_point('callback.after_job');
-        came := CASE WHEN NOT waits AND NOT awa.attempt_is_open(c) THEN 'over'
+        decision := CASE WHEN NOT is_waiting AND NOT awa.attempt_is_open(c) THEN 'over'
                      WHEN p_resolution = 'time_out' AND c.expires_at > clock_timestamp()
                           THEN 'early'
                      WHEN p_resolution <> 'time_out' AND c.expires_at <= clock_timestamp()
                           THEN 'late'
                      WHEN p_resolution = 'heartbeat' THEN 'extended'
-                     WHEN waits THEN 'applied' ELSE 'recorded' END;
+                     WHEN is_waiting THEN 'applied' ELSE 'recorded' END;
     END IF;
-    IF came = 'extended' THEN
+    IF decision = 'extended' THEN
         UPDATE awa.callbacks k SET timeout_s = coalesce(p_timeout_s, k.timeout_s),
                expires_at = clock_timestamp() + make_interval(secs => coalesce(p_timeout_s,
                    k.timeout_s))
          WHERE k.callback_id = p_id RETURNING k.* INTO c;
         UPDATE awa.deferred_jobs d SET run_at = c.expires_at WHERE d.job_id = c.job_id
             AND d.callback_id = p_id;
-    ELSIF came IN ('applied', 'recorded') THEN
+    ELSIF decision IN ('applied', 'recorded') THEN
         UPDATE awa.callbacks k SET resolution = p_resolution, payload = p_payload, error = p_error,
                resolved_at = clock_timestamp(), resolved_by = p_by
          WHERE k.callback_id = p_id RETURNING k.* INTO c;
     END IF;
-    IF came = 'applied' THEN
+    IF decision = 'applied' THEN
         SELECT a.state INTO state_ FROM awa.apply_callbacks(own_txid, ARRAY[p_id]) a;
-    ELSIF came = 'recorded' THEN
+    ELSIF decision = 'recorded' THEN
         PERFORM pg_notify('awa_control', json_build_object('callbacks',
                                                            json_build_array(p_id))::text);
     END IF;
-    RETURN QUERY SELECT coalesce(came, 'resolved'), c.job_id,
+    RETURN QUERY SELECT coalesce(decision, 'resolved'), c.job_id,
                         coalesce(state_, (SELECT j.state FROM awa.find_job(c.job_id) j)),
                         c.resolution, c.resolved_at, c.resolved_by, c.expires_at;
 END $$;

@@ -57,13 +57,13 @@ CREATE OR REPLACE FUNCTION awa.rescue_attempts(p_limit int, p_now timestamptz,
                                                p_by_deadline boolean) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    a record;
+    lost record;
     error jsonb;
     last record;  -- attempts of jobs with an on_failed hook
     failed bigint[];
     rescued int;
     seqs bigint[];  -- of the attempts that this call has ended
-    named bigint[];  -- jobs for the log
+    logged_ids bigint[];  -- jobs for the log
 BEGIN
     error := CASE WHEN p_by_deadline
                   THEN jsonb_build_object('kind', 'DeadlineExceeded',
@@ -74,24 +74,25 @@ BEGIN
     SELECT array_agg(k.lane_id) AS lanes, array_agg(k.claim_no) AS nos,
            array_agg(k.lane_seq) AS seqs,
            array_agg(error || jsonb_build_object('runtime_id', k.id)) AS errors,
-           array_agg(k.id) AS runtimes INTO a
+           array_agg(k.id) AS runtimes INTO lost
       FROM (SELECT o.lane_id, o.claim_no, o.lane_seq, r.id
               FROM awa.runtimes r CROSS JOIN LATERAL awa.open_attempts(r.id,
                   r.open_since - interval '1 second') o
              WHERE NOT r.settled AND (p_by_deadline OR r.state <> 'alive')
                AND (NOT p_by_deadline OR o.deadline_at <= p_now)
              LIMIT p_limit) k;
-    IF a.seqs IS NULL THEN RETURN 0; END IF;
+    IF lost.seqs IS NULL THEN RETURN 0; END IF;
     SELECT array_agg(l.lane_seq) AS seqs, array_agg(l.job_id) AS ids INTO last
-      FROM awa.last_attempts_of(a.runtimes, a.lanes, a.seqs) l;
-    named := ARRAY(SELECT r.id FROM awa.running_jobs r
-                    WHERE r.runtime_id = ANY (a.runtimes)
+      FROM awa.last_attempts_of(lost.runtimes, lost.lanes, lost.seqs) l;
+    logged_ids := ARRAY(SELECT r.id FROM awa.running_jobs r
+                    WHERE r.runtime_id = ANY (lost.runtimes)
                       AND (NOT p_by_deadline OR r.deadline_at <= p_now) LIMIT 20);
     PERFORM awa.pause_point('rescue.before_finish');
     SELECT count(*), array_agg(f.lane_seq), array_agg(f.lane_seq) FILTER (WHERE f.state = 'failed')
       INTO rescued, seqs, failed
-      FROM awa.finish(NULL, a.lanes, a.nos, a.seqs,
-                      array_fill('retried'::text, ARRAY[cardinality(a.seqs)]), NULL, a.errors) f;
+      FROM awa.finish(NULL, lost.lanes, lost.nos, lost.seqs,
+                      array_fill('retried'::text, ARRAY[cardinality(lost.seqs)]), NULL,
+                      lost.errors) f;
     -- Only for attempts ended by this rescue. If their worker ended them, it inserted the
     -- follow-ups.
     IF last.ids IS NOT NULL AND failed IS NOT NULL THEN
@@ -104,22 +105,22 @@ BEGIN
                    'job_id', j.id, 'kind', j.kind, 'queue', j.queue, 'state', j.state,
                    'attempt', j.attempt, 'max_attempts', j.max_attempts,
                    'error', e.last ->> 'error', 'host', t.host, 'pid', t.pid)), '[]')
-          FROM unnest(named) n(id)
+          FROM unnest(logged_ids) n(id)
          CROSS JOIN LATERAL awa.find_job(n.id) j
          CROSS JOIN LATERAL (SELECT j.errors -> -1 AS last) e
           JOIN awa.runtimes t ON t.id = (e.last ->> 'runtime_id')::uuid
-         WHERE j.state IN ('retryable', 'failed') AND t.id = ANY (a.runtimes))::text, true);
+         WHERE j.state IN ('retryable', 'failed') AND t.id = ANY (lost.runtimes))::text, true);
     PERFORM set_config('awa.rescued_counts', (
         SELECT coalesce(nullif(current_setting('awa.rescued_counts', true), '')::jsonb, '[]')
                || coalesce(jsonb_agg(k), '[]')
           FROM (SELECT l.queue, CASE WHEN u.seq = ANY (failed) THEN 'failed' ELSE 'retryable' END
                            AS state, count(*) AS jobs
-                  FROM unnest(a.lanes, a.seqs) u(lane_id, seq)
+                  FROM unnest(lost.lanes, lost.seqs) u(lane_id, seq)
                   JOIN awa.lanes l ON l.lane_id = u.lane_id
                  WHERE u.seq = ANY (seqs) GROUP BY 1, 2) k)::text, true);
     IF p_by_deadline THEN
         PERFORM pg_notify('awa_control', json_build_object('cancelled', json_agg(k.seq))::text)
-           FROM (SELECT seq, (row_number() OVER () - 1) / 300 AS part FROM unnest(a.seqs) seq) k
+           FROM (SELECT seq, (row_number() OVER () - 1) / 300 AS part FROM unnest(lost.seqs) seq) k
           GROUP BY k.part;
     END IF;
     RETURN rescued;

@@ -43,7 +43,7 @@ RETURNS TABLE (job_id bigint, kind text, queue text, state text, attempt int, ma
 LANGUAGE plpgsql VOLATILE SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-    sentence constant text := 'no worker held this attempt although it was running; '
+    reason_text constant text := 'no worker held this attempt although it was running; '
                               'it is unknown whether the handler ran';
     due record;
     ended bigint[];
@@ -56,14 +56,14 @@ BEGIN
          WHERE CASE WHEN s.rescued_at IS NULL
                     THEN s.lane_seq NOT IN (SELECT u.lane_seq FROM unheld u)
                     ELSE s.rescued_at < now() - interval '1 hour' END
-    ), noted AS (
+    ), recorded AS (
         INSERT INTO awa.stranded_attempts (lane_seq, open_since)
         SELECT u.lane_seq, u.open_since FROM unheld u ON CONFLICT DO NOTHING
     )
     SELECT array_agg(k.lane_id) AS lanes, array_agg(k.claim_no) AS nos,
            array_agg(k.lane_seq) AS seqs, array_agg(k.job_id) AS ids,
            array_agg(k.runtime_id) AS runtimes,
-           array_agg(jsonb_build_object('kind', 'Stranded', 'error', sentence,
+           array_agg(jsonb_build_object('kind', 'Stranded', 'error', reason_text,
                                         'runtime_id', k.runtime_id)) AS errors INTO due
       FROM (SELECT u.* FROM unheld u
              WHERE u.open_since IS NULL
@@ -84,7 +84,7 @@ BEGIN
          WHERE u.seq = ANY (ended)
            AND EXISTS (SELECT FROM awa.runtimes r WHERE f.kind = ANY (r.on_failed))));
     RETURN QUERY
-    SELECT j.id, j.kind, j.queue, j.state::text, j.attempt::int, j.max_attempts::int, sentence,
+    SELECT j.id, j.kind, j.queue, j.state::text, j.attempt::int, j.max_attempts::int, reason_text,
            r.host, r.pid
       FROM unnest(due.seqs, due.ids, due.runtimes) u(seq, id, runtime_id)
      CROSS JOIN LATERAL awa.find_job(u.id) j

@@ -9,19 +9,19 @@ DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
     latest constant timestamptz := now_ + interval '1 minute';
     corrected int := 0;
-    more int;
+    changed int;
 BEGIN
     PERFORM awa.require_read_committed();
     UPDATE awa.runtimes r SET heartbeat_at = now_ WHERE r.state = 'alive'
         AND r.heartbeat_at > latest;
     GET DIAGNOSTICS corrected = ROW_COUNT;
     UPDATE awa.ring g SET opened_at = now_ WHERE g.opened_at > latest;
-    GET DIAGNOSTICS more = ROW_COUNT;
-    corrected := corrected + more;
+    GET DIAGNOSTICS changed = ROW_COUNT;
+    corrected := corrected + changed;
     UPDATE awa.batch_operations o SET wait_until = NULL, paced_until = NULL, updated_at = now_
      WHERE o.state IN ('pending', 'scanning', 'running') AND o.updated_at > latest;
-    GET DIAGNOSTICS more = ROW_COUNT;
-    corrected := corrected + more;
+    GET DIAGNOSTICS changed = ROW_COUNT;
+    corrected := corrected + changed;
     -- Retries and snoozed jobs wait for a time relative to the clock, other jobs for a fixed time.
     UPDATE awa.deferred_jobs d
        SET run_at = d.run_at - (d.deferred_at - now_), deferred_at = now_
@@ -32,6 +32,6 @@ BEGIN
              WHERE j.deferred_at > latest AND (j.state = 'retryable' OR j.attempt > 0)) j
      WHERE d.job_id = j.job_id AND d.deferred_at > latest
        AND d.state IN ('scheduled', 'retryable');
-    GET DIAGNOSTICS more = ROW_COUNT;
-    RETURN corrected + more;
+    GET DIAGNOSTICS changed = ROW_COUNT;
+    RETURN corrected + changed;
 END $$;

@@ -7,7 +7,7 @@
 CREATE OR REPLACE FUNCTION awa.leave_lanes(p_lanes int[], p_seqs bigint[], p_slots smallint[],
                                            p_reason text) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    WITH gone AS (
+    WITH deleted AS (
         DELETE FROM awa.ready_entries r
          -- By row address, because without statistics a join reads all waiting jobs.
          WHERE r.ctid = ANY (ARRAY(
@@ -17,7 +17,7 @@ LANGUAGE sql VOLATILE AS $$
         RETURNING r.job_id, r.lane_seq, r.lane_id, r.attempt, r.created_at, r.ready_at
     )
     INSERT INTO awa.past_places (job_id, lane_seq, lane_id, attempt, created_at, ready_at, reason)
-    SELECT g.*, p_reason FROM gone g;
+    SELECT g.*, p_reason FROM deleted g;
 $$;
 
 -- Moves locked waiting jobs to the end of another lane by updating their rows, and records where
@@ -26,9 +26,9 @@ $$;
 -- index: ready_entries primary key
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; arrays of equal length: lane,
---         position, slot; the result of awa.ways_out, by old lane; the old values if an undo puts
---         the jobs back. Returns arrays of the new places, and the shards of jobs with an ordering
---         key.
+--         position, slot; the result of awa.plan_lane_moves, by old lane; the old values if an undo
+--         puts the jobs back. Returns arrays of the new places, and the shards of jobs with an
+--         ordering key.
 CREATE OR REPLACE FUNCTION awa.relocate_ready(
     p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[],
     p_left int[], p_widths int[], p_firsts int[], p_stamps jsonb[], p_targets int[], p_before jsonb,
@@ -55,7 +55,7 @@ BEGIN
                                       WHERE x.lane_id = u.lane_id AND x.lane_seq = u.lane_seq
                                         AND x.claim_id IS NULL OFFSET 0) e
                  ORDER BY u.lane_seq OFFSET 0) g
-    ), noted AS (
+    ), recorded AS (
         INSERT INTO awa.past_places (job_id, lane_seq, lane_id, attempt, created_at, ready_at,
                                      reason)
         SELECT k.job_id, k.lane_seq, k.lane_id, k.attempt, k.created_at, k.ready_at, 'moved'
@@ -65,7 +65,8 @@ BEGIN
            SET lane_id = p_targets[k.first + k.shard], lane_seq = k.position, txid = p_txid,
                ready_at = clock_timestamp(),
                route_shard = CASE WHEN r.route_shard IS NOT NULL THEN k.shard END,
-               metadata = CASE WHEN p_before IS NOT NULL THEN awa.as_before(r.metadata, p_before)
+               metadata = CASE WHEN p_before IS NOT NULL
+                               THEN awa.restored_metadata(r.metadata, p_before)
                                WHEN r.metadata IS NULL THEN k.stamp ELSE k.stamp || r.metadata END
           FROM places k
          WHERE r.ctid = k.address

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION awa.prune_slot(
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     rows_limit constant int := 5000;
-    gone int;
+    deleted_jobs int;
     notes int;
 BEGIN
     PERFORM awa.require_read_committed();
@@ -23,7 +23,7 @@ BEGIN
          WHERE k.left_at <= coalesce(p_now, clock_timestamp()) - make_interval(secs => p_keep_s)
          LIMIT rows_limit));
     GET DIAGNOSTICS notes = ROW_COUNT;
-    WITH gone_rows AS (
+    WITH deleted AS (
         DELETE FROM awa.ready_entries r
          USING (SELECT k.lane_id, k.lane_seq FROM awa.ready_entries k
                  WHERE k.closed_at IS NOT NULL AND k.closed_at <= coalesce(p_now,
@@ -32,17 +32,17 @@ BEGIN
          WHERE r.lane_id = k.lane_id AND r.lane_seq = k.lane_seq
         RETURNING r.lane_id, r.kind
     ), sums AS MATERIALIZED (
-        SELECT 'queue' AS scope, l.queue AS name, count(*) AS jobs FROM gone_rows g
+        SELECT 'queue' AS scope, l.queue AS name, count(*) AS jobs FROM deleted g
           JOIN awa.lanes l ON l.lane_id = g.lane_id GROUP BY 2
         UNION ALL
-        SELECT 'kind', g.kind, count(*) FROM gone_rows g GROUP BY 2
-    ), noted AS (
+        SELECT 'kind', g.kind, count(*) FROM deleted g GROUP BY 2
+    ), counted AS (
         -- Deleted jobs no longer count as kept.
         UPDATE awa.activity_totals t SET jobs = greatest(0, t.jobs - s.jobs)
           FROM sums s WHERE t.slot = 0 AND t.scope = s.scope AND t.name = s.name
            AND t.outcome = 'completed'
     )
-    SELECT coalesce(sum(s.jobs) FILTER (WHERE s.scope = 'queue'), 0) INTO gone FROM sums s;
-    RETURN CASE WHEN rows_limit IN (gone, notes) THEN 'more' WHEN gone > 0
+    SELECT coalesce(sum(s.jobs) FILTER (WHERE s.scope = 'queue'), 0) INTO deleted_jobs FROM sums s;
+    RETURN CASE WHEN rows_limit IN (deleted_jobs, notes) THEN 'more' WHEN deleted_jobs > 0
         OR notes > 0 THEN 'pruned' ELSE 'empty' END;
 END $$;

@@ -22,9 +22,9 @@ LANGUAGE sql IMMUTABLE
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; arrays of equal length: lane,
---         position, slot; the result of awa.ways_out, by old lane; the old values if an undo puts
---         the jobs back. Returns arrays of the new places, and the shards of jobs with an ordering
---         key.
+--         position, slot; the result of awa.plan_lane_moves, by old lane; the old values if an undo
+--         puts the jobs back. Returns arrays of the new places, and the shards of jobs with an
+--         ordering key.
 CREATE OR REPLACE FUNCTION awa.relocate_ready(
     p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[],
     p_left int[], p_widths int[], p_firsts int[], p_stamps jsonb[], p_targets int[], p_before jsonb,
@@ -47,7 +47,7 @@ BEGIN
                    awa.shard_for(m.width, NULL)) END],
                open_slot, k.attempt, k.max_attempts,
                awa.kept_shard(k.route_shard, shard_before, m.width), k.kind, k.args, k.tags,
-               CASE WHEN p_before IS NOT NULL THEN awa.as_before(k.metadata, p_before)
+               CASE WHEN p_before IS NOT NULL THEN awa.restored_metadata(k.metadata, p_before)
                     WHEN k.metadata IS NULL THEN m.stamp
                     ELSE m.stamp || k.metadata END, k.errors, k.kept_columns
           -- The lateral join keeps this order, so the jobs themselves needn't be sorted.

@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION awa.live_positions(p_slot int, p_limit int) RETURNS b
 LANGUAGE plpgsql VOLATILE SET enable_nestloop = off AS $$
 DECLARE
     ready bigint;
-    over bigint;
+    finished bigint;
     live bigint[];
 BEGIN
     -- Comparing counts is enough in the usual case.
@@ -14,8 +14,8 @@ BEGIN
            (SELECT coalesce(sum(x.jobs), 0) FROM awa.attempt_closures x WHERE x.slot = p_slot)
          + (SELECT coalesce(sum(t.last_seq - t.first_seq + 1), 0) FROM awa.ready_tombstones t
              WHERE t.slot = p_slot)
-      INTO ready, over;
-    IF ready = over THEN RETURN '{}'; END IF;
+      INTO ready, finished;
+    IF ready = finished THEN RETURN '{}'; END IF;
     SELECT coalesce(array_agg(k.lane_seq), '{}') INTO live
       FROM (SELECT r.lane_seq FROM awa.ready_entries r WHERE r.slot = p_slot
             EXCEPT ALL

@@ -14,13 +14,13 @@ DECLARE
     -- Rows are addressed directly. With outdated statistics, a join could read the whole slot.
     entries tid[];
     claims tid[];
-    still int8multirange;
+    open_seqs int8multirange;
 BEGIN
     IF p_live IS NULL THEN RETURN; END IF;
     SELECT g.current_slot INTO open_slot FROM awa.ring g;
     -- Rows that ended between the count and the lock aren't copied.
     SELECT array_agg(r.ctid), array_agg(DISTINCT c.ctid) FILTER (WHERE c.ctid IS NOT NULL),
-           range_agg(int8range(u.seq, u.seq + 1)) INTO entries, claims, still
+           range_agg(int8range(u.seq, u.seq + 1)) INTO entries, claims, open_seqs
       FROM unnest(p_lanes, p_live) u(lane_id, seq)
       -- The range condition and ORDER BY force an index scan, as in awa.finish_variously.
      CROSS JOIN LATERAL (SELECT e.ctid FROM awa.ready_entries e
@@ -48,14 +48,14 @@ BEGIN
            (claim_no, cursor, claimed_at, deadline_at, total, runtime_id, lane_id, jobs, slot, seqs,
             seen, owed, keyed)
     SELECT c.claim_no, c.cursor, c.claimed_at, c.deadline_at, c.total, c.runtime_id, c.lane_id,
-           awa.positions_in(c.seqs * still), open_slot,
-           c.seqs * still, c.seen, c.owed, nullif(c.keyed * still, '{}')
+           awa.positions_in(c.seqs * open_seqs), open_slot,
+           c.seqs * open_seqs, c.seen, c.owed, nullif(c.keyed * open_seqs, '{}')
       FROM awa.lane_claims c WHERE c.slot = p_slot AND c.ctid = ANY (claims);
     -- Deleted row by row, so that readers with an older snapshot still see them. TRUNCATE would
     -- hide them.
     UPDATE awa.lane_claims c
-       SET seqs = c.seqs - still, jobs = awa.positions_in(c.seqs - still),
-           keyed = nullif(c.keyed - still, '{}')
+       SET seqs = c.seqs - open_seqs, jobs = awa.positions_in(c.seqs - open_seqs),
+           keyed = nullif(c.keyed - open_seqs, '{}')
      WHERE c.slot = p_slot AND c.ctid = ANY (claims);
     DELETE FROM awa.ready_entries r WHERE r.slot = p_slot AND r.ctid = ANY (entries);
 END $$;

@@ -46,12 +46,12 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     -- The maximum number of lanes to lock at once. A server has room for a few thousand locks.
     heads_limit constant int := 500;
-    at_count pg_snapshot;
+    count_snapshot pg_snapshot;
     live bigint[];
     live_lanes int[];
     lanes int[];
 BEGIN
-    at_count := pg_current_snapshot();
+    count_snapshot := pg_current_snapshot();
     live := awa.live_positions(p_slot, p_carry_limit + 1);
     IF cardinality(live) > p_carry_limit THEN RETURN 'live'; END IF;
     -- Checked again, because attempts may have ended since the first check.
@@ -72,13 +72,13 @@ BEGIN
     END IF;
     PERFORM awa.close_tables(p_slot);
     IF NOT awa.lanes_headed_in(p_slot, NULL) <@ lanes THEN RETURN 'busy'; END IF;
-    IF awa.has_newer_rows(p_slot, at_count) THEN RETURN 'busy'; END IF;
+    IF awa.has_newer_rows(p_slot, count_snapshot) THEN RETURN 'busy'; END IF;
     -- Jobs may have ended since they were counted. The retention period applies to them too.
     IF live IS NOT NULL AND awa.has_closures_since(p_slot, p_keep_from) THEN RETURN 'young'; END IF;
     PERFORM awa.carry_live(p_slot, live_lanes, live);
     PERFORM awa.carry_heads(p_slot, awa.lanes_headed_in(p_slot, NULL));
     UPDATE awa.ring_slots s SET retired_txid = pg_current_xact_id(), seen_at = NULL,
-        counted = at_count WHERE s.slot = p_slot;
+        counted = count_snapshot WHERE s.slot = p_slot;
     RETURN 'more';
 END $$;
 

@@ -2,7 +2,7 @@
 
 import { $, $$, root, say } from "./dom.js";
 
-const A_YEAR_S = 365 * 24 * 3600;
+const YEAR_S = 365 * 24 * 3600;
 
 const choose = (theme) => {
   const html = document.documentElement;
@@ -10,7 +10,7 @@ const choose = (theme) => {
   else html.dataset.theme = theme;
   const secure = location.protocol === "https:" ? "; Secure" : "";
   document.cookie =
-    `awa_theme=${theme}; Path=${root() || "/"}; Max-Age=${A_YEAR_S}; SameSite=Lax${secure}`;
+    `awa_theme=${theme}; Path=${root() || "/"}; Max-Age=${YEAR_S}; SameSite=Lax${secure}`;
   for (const button of $$("[data-theme-choice] button")) {
     button.setAttribute("aria-pressed", String(button.value === theme));
   }
