@@ -1,0 +1,1 @@
+"""Run a Celery application on Awa."""
