@@ -3,7 +3,6 @@ ALTER TABLE awa.batch_operations ADD COLUMN trial jsonb, ADD COLUMN approval jso
 
 -- What happened at a gate, such as approved or trial_failed. Null for other events.
 ALTER TABLE awa.batch_operation_events ADD COLUMN action text;
-CREATE INDEX ON awa.batch_operation_events (at) WHERE action IS NOT NULL;
 
 -- The deliveries of the webhook for these events.
 CREATE TABLE awa.event_notices (
