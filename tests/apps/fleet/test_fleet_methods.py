@@ -1,9 +1,8 @@
 """Each method of a client works in a fleet, and one rule decides about partial results."""
 
 import inspect
-from collections.abc import Iterator
+import re
 from contextlib import nullcontext
-from types import CodeType
 from typing import Any
 
 import pytest
@@ -18,13 +17,6 @@ from awa.toolkit.fleet import holder_of, in_each_database
 SINGLE = {"connection", "pool", "connect_listener"}
 
 
-def names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for inner in code.co_consts:
-        if isinstance(inner, CodeType):
-            yield from names_in(inner)
-
-
 def needs_one_database(kind: type, name: str, seen: frozenset[str] = frozenset()) -> bool:
     """Return whether a method reaches the client's own connections, also through other methods."""
     if name in SINGLE:
@@ -34,7 +26,7 @@ def needs_one_database(kind: type, name: str, seen: frozenset[str] = frozenset()
         return False
     if method.__code__.co_filename == in_each_database.__code__.co_filename:
         return False
-    used = names_in(inspect.unwrap(method).__code__)
+    used = re.findall(r"\bself\.(\w+)", inspect.getsource(method))
     return any(needs_one_database(kind, other, seen | {name}) for other in used)
 
 

@@ -129,6 +129,3 @@ async def _check(member: ServerContext) -> None:
 
 def _public(error: AwaError) -> str:
     return OUTDATED if isinstance(error, SchemaNotMigrated) else UNAVAILABLE
-
-
-readers = reading_each
