@@ -81,6 +81,7 @@ CELLS = (
         if state in kind.eligible
     ),
     Cell("retry", "available"),
+    *(Cell(name, DEAD_LETTER) for name, kind in KINDS.items() if kind.source.letters is None),
 )
 STEPS = tuple(Cell(kind, state) for kind, state in SEQUENCE)
 

@@ -121,7 +121,10 @@ async def test_a_dump_has_nothing_of_jobs_with_a_long_history(
 
 @pytest.mark.parametrize(
     "where",
-    [{"args_contains": {"to": MARK}}, {"args_in": {"path": "to", "values": [MARK, *range(200)]}}],
+    [
+        {"args_contains": {"to": MARK}, "created_at_lt": "2999-01-01T00:00:00Z"},
+        {"args_in": {"path": "to", "values": [MARK, *range(200)]}},
+    ],
 )
 async def test_data_of_jobs_that_were_deleted_or_edited_before_is_removed(
     conn: Conn, runner: Runner, found: Found, where: Any

@@ -18,6 +18,11 @@ ARGS_FIELDS: Final = frozenset({"args_contains", "args_match", "args_in"})
 Cursor = dict[str, Any]
 
 
+def conditions(given: JobFilter) -> set[str]:
+    """Return the fields that say whose jobs are erased. The console always adds `created_at_lt`."""
+    return given.given().keys() - {"large_args", "created_at_lt"}
+
+
 async def erase_mentions(conn: Connection, operation_id: UUID) -> None:
     """Mark the operations and rules that name a value of the erasure's filter."""
     await run.row(conn, "awa.erase_mentions", {"operation": operation_id})
@@ -31,10 +36,11 @@ async def erase_edits(
     Only the arguments are stored. If the filter has other conditions, a job that still exists
     doesn't meet them or has other arguments now, and keeps its undo.
     """
-    fields = given.given().keys() - {"large_args"}
+    fields = conditions(given)
     if not fields & ARGS_FIELDS:
         return None
-    predicate = compile_filter(given.model_copy(update=dict.fromkeys(fields - ARGS_FIELDS)))
+    others = given.given().keys() - ARGS_FIELDS - {"large_args"}
+    predicate = compile_filter(given.model_copy(update=dict.fromkeys(others)))
     statement = run.statement("kinds/erase_edits").format(filter=predicate.sql)
     params = {
         "id": operation_id,

@@ -169,7 +169,7 @@ class Scan:
         }
         found = await self._list("runner/scan_stored", params)
         if "mentions" in self._phases:
-            only_ids = given.given().keys() == {"ids"} and found["listed"] < len(ids or ())
+            only_ids = leftovers.conditions(given) == {"ids"} and found["listed"] < len(ids or ())
             unlisted = ids if ids and only_ids else found["leftovers"]
             await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
         if ids is not None:
