@@ -17,8 +17,7 @@ CREATE OR REPLACE FUNCTION awa.edit_jobs(
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
-SET default_toast_compression = pglz AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
@@ -27,7 +26,7 @@ DECLARE
     done record;
 BEGIN
     PERFORM awa.require_read_committed();
-    PERFORM awa.prefer_lz4();
+    PERFORM awa.prefer_lz4();  -- also for the items, which the caller writes
     SELECT * INTO steps FROM awa.edit_steps(p_spec);
     WITH old AS NOT MATERIALIZED (
         SELECT r.job_id, r.ctid AS address, r.lane_id, r.lane_seq, r.slot, g.queue,

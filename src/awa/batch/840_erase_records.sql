@@ -20,7 +20,8 @@ LANGUAGE sql IMMUTABLE AS $$
       FROM jsonb_each(CASE jsonb_typeof(p_doc) WHEN 'object' THEN p_doc END) f;
 $$;
 
--- Returns the texts and numbers of a filter or a spec that awa.erased_values replaces.
+-- Returns the texts and numbers of a filter or a spec that awa.erased_values replaces, without
+-- those of a stored list.
 CREATE OR REPLACE FUNCTION awa.erasable_values(p_doc jsonb) RETURNS SETOF text
 LANGUAGE sql STABLE AS $$
     SELECT awa.list_key(v)
@@ -32,9 +33,7 @@ LANGUAGE sql STABLE AS $$
     UNION ALL
     SELECT coalesce(m[1], m[2])  -- the literals, without names in quotes
       FROM regexp_matches(p_doc ->> 'args_match',
-                          '(?<![[:alnum:]_.])(?:"([^"]+)"|(-?[0-9][0-9.]*))', 'g') m
-    UNION ALL
-    SELECT v.value FROM awa.list_values v WHERE v.list = p_doc #>> '{args_in,list}';
+                          '(?<![[:alnum:]_.])(?:"([^"]+)"|(-?[0-9][0-9.]*))', 'g') m;
 $$;
 
 -- Returns the filter of an erasure that has started and not ended. Raises an error for any other
@@ -127,27 +126,36 @@ DECLARE
     -- Up to this many values are also found inside of words, if they aren't too short.
     parts_max constant int := 100;
     part_min_chars constant int := 4;
-    wanted constant text[]
-        := ARRAY(SELECT awa.erasable_values(awa.erasure_filter(p_operation) - 'tags_none'));
+    own constant jsonb := awa.erasure_filter(p_operation) - 'tags_none';
+    wanted constant text[] := ARRAY(
+        SELECT awa.erasable_values(own)
+        UNION SELECT v.value COLLATE "default" FROM awa.list_values v
+               WHERE v.list = own #>> '{args_in,list}');
     parts constant text[] := ARRAY(SELECT lower(w) FROM unnest(wanted) w
                                     WHERE length(w) >= part_min_chars
                                       AND cardinality(wanted) <= parts_max);
 BEGIN
     IF wanted = '{}' THEN RETURN; END IF;
     PERFORM awa.mark_to_erase(ARRAY(
-        SELECT DISTINCT r.id
-          FROM (SELECT o.id, o.filter, o.spec FROM awa.batch_operations o WHERE NOT o.to_erase
-                UNION ALL
-                SELECT r.id, r.filter, r.spec FROM awa.rules r WHERE NOT r.to_erase
-                UNION ALL
-                SELECT e.operation_id, e.changes -> 'filter', e.changes -> 'spec'
-                  FROM awa.batch_operation_events e WHERE e.to_state = 'purged') r
+        WITH records AS MATERIALIZED (
+            SELECT o.id, o.filter, o.spec FROM awa.batch_operations o WHERE NOT o.to_erase
+            UNION ALL
+            SELECT r.id, r.filter, r.spec FROM awa.rules r WHERE NOT r.to_erase
+            UNION ALL
+            SELECT e.operation_id, e.changes -> 'filter', e.changes -> 'spec'
+              FROM awa.batch_operation_events e WHERE e.to_state = 'purged'
+        )
+        SELECT r.id FROM records r
          CROSS JOIN LATERAL (SELECT awa.erasable_values(r.filter)
                              UNION ALL SELECT awa.erasable_values(r.spec)) v(value)
          CROSS JOIN LATERAL unnest(v.value || regexp_split_to_array(
                                        v.value, '[[:space:]"'',;:=()<>]+')) word
          WHERE word IN (SELECT unnest(wanted))
-            OR EXISTS (SELECT FROM unnest(parts) p WHERE strpos(lower(v.value), p) > 0)));
+            OR EXISTS (SELECT FROM unnest(parts) p WHERE strpos(lower(word), p) > 0)
+        UNION
+        SELECT r.id FROM records r
+         WHERE EXISTS (SELECT FROM awa.list_values v WHERE v.list = r.filter #>> '{args_in,list}'
+                          AND v.value = ANY (wanted) OFFSET 0)));
     PERFORM awa.drop_unused_lists(ARRAY(SELECT l.name FROM awa.lists l WHERE l.path <> ''));
 END $$;
 

@@ -37,6 +37,7 @@ from tests.fixtures.engine import World
 MARK = "ada@lovelace.example"
 HERS = {"args_contains": {"customer": 1815}}
 ARGS = {"customer": 1815, "to": MARK}
+MANY = [MARK, *range(200)]  # stored as a list
 Found = Callable[[], Awaitable[set[str]]]
 
 
@@ -72,7 +73,7 @@ async def test_a_dump_has_nothing_of_jobs_with_a_long_history(
     await operate(conn, runner, "retry", {}, {"error_contains": MARK, "state": "failed"})
     await operate(conn, runner, "remove_tags", {"tags": [MARK]}, {"queue": "moved"})
     await operate(conn, runner, "rerun", {}, {"args_match": f'$.to == "{MARK}"'})
-    many = {"args_in": {"path": "to", "values": [MARK, *range(200)]}, "queue": "failed"}
+    many = {"args_in": {"path": "to", "values": MANY}, "queue": "failed"}
     await operate(conn, runner, "set_priority", {"priority": 1}, many)
     cancelling = await rule(conn, "cancel", f'{{"reason": "{MARK}"}}', {"text": MARK})
     assert await claim_jobs(conn, "completed", 1) == []
@@ -123,7 +124,7 @@ async def test_a_dump_has_nothing_of_jobs_with_a_long_history(
     "where",
     [
         {"args_contains": {"to": MARK}, "created_at_lt": "2999-01-01T00:00:00Z"},
-        {"args_in": {"path": "to", "values": [MARK, *range(200)]}},
+        {"args_in": {"path": "to", "values": MANY}},
     ],
 )
 async def test_data_of_jobs_that_were_deleted_or_edited_before_is_removed(
@@ -136,6 +137,7 @@ async def test_data_of_jobs_that_were_deleted_or_edited_before_is_removed(
     assert "erase" in (await preview(conn, "discard", {"ids": [discarded]}, {}))["warnings"][-1]
     await operate(conn, runner, "discard", {}, {"ids": [discarded]})
     await operate(conn, runner, "cancel", {}, {"error_contains": f"no mailbox {MARK}"})
+    await operate(conn, runner, "cancel", {}, {"args_in": {"path": "cc", "values": MANY}})
     before = await pictures(conn)
     assert (await operate(conn, runner, "erase", {}, where))["total_matched"] == 0
     assert (await found(), await pictures(conn)) == (set(), before)
