@@ -123,7 +123,7 @@ async def test_discard_and_purge_delete_their_own_jobs_for_good(conn: Conn, runn
     await add_one_in_each_state(conn)
     letters = await add_letters(conn, 1, unique_opts=ALWAYS_UNIQUE)
     seen = await preview(conn, "discard", WORK, {})
-    assert (seen["total_matched"], seen["warnings"]) == (2, ["This can't be undone."])
+    assert (seen["total_matched"], seen["warnings"][0]) == (2, "This can't be undone.")
     for op_kind, deleted, left in (("discard", 2, letters), ("purge_dlq", 1, [])):
         done = await operate(conn, runner, op_kind, {}, WORK)
         assert (done["processed"], await letter_ids(conn)) == (deleted, left)

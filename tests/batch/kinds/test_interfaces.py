@@ -2,6 +2,7 @@
 
 import json
 
+import httpx
 import pytest
 
 import awa
@@ -9,7 +10,7 @@ from awa.batch import control, webhook
 from awa.batch.runner.runner import Runner
 from awa.batch.submit import submit
 from awa.core.db.pool import Pool
-from tests.batch.kinds.states import jobs_in_every_state
+from tests.batch.kinds.states import end, jobs_in_every_state
 from tests.batch.kit import Conn, add_jobs, rows, run_to_end, value
 from tests.fixtures.api import TOKENS, NewApi, error_of
 from tests.fixtures.commands import Awa
@@ -51,6 +52,18 @@ async def test_only_admins_edit_erase_and_undo_an_edit(
         await operator.post(f"{page}/undo", data={"plan": ""}, headers=origin)
     ).status_code == 403
     assert (await admin.post(f"{path}/undo")).status_code == 201
+
+
+async def test_sql_reruns_and_the_page_of_a_copy_links_to_its_original(
+    api: httpx.AsyncClient, conn: Conn, runner: Runner
+) -> None:
+    (job,) = await add_jobs(conn, 1)
+    await end(conn, "default", "completed")
+    await value(conn, """SELECT awa.submit_batch_operation('rerun', '{"kind": "work"}', '{}')""")
+    await run_to_end(runner)
+    page = (await api.get(f"/jobs/{job + 1}")).text
+    assert f'<a href="/jobs/{job}">job {job}</a>' in page
+    assert "op_kind=edit_args" in page
 
 
 async def test_webhook_hides_the_values_that_an_edit_sets(

@@ -94,6 +94,11 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
         f"SELECT proname, has_function_privilege('public', oid, 'EXECUTE') {ROUTINES} AND prosecdef"
     )
     names = (
+        "approve_batch_operation",
+        "reject_batch_operation",
+        "note_approval",
+        "note_preview",
+        "send_signal",
         "erase_mentions",
         "erase_records",
         "enqueue",

@@ -191,8 +191,9 @@ class MatchCounts:
 
     @property
     def alternatives(self) -> list[type[Kind]]:
-        """The kinds that could change some of the other jobs."""
-        return [kind for kind in KINDS.values() if not _groups(kind).isdisjoint(self.rest)]
+        """The kinds that could change some of the other jobs. Erasing them is no alternative."""
+        kinds = (kind for kind in KINDS.values() if kind.name != "erase")
+        return [kind for kind in kinds if not _groups(kind).isdisjoint(self.rest)]
 
 
 async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
