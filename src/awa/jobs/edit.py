@@ -32,7 +32,8 @@ async def edit_job_args(
     """
     spec = batch.KINDS["edit_args"].parse(edits)
     params = {"id": check_job_id(job_id), "edits": Jsonb(spec.to_json())}
-    seen = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
+    async with conn.transaction(force_rollback=True):  # a preview leaves its time limits behind
+        seen = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
     until_s = monotonic() + LOCKED_TIMEOUT_S
     while True:
         async with conn.transaction():
