@@ -15,6 +15,7 @@ from awa.apps.worker.follow_ups import make_follow_up
 from awa.core import tracing
 from awa.core.callback import CallbackToken
 from awa.core.db.loaders import Inexact
+from awa.core.db.run import Connection
 from awa.core.engine.claim import ClaimedJob
 from awa.core.options import JobOptions, check_metadata, merge_metadata
 from awa.core.prepare import NewJob
@@ -42,6 +43,13 @@ class StopReason(StrEnum):
     SHUTDOWN = "shutdown"
 
 
+class Writes(Protocol):
+    """Rows to write in the transaction that ends an attempt, if the worker still owns it."""
+
+    async def write_all(self, conn: Connection, by_job: Mapping[int, Any]) -> None:
+        """Write the rows of a whole batch. `by_job` has an object of this class for each job."""
+
+
 class AttemptResult(NamedTuple):
     """The result of an attempt, as awa.finish expects it."""
 
@@ -51,6 +59,7 @@ class AttemptResult(NamedTuple):
     callback_id: UUID | None = None
     exception: BaseException | None = None  # of the handler; not stored
     value: bytes | None = None  # what the handler returned, as JSON
+    writes: Writes | None = None
 
 
 COMPLETED: Final = AttemptResult("completed")
