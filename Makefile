@@ -43,8 +43,9 @@ $(STAMP): pyproject.toml constraints.txt | $(BIN)/pip
 	$(INSTALL) -e '.[server,embedded,dev]'
 	@touch $@ $(DEMO_STAMP)
 
-$(SITE_STAMP): pyproject.toml constraints.txt | $(BIN)/pip
-	$(INSTALL) -e '.[server,site]'
+# The reference imports all modules, including those for other libraries.
+$(SITE_STAMP): $(STAMP)
+	$(INSTALL) -e '.[site]'
 	@touch $@
 
 .PHONY: setup
