@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from awa import events as events
     from awa.apps.client.blocking import Client
     from awa.apps.client.client import AsyncClient
+    from awa.apps.client.shared import shared_task
     from awa.apps.client.tasks import FunctionTask
     from awa.apps.fleet.fleet import Fleet
     from awa.apps.node import Node
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from awa.batch.plan import PlanExpired
     from awa.core.arrival import ArgumentWarning
     from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
+    from awa.core.context import before_enqueue
     from awa.core.fleet.placement import KeyMoved
     from awa.core.job import Job, JobFailed, current_job
     from awa.core.metrics import registry as metrics_registry
@@ -69,6 +71,7 @@ else:
             "awa": ["bridge", "events"],
             "awa.apps.client.blocking": ["Client"],
             "awa.apps.client.client": ["AsyncClient"],
+            "awa.apps.client.shared": ["shared_task"],
             "awa.apps.client.tasks": ["FunctionTask"],
             "awa.apps.fleet.fleet": ["Fleet"],
             "awa.apps.node": ["Node"],
@@ -82,6 +85,7 @@ else:
                 "CallbackTimedOut",
                 "CallbackToken",
             ],
+            "awa.core.context": ["before_enqueue"],
             "awa.core.fleet.placement": ["KeyMoved"],
             "awa.core.job": ["Job", "JobFailed", "current_job"],
             "awa.core.metrics": ["registry as metrics_registry"],
@@ -162,11 +166,13 @@ __all__ = [
     "WaitForCallback",
     "WorkflowChanged",
     "WorkflowError",
+    "before_enqueue",
     "bridge",
     "current_job",
     "gather",
     "metrics_registry",
     "receive",
+    "shared_task",
     "sleep",
     "step",
 ]

@@ -19,6 +19,7 @@ from uuid import UUID
 from typing_extensions import TypeVar
 
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
+from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.errors import AwaError, Conflict
 from awa.core.options import JobOptions
 from awa.core.states import JobState
@@ -135,6 +136,12 @@ class Job(Generic[A]):
         """The payload of the last response to a callback of this job, or None."""
         response = self.metadata.get(RESULT_KEY)
         return response.get("payload") if isinstance(response, Mapping) else None
+
+    @property
+    def context(self) -> Mapping[str, Any]:
+        """The values that `awa.before_enqueue` hooks returned when the job was enqueued."""
+        values = self.metadata.get(CONTEXT_KEY)
+        return values if isinstance(values, Mapping) else {}
 
     def _not_running(self) -> Conflict:
         return Conflict(

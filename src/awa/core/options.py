@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from enum import Enum
 from typing import Annotated, Any, Final, Literal, TypeAlias, TypedDict, get_args, get_type_hints
 
@@ -34,12 +34,14 @@ from awa.core.checks import (
 )
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields, suggestion
 from awa.core.states import JobState
-from awa.core.times import InvalidTime, read_time
+from awa.core.times import InvalidTime, read_time, typed_seconds
 
 OnConflict: TypeAlias = Literal["reject", "replace", "ignore"]
 Options: TypeAlias = dict[str, Any]
 """Job options that are set and checked."""
 
+EXPIRES_KEY: Final = "_awa_expires"  # in the metadata: seconds after created_at, or a time
+EXPIRES_MAX_S: Final = 999_999_999
 UNIQUE_KEY_MAX_CHARS: Final = 500
 UNIQUE_PERIOD_MAX_S: Final = 999_999_999
 # Python supports no other years. The margin of two days covers every time zone.
@@ -82,6 +84,14 @@ class JobOptions(TypedDict, total=False):
         int | None,
         Option(
             check_concurrency_limit, "How many jobs with the same key run at once, 1 by default."
+        ),
+    ]
+    expires: Annotated[
+        float | timedelta | datetime | None,
+        Option(
+            check_expires,
+            "Cancel the job instead of starting it after this time, or after these seconds from "
+            "the enqueue.",
         ),
     ]
 
@@ -194,6 +204,20 @@ def check_run_at(run_at: object, *, field: str = "run_at") -> datetime:
         raise invalid_field(field, f"must lie within the years 1 to 9999, got {moment.isoformat()}")
     # Without its zone: JSON rounds the historical offsets that have seconds.
     return moment.astimezone(UTC)
+
+
+def check_expires(expires: object, *, field: str = "expires") -> float | datetime:
+    """Return seconds after the enqueue, or a time in UTC. Accepts text, such as 90 or 10m."""
+    if isinstance(expires, str) and (span := typed_seconds(expires)) is not None:
+        expires = span
+    if isinstance(expires, datetime | str):
+        return check_run_at(expires, field=field)
+    seconds = expires.total_seconds() if isinstance(expires, timedelta) else expires
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise invalid_field(field, f"expected seconds, a timedelta or a time, got {expires!r}")
+    if not 0 < seconds <= EXPIRES_MAX_S:
+        raise invalid_field(field, f"must be above 0 and at most {EXPIRES_MAX_S} s, got {seconds}")
+    return float(seconds)
 
 
 def check_metadata(metadata: object) -> dict[str, Any]:

@@ -12,13 +12,14 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar, Unpack
 
 import orjson
 
-from awa.core import deprecated, json
+from awa.core import context, deprecated, json
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
+from awa.core.concurrency import Concurrency
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
-from awa.core.options import JobOptions, Options, check_options
+from awa.core.options import EXPIRES_KEY, JobOptions, Options, check_metadata, check_options
 from awa.core.payload import encode, encode_all, kind_of, warn_of_changes
 from awa.core.signature import SHAPE_KEY, Shape
-from awa.core.task import Concurrency, Task, Tasks
+from awa.core.task import Task, Tasks
 
 A = TypeVar("A")
 
@@ -123,7 +124,7 @@ def prepare(args: object, options: Options, tasks: Tasks | None = None) -> NewJo
             warn_of_changes(kind, [args], [text], _handler_type(task))
     if len(text) > ARGS_MAX_BYTES:
         raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(text)}")
-    complete = complete_options(options, kind, task)
+    complete = complete_options(options, kind, task, tasks)
     _check_unique_fields(args, text, complete.get("unique_opts"))
     _add_concurrency(complete, args, None if task is None else task.concurrency)
     return NewJob(text, complete)
@@ -178,7 +179,7 @@ def prepare_alike(
             task = task_of(kind, tasks)
             if args_type is Draft or (task is not None and task.signature is not None):
                 return None
-        complete = complete_options(options, kind, task)
+        complete = complete_options(options, kind, task, tasks)
         if DEPENDENT & complete.keys() or (task is not None and task.concurrency is not None):
             return None
         texts = [job.json for job in jobs] if args_type is Call else encode_all(args_type, jobs)
@@ -206,12 +207,20 @@ def _handler_type(task: Task[Any] | None) -> type[Any] | None:
     return None if task is None or task.signature is not None else task.args_type
 
 
-def complete_options(options: Options, kind: str | None, task: Task[Any] | None) -> Options:
-    """Add the options that the job's task defines, unless the insert sets them."""
-    defaults = {} if task is None else task.defaults
+def complete_options(
+    options: Options, kind: str | None, task: Task[Any] | None, tasks: Tasks | None = None
+) -> Options:
+    """Add the defaults of the job's task or client, and the values that are stored as metadata."""
+    defaults = task.defaults if task is not None else {} if tasks is None else tasks.defaults
     if task is not None and task.is_workflow:
         options = options | {"metadata": options.get("metadata", {}) | {WORKFLOW_KEY: True}}
-    return {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
+    complete = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
+    if "expires" in complete:
+        expires = check_metadata({EXPIRES_KEY: complete.pop("expires")})
+        complete["metadata"] = complete.get("metadata", {}) | expires
+    if context.hooks and (values := context.current()):
+        complete["metadata"] = check_metadata({context.KEY: values, **complete.get("metadata", {})})
+    return complete
 
 
 def task_of(kind: str | None, tasks: Tasks | None) -> Task[Any] | None:

@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import partial
-from string import Formatter
 from typing import Any, ClassVar, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack
 from uuid import UUID
 
-from awa.core.checks import (
-    QUEUE_DEFAULT,
-    check_concurrency_key,
-    check_concurrency_limit,
-    check_kind,
-)
+from awa.core.checks import QUEUE_DEFAULT, check_kind
+from awa.core.concurrency import Concurrency, KeyOf, concurrency
 from awa.core.errors import Conflict, UnknownJobKind, invalid_field, nearest, suggestion
 from awa.core.job import Job
 from awa.core.options import Options, UniqueOpts, check_options
@@ -25,78 +21,6 @@ from awa.core.origin import Origin
 from awa.core.payload import check_args_type, kind_of, late_decoder
 from awa.core.signature import Signature
 from awa.core.wrappers import layers
-
-# "tenant-{tenant}", filled with a job's arguments, or a function of them. None means no key.
-KeyOf: TypeAlias = "str | Callable[[Any], str | None]"
-
-
-@dataclass(frozen=True, slots=True)
-class Concurrency:
-    """The concurrency key of a task's jobs, and how many jobs of one key may run at once."""
-
-    key: KeyOf
-    limit: int = 1
-
-    def key_of(self, args: object) -> str | None:
-        """Return the key of a job with these arguments. Raises ValidationError."""
-        if not isinstance(self.key, str):
-            found = self.key(args)
-            return None if found is None else check_concurrency_key(found)
-        try:
-            found = self.key.format_map(_Fields(args))
-        except (KeyError, AttributeError) as problem:
-            raise invalid_field(
-                "concurrency_key", f"the arguments have no field {problem} for {self.key!r}"
-            ) from problem
-        return check_concurrency_key(found)
-
-
-def concurrency(key: KeyOf | None, limit: int | None) -> Concurrency | None:
-    """Check the concurrency options of a task. Raises ValidationError."""
-    if key is None:
-        if limit is not None:
-            raise invalid_field("concurrency_limit", "requires a concurrency_key")
-        return None
-    if isinstance(key, str):
-        _check_template(key)
-    elif not callable(key):
-        raise invalid_field(
-            "concurrency_key", f'expected "tenant-{{tenant}}" or a function, got {key!r}'
-        )
-    return Concurrency(key, 1 if limit is None else check_concurrency_limit(limit))
-
-
-def _check_template(template: str) -> None:
-    try:
-        names = [name for _, name, _, _ in Formatter().parse(template) if name is not None]
-    except ValueError as problem:
-        raise invalid_field(
-            "concurrency_key", f"{template!r} is not a valid template: {problem}"
-        ) from None
-    if any(not name.isidentifier() for name in names):
-        raise invalid_field(
-            "concurrency_key",
-            f"{template!r} may only name fields of the arguments, like {{tenant}}",
-        )
-
-
-class _Fields(Mapping[str, Any]):
-    """The fields of arguments of any type."""
-
-    def __init__(self, args: object) -> None:
-        self._args = args
-
-    def __getitem__(self, name: str) -> Any:
-        if isinstance(self._args, Mapping):
-            return self._args[name]
-        return getattr(self._args, name)
-
-    def __iter__(self) -> Any:
-        return iter(())
-
-    def __len__(self) -> int:
-        return 0
-
 
 # `started` is reported when a handler is about to run, all other events after the end of the
 # attempt was committed. There is no event if the attempt was lost or cancelled meanwhile.
@@ -160,6 +84,7 @@ ProcessContext: TypeAlias = Callable[[Job[Any]], AbstractContextManager[object]]
 
 _FROM_CELERY = {
     "bind": "add a first parameter `job: awa.Job`",
+    "max_retries": "use max_attempts, which also counts the first attempt",
     "name": "did you mean 'kind'?",
     "time_limit": "did you mean 'timeout'?",
 }
@@ -171,12 +96,14 @@ class _JobDefaults(TypedDict, total=False):
     max_attempts: int | None
     tags: Sequence[str] | None
     unique_opts: UniqueOpts | None
+    expires: float | timedelta | datetime | None
 
 
 class TaskOptions(_JobDefaults, Generic[A], total=False):
     """The options of a task.
 
-    `queue`, `priority`, `max_attempts`, `tags` and `unique_opts` are defaults for its jobs.
+    `queue`, `priority`, `max_attempts`, `tags`, `unique_opts` and `expires` are defaults for its
+    jobs.
     """
 
     kind: str | None
@@ -193,6 +120,8 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
     """Run the handler in a process pool. Importing a module must define it."""
     timeout: float | None
     """Seconds after which the handler's process is killed, or an async handler is cancelled."""
+    autoretry_for: Sequence[type[BaseException]] | None
+    """Retry only these exceptions and their subclasses. Others fail the job at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +144,7 @@ class Task(Generic[A]):
     is_wrapped: bool = False  # so a plain call may return a coroutine
     aliases: tuple[str, ...] = ()
     is_workflow: bool = False
+    autoretry_for: tuple[type[BaseException], ...] | None = None
 
     @property
     def in_process(self) -> bool:
@@ -230,7 +160,14 @@ class Task(Generic[A]):
 class Tasks:
     """The tasks of a client, by kind and by type of arguments."""
 
-    __slots__ = ("_by_kind", "_by_type", "middleware", "process_contexts", "process_setup")
+    __slots__ = (
+        "_by_kind",
+        "_by_type",
+        "defaults",
+        "middleware",
+        "process_contexts",
+        "process_setup",
+    )
 
     knows_all: ClassVar[bool] = True
     """True if iterating returns all tasks. Django's are only found by their kind."""
@@ -238,6 +175,7 @@ class Tasks:
     def __init__(self) -> None:
         self._by_kind: dict[str, Task[Any]] = {}
         self._by_type: dict[type[Any], Task[Any]] = {}
+        self.defaults: Options = {}  # for all jobs of the client
         self.middleware: list[Middleware] = []
         # Called in each new process of the pool, before it imports a handler.
         self.process_setup: list[Callable[[], object]] = []
@@ -260,7 +198,7 @@ class Tasks:
         if (kind := options.get("kind")) is None:
             kind = kind_of(args_type) if signature is None else signature.name
         given: Any = {name: options.get(name) for name in _JobDefaults.__annotations__}
-        defaults = check_options(given)
+        defaults = self.defaults | check_options(given)
         function = handler if signature is None else signature.function
         task: Task[Any] = Task(
             kind=check_kind(kind),
@@ -281,21 +219,27 @@ class Tasks:
             is_wrapped=signature is not None or len(layers(function)) > 1,
             aliases=tuple(_aliases(options)),
             is_workflow=getattr(handler, "is_workflow", False) is True,
+            autoretry_for=_exception_classes(options.get("autoretry_for")),
         )
         _check_execution(task, options.get("executor"))
-        named = {kind: task} | {one: replace(task, kind=one) for one in task.aliases}
-        for name in named.keys() & self._by_kind.keys():
-            other = getattr(self._by_kind[name].function, "__qualname__", "another handler")
-            raise Conflict(
-                f"kind {name!r} already has a handler: {other}",
-                hint='use another kind for one of them: task(…, kind="…")',
-            )
-        self._by_kind |= named
+        self.include([task, *(replace(task, kind=one) for one in task.aliases if one != kind)])
         if task.origin is not None:
             task.origin.register()
-        if args_type is not dict:
-            self._by_type.setdefault(args_type, task)
         return task
+
+    def include(self, tasks: Sequence[Task[Any]]) -> None:
+        """Register tasks, all or none. Raises Conflict if a kind has another handler."""
+        for task in tasks:
+            if (other := self._by_kind.get(task.kind, task)) is not task:
+                name = getattr(other.function, "__qualname__", "another handler")
+                raise Conflict(
+                    f"kind {task.kind!r} already has a handler: {name}",
+                    hint='use another kind for one of them: task(…, kind="…")',
+                )
+        for task in tasks:
+            self._by_kind[task.kind] = task
+            if task.args_type is not dict:
+                self._by_type.setdefault(task.args_type, task)
 
     def get(self, kind: str) -> Task[Any] | None:
         """Return the task of a kind, or None."""
@@ -353,6 +297,15 @@ def _aliases(options: TaskOptions[Any]) -> list[str]:
     if isinstance(aliases, str):
         raise invalid_field("aliases", f"expected a list of kinds, got the string {aliases!r}")
     return [check_kind(alias, field="aliases") for alias in aliases]
+
+
+def _exception_classes(given: Any) -> tuple[type[BaseException], ...] | None:
+    if given is None:
+        return None
+    classes = tuple(given) if isinstance(given, list | tuple | set) else (given,)
+    if not all(isinstance(one, type) and issubclass(one, BaseException) for one in classes):
+        raise invalid_field("autoretry_for", f"expected a tuple of exception types, got {given!r}")
+    return classes
 
 
 def _callable(ask: Any, field: str) -> Any:

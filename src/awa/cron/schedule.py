@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from cronsim import CronSim, CronSimError
 
+from awa.core import context
 from awa.core.checks import check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.formatting import quantity
@@ -81,7 +82,8 @@ def make_schedule(
     if problems:
         raise invalid_fields("schedule", problems)
     expression, zone = _times(cron_expr, check_timezone(timezone))
-    job = prepare(args, check_options(cast("JobOptions", options)), tasks)
+    # No request causes the jobs of a schedule.
+    job = context.call_with({}, prepare, args, check_options(cast("JobOptions", options)), tasks)
     _refuse_per_job(job.options)  # those of a draft
     return Schedule(
         name=check_schedule_name(name),

@@ -20,7 +20,7 @@ from awa.core.errors import AwaError, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.metrics import Counter
-from awa.core.options import DEFAULTS, JobOptions
+from awa.core.options import DEFAULTS, EXPIRES_KEY, JobOptions
 from awa.core.paging import BY_NAME
 from awa.core.rows import Result
 from awa.cron import declarations
@@ -226,7 +226,10 @@ def _document(row: Row) -> CronJob:
         upcoming += next_ticks(row["cron_expr"], row["timezone"], upcoming[0], NEXT_FIRES - 1)
     state = "retired" if row["retired_at"] else "paused" if row["paused_at"] else "active"
     row |= {"state": state, "description": explain(row["cron_expr"]), "next_fires": upcoming}
-    return cast("CronJob", {**SCHEDULE_OPTIONS, **row.pop("options"), **row})
+    options = SCHEDULE_OPTIONS | row.pop("options")
+    if isinstance(metadata := options["metadata"], dict):
+        options["expires"] = metadata.get(EXPIRES_KEY)
+    return cast("CronJob", options | row)
 
 
 def _no_such(name: str) -> NotFound:

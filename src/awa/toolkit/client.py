@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 from awa.core import lazy
 from awa.core.checks import APP_DEFAULT, check_queue
 from awa.core.fleet.gather import SOLE, Databases
+from awa.core.options import check_options
 from awa.core.task import Event, Hook, Tasks
 from awa.toolkit.connector import Connector
 from awa.toolkit.fleet import Members
@@ -48,6 +49,7 @@ class ClientBase:
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
+        max_attempts: int | None = None,
     ) -> None:
         """`database` is a URL, a plain or async function that returns the URL for each new
         connection, or a pool of autocommit connections.
@@ -56,7 +58,8 @@ class ClientBase:
         connects at the first call. `listen_url` is a direct URL for notifications, if `database`
         uses a pooler; with `listen=False`, the worker only polls. `prepare` allows prepared
         statements, which don't work behind a pooler in transaction mode. `app` identifies the
-        program that declares schedules, see `periodic`. Raises ValidationError for an invalid URL.
+        program that declares schedules, see `periodic`. `max_attempts` is the default for this
+        client's tasks and inserts. Raises ValidationError.
         """
         self._connector = Connector(
             database,
@@ -67,6 +70,7 @@ class ClientBase:
             prepare=prepare,
         )
         self.tasks = Tasks()
+        self.tasks.defaults = check_options({"max_attempts": max_attempts})
         self.app = check_queue(app, field="app")
         self.hooks: dict[Event, list[Hook]] = defaultdict(list)
 

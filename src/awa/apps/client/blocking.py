@@ -17,6 +17,7 @@ from typing import Any, Self
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.workflows import signal_sync
 from awa.batch.shorthands import Shorthands
+from awa.core import context
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.toolkit.portal import Portal
 
@@ -48,6 +49,9 @@ def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:
         if not inspect.iscoroutinefunction(method):
             return getattr(self.aio, name)(*args, **kwargs)
+        if context.hooks and name in ("insert", "insert_many"):
+            insert = getattr(self.aio, name)
+            return context.call_from_here(lambda: self._portal.run(insert(*args, **kwargs)))
         return self._portal.run(getattr(self.aio, name)(*args, **kwargs))
 
     # Some frameworks unwrap a function to find out whether they have to await its result.

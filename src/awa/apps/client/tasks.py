@@ -20,7 +20,7 @@ from typing import (
     overload,
 )
 
-from awa.core import lazy
+from awa.core import context, lazy
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.job import Job
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
@@ -216,19 +216,29 @@ class FunctionTask(Draftable, Generic[P, R]):
         return drafts
 
     async def _insert(self, jobs: Any, method: str, bridged: Callable[..., Awaitable[A]]) -> A:
+        if (eager := self._client._eager) is not None:
+            ran: A = await eager.run(method, jobs)
+            return ran
         if (given := self._connection) is not None:
             return await bridged(given.connection if type(given) is Transaction else given, jobs)
         client = self._client._producer()
         return await client._connector.call(self._send(client, method, jobs), _SCOPES[method])
 
     def _insert_sync(self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
+        if (eager := self._client._eager) is not None:
+            ran: A = eager.run_sync(method, jobs)
+            return ran
         if (given := self._connection) is None:
-            client = self._client._producer()
-            return client._connector.call_sync(self._send(client, method, jobs), _SCOPES[method])
+            sent: A = context.call_from_here(self._send_sync, method, jobs)
+            return sent
         if isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
             inserted: A = getattr(given, method)(jobs)
             return inserted
         return bridged(given, jobs)
+
+    def _send_sync(self, method: str, jobs: Any) -> Any:
+        client = self._client._producer()
+        return client._connector.call_sync(self._send(client, method, jobs), _SCOPES[method])
 
     def _send(self, client: TaskMethods, method: str, jobs: Any) -> Coroutine[Any, Any, A]:
         place = self._place if client._places_jobs else {}
@@ -258,10 +268,19 @@ class TaskDecorator(Protocol):
     def __call__(self, function: Callable[P, R], /) -> FunctionTask[P, R]: ...
 
 
+class Eager(Protocol):
+    """Runs jobs in place of `insert` or `insert_many`. See `awa.testing.eager`."""
+
+    async def run(self, method: str, jobs: Any, /) -> Any: ...
+
+    def run_sync(self, method: str, jobs: Any, /) -> Any: ...
+
+
 class TaskMethods(JobMethods):
     """The client's methods that define tasks."""
 
     _places_jobs = False  # true for a fleet
+    _eager: Eager | None = None
 
     @overload
     def task(

@@ -57,6 +57,7 @@ class Fleet(AsyncClient):
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
+        max_attempts: int | None = None,
     ) -> None:
         """`databases` are URLs by name. The default is AWA_DATABASES or the context file.
 
@@ -70,7 +71,7 @@ class Fleet(AsyncClient):
             "prepare": prepare,
             "app": app,
         }
-        super().__init__(settings=settings, **self._options)
+        super().__init__(settings=settings, max_attempts=max_attempts, **self._options)
         if not isinstance(databases, Mapping | None):
             raise invalid_field("databases", 'expected URLs by name: {"eu": "postgresql://…"}')
         if placement is not None and (citus_table is not None or not callable(placement)):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dis
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -25,6 +25,27 @@ class RemoteTraceback(Exception):
     """The cause of an exception from another process. Its text is the traceback there."""
 
     report: dict[str, Any] | None = None
+    classes: frozenset[str] = frozenset()  # of an exception that had to be replaced by a stand-in
+
+
+class ProcessDied(Exception):
+    """The process of a handler has ended without a result."""
+
+
+def class_names(classes: Iterable[type]) -> frozenset[str]:
+    """Return names that identify these classes in the worker and in the processes of its pool."""
+    names = (f"{one.__module__}:{one.__qualname__}" for one in classes)
+    return frozenset(name.replace("__mp_main__:", "__main__:") for name in names)
+
+
+def is_retried(problem: BaseException, listed: tuple[type[BaseException], ...] | None) -> bool:
+    """Return whether a task's `autoretry_for` allows a retry. In a group, all errors must."""
+    if listed is None or isinstance(problem, (ProcessDied, *listed)):
+        return True
+    if isinstance(problem, BaseExceptionGroup):
+        return problem.split(listed)[1] is None
+    cause = problem.__cause__
+    return isinstance(cause, RemoteTraceback) and not cause.classes.isdisjoint(class_names(listed))
 
 
 def is_from_outside(problem: BaseException) -> bool:

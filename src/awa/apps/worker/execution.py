@@ -21,10 +21,12 @@ from awa.apps.worker.attempt import COMPLETED, RETURNED, Attempt, AttemptResult,
 from awa.apps.worker.exceptions import (
     ERROR_MAX_CHARS,
     is_from_outside,
+    is_retried,
     only_exceptions,
     stored_error,
     without_worker,
 )
+from awa.apps.worker.expiry import Expired, refuse_expired
 from awa.apps.worker.follow_ups import follow_ups_from
 from awa.apps.worker.job import RunningJob
 from awa.apps.worker.stacks import line_of_handler
@@ -36,6 +38,7 @@ from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, tex
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.json import bounded
 from awa.core.logs import Log
+from awa.core.options import EXPIRES_KEY
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback, decision_in
 from awa.core.pydantic_errors import field_problems
 from awa.core.task import Middleware, Task, Tasks
@@ -64,8 +67,10 @@ async def run_attempt(
     job: RunningJob[Any] | None = None
     current: Token[Job[Any]] | None = None
     try:
-        task = tasks.get(attempt.row.kind) or tasks.need(attempt.row.kind)
         attempt.tasks = tasks
+        if attempt.row.metadata is not None and EXPIRES_KEY in attempt.row.metadata:
+            refuse_expired(attempt)
+        task = tasks.get(attempt.row.kind) or tasks.need(attempt.row.kind)
         job = RunningJob(attempt, attempt.read_args(task))
         if on_start is not None:
             on_start(attempt, job)
@@ -152,6 +157,8 @@ def _ended(
             ending = ending._replace(error=_NO_ATTEMPT_LEFT)
         if task is None or job is None:
             return ending
+        if ending.exception is not None and not is_retried(ending.exception, task.autoretry_for):
+            ending = ending._replace(outcome="failed")
         return _with_follow_ups(attempt, task, job, ending)
     except Exception as problem:  # for example, a proxy object whose class can't be read
         return _failed(problem)
@@ -177,6 +184,8 @@ def decide(result: object) -> AttemptResult:
             return AttemptResult("retried", delay_s=float(seconds))
         case Snooze(seconds):
             return AttemptResult("snoozed", delay_s=float(seconds))
+        case Expired(reason):
+            return AttemptResult("cancelled", error={"error": reason, "kind": "Expired"})
         case Cancel(reason):
             text = bounded(text_of(reason), ERROR_MAX_CHARS)
             error = {"error": text, "kind": "Cancel"} if text else None

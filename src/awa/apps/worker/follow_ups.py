@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from awa.apps.worker.exceptions import only_exceptions
-from awa.core import tracing
+from awa.core import context, tracing
 from awa.core.db.run import Connection
 from awa.core.engine import metrics
 from awa.core.engine.enqueue import enqueue_many
@@ -41,8 +41,8 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
     with only_exceptions():
         wanted = hook(job)
     several = wanted if isinstance(wanted, list | tuple) else [] if wanted is None else [wanted]
-    jobs = [make_follow_up(one, {}, tasks) for one in several]
-    # The attempt's span has ended, so these jobs get the trace context of the job.
+    # Middleware and the attempt's span have ended, so these jobs get the contexts of the job.
+    jobs = [context.call_with(job.context, make_follow_up, one, {}, tasks) for one in several]
     if (trace := job.metadata.get(tracing.KEY)) is not None:
         for one in jobs:
             one.options["metadata"] = one.options.get("metadata", {}) | {tracing.KEY: trace}

@@ -23,7 +23,13 @@ from queue import SimpleQueue
 from typing import Any, Final, NamedTuple, Unpack
 from uuid import UUID
 
-from awa.apps.worker.exceptions import REPORT, RemoteTraceback, stored_error, without_worker
+from awa.apps.worker.exceptions import (
+    REPORT,
+    RemoteTraceback,
+    class_names,
+    stored_error,
+    without_worker,
+)
 from awa.apps.worker.follow_ups import make_follow_up
 from awa.apps.worker.stacks import stack_of_thread
 from awa.core import json, waiting
@@ -79,6 +85,7 @@ class Reply(NamedTuple):
     value: Any
     error: dict[str, Any] | None = None
     report: dict[str, Any] | None = None
+    classes: frozenset[str] = frozenset()
 
 
 def pack_error(problem: BaseException) -> Reply:
@@ -88,18 +95,19 @@ def pack_error(problem: BaseException) -> Reply:
     with suppress(Exception):  # many exceptions can't be rebuilt from their `args`
         if text_of(pickle.loads(pickle.dumps(problem))) == text_of(problem):
             return Reply(problem, error, report)
-    return Reply(TerminalError if isinstance(problem, TerminalError) else Exception, error, report)
+    base = TerminalError if isinstance(problem, TerminalError) else Exception
+    return Reply(base, error, report, class_names(type(problem).__mro__))
 
 
 def unpack(reply: Reply) -> Any:
     """Return the value of a reply, or raise its exception."""
-    value, error, report = reply
+    value, error, report, classes = reply
     if error is None:
         return value
     if isinstance(value, type):
         value = type(error["kind"], (value,), {})(error["error"])
     cause = RemoteTraceback(error.get("traceback", ""))
-    cause.report = report
+    cause.report, cause.classes = report, classes
     raise value from cause
 
 

@@ -19,6 +19,8 @@ from awa.apps.worker import process_child as child
 from awa.apps.worker import process_keeper as keeper
 from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.cancellation import stop
+from awa.apps.worker.exceptions import ProcessDied
+from awa.apps.worker.expiry import refuse_expired
 from awa.apps.worker.process_turns import Turn, Turns
 from awa.apps.worker.stacks import Stack
 from awa.core.formatting import describe_exit
@@ -28,10 +30,6 @@ from awa.core.task import Task, Tasks
 # Importing the application doesn't count towards a task's timeout.
 IMPORT_MAX_S: Final = 120.0
 EXIT_MAX_S: Final = 1.0
-
-
-class ProcessDied(Exception):
-    """The process of a handler has ended without a result."""
 
 
 class Processes:
@@ -70,6 +68,7 @@ class Processes:
                 if attempt.why is None:
                     attempt.why, attempt.stopped_s = StopReason.SHUTDOWN, monotonic()
                 raise asyncio.CancelledError
+            refuse_expired(attempt)
             process = await self._take()
             try:
                 await process.load(task, self._tasks)

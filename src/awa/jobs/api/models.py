@@ -7,7 +7,7 @@ may be given only once.
 import types
 import typing
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import reduce
 from operator import or_
 from typing import Annotated, Any, Final, Self, get_args, get_origin
@@ -17,6 +17,7 @@ from pydantic import (
     BaseModel,
     Field,
     StrictBool,
+    StrictFloat,
     StrictInt,
     StrictStr,
     create_model,
@@ -70,7 +71,9 @@ _JSON_TYPES: Final[dict[Any, Any]] = {
     types.NoneType: types.NoneType,
     bool: StrictBool,
     int: StrictInt,
+    float: StrictFloat,
     str: StrictStr,
+    timedelta: StrictStr,
     datetime: Moment,
 }
 

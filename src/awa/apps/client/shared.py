@@ -1,0 +1,127 @@
+"""Tasks that are declared without a client, and the discovery of `tasks.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Any, Final, TypeVar, Unpack
+from weakref import WeakSet
+
+from awa.apps.client.tasks import Eager, TaskMethods
+from awa.core.errors import Conflict, invalid_field
+from awa.core.options import Options
+from awa.core.signature import Signature
+from awa.core.task import Handler, Task, TaskOptions, Tasks
+
+A = TypeVar("A")
+
+
+class SharedTasks(Tasks):
+    """The shared tasks of this process, and the clients that run them."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.client: TaskMethods | None = None  # the one that enqueues
+        self.find_client: Callable[[], object] | None = None  # sets `client`, for a framework
+        self._clients: WeakSet[TaskMethods] = WeakSet()
+        self._own_defaults: list[tuple[Task[Any], Options]] = []
+
+    def add(
+        self,
+        args_type: type[A],
+        handler: Handler[A],
+        signature: Signature | None = None,
+        **options: Unpack[TaskOptions[A]],
+    ) -> Task[A]:
+        """Register a handler here and with the clients. A function's kind includes its module."""
+        if signature is not None and options.get("kind") is None:
+            module = signature.function.__module__.replace("__mp_main__", "__main__")
+            options["kind"] = f"{module}.{signature.name}"
+        task = super().add(args_type, handler, signature, **options)
+        self._own_defaults.append((task, dict(task.defaults)))
+        self._apply_defaults(self._own_defaults[-1:])
+        for client in self._clients:
+            client.tasks.include(list(self))
+        return task
+
+    def connect(self, client: TaskMethods, *, enqueues: bool = True) -> None:
+        """Add all shared tasks to a client, now and later. Raises Conflict for a taken kind."""
+        client.tasks.include(list(self))
+        self._clients.add(client)
+        if enqueues:
+            self.client = client
+            self._apply_defaults(self._own_defaults)
+
+    def _apply_defaults(self, tasks: list[tuple[Task[Any], Options]]) -> None:
+        defaults = {} if self.client is None else self.client.tasks.defaults
+        for task, own in tasks:
+            task.defaults.clear()
+            task.defaults.update(defaults | own)
+
+
+SHARED: Final = SharedTasks()
+
+
+class _AnyClient(TaskMethods):
+    """Stands in for the client that shared tasks enqueue through."""
+
+    def __init__(self) -> None:
+        self.tasks = SHARED
+
+    def _connected(self) -> TaskMethods | None:
+        if SHARED.client is None and SHARED.find_client is not None:
+            SHARED.find_client()
+        return SHARED.client
+
+    @property
+    def _places_jobs(self) -> bool:  # type: ignore[override]
+        return self._producer()._places_jobs
+
+    @property
+    def _eager(self) -> Eager | None:  # type: ignore[override]
+        client = self._connected()
+        return None if client is None else client._eager
+
+    def _producer(self) -> TaskMethods:
+        if (client := self._connected()) is None:
+            raise Conflict(
+                "shared tasks have no client yet",
+                hint="call client.autodiscover_tasks() where the application creates its client",
+            )
+        return client._producer()
+
+
+shared_task: Final = _AnyClient().task
+"""As `client.task`, for packages that have no client. See `AsyncClient.autodiscover_tasks`."""
+
+
+class DiscoveryMethods(TaskMethods):
+    """The client's method that finds tasks."""
+
+    def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
+        """Import `tasks.py` of those packages that have one, and take on all `awa.shared_task`s.
+
+        That includes shared tasks which are declared later. They enqueue through the last client
+        that has called this method. Raises ValidationError, and Conflict for a taken kind.
+        """
+        if isinstance(packages, str):
+            raise invalid_field("packages", f"expected a list, got the string {packages!r}")
+        SHARED.connect(self)
+        import_related(packages, related_name)
+
+    def _load_tasks(self) -> None:
+        """Import tasks that only a worker needs. A framework's client overrides it."""
+
+
+def import_related(packages: Iterable[str], related_name: str = "tasks") -> None:
+    """Import the module with this name from each package that has one."""
+    for name in packages:
+        try:
+            package = import_module(name)
+        except ModuleNotFoundError as error:
+            if not f"{name}.".startswith(f"{error.name}."):
+                raise
+            raise invalid_field("packages", f"there is no package {name!r}") from None
+        if hasattr(package, "__path__") and find_spec(f"{name}.{related_name}") is not None:
+            import_module(f"{name}.{related_name}")

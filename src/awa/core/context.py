@@ -1,0 +1,63 @@
+"""The context of a request, which hooks add to the jobs that it enqueues.
+
+The hooks apply to the whole process, because the bridges and Django insert jobs without a client.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from typing import Any, Final, TypeAlias, TypeVar
+
+from awa.core.errors import invalid_field
+
+KEY: Final = "_awa_context"  # in a job's metadata
+
+EnqueueHook: TypeAlias = Callable[[], Mapping[str, Any] | None]
+H = TypeVar("H", bound=EnqueueHook)
+T = TypeVar("T")
+
+hooks: Final[list[EnqueueHook]] = []
+_fixed: Final[ContextVar[Mapping[str, Any] | None]] = ContextVar("awa_context", default=None)
+
+
+def before_enqueue(hook: H) -> H:
+    """Register a function whose dict becomes `job.context` of the jobs that this process enqueues.
+
+    It has no parameters, and runs in the caller's thread. It may return None. If it raises an
+    error, nothing is enqueued.
+    """
+    if not callable(hook) or inspect.iscoroutinefunction(hook):
+        raise invalid_field("hook", f"expected a plain function, got {hook!r}")
+    if hook not in hooks:
+        hooks.append(hook)
+    return hook
+
+
+def current() -> Mapping[str, Any]:
+    """Return the context for a new job. Raises ValidationError, and the errors of hooks."""
+    if (fixed := _fixed.get()) is not None:
+        return fixed
+    context: dict[str, Any] = {}
+    for hook in hooks:
+        values = hook()
+        if not isinstance(values, Mapping | None):
+            name, got = getattr(hook, "__qualname__", "a hook"), type(values).__name__
+            raise invalid_field("context", f"{name} must return a dict or None, got {got}")
+        context.update(values or {})
+    return context
+
+
+def call_with(context: Mapping[str, Any], function: Callable[..., T], /, *args: Any) -> T:
+    """Call a function whose jobs get this context instead of that of the hooks."""
+    token = _fixed.set(context)
+    try:
+        return function(*args)
+    finally:
+        _fixed.reset(token)
+
+
+def call_from_here(function: Callable[..., T], /, *args: Any) -> T:
+    """Call a function that enqueues in another thread, where hooks can't see thread-local data."""
+    return call_with(current(), function, *args) if hooks else function(*args)
