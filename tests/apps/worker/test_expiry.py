@@ -70,6 +70,17 @@ async def test_job_continues_after_its_callback(client, note):
     assert ran.outcome == "completed"
 
 
+async def test_workflow_continues_after_its_children(client, note):
+    @client.workflow(expires=3600)
+    async def flow() -> None:
+        awa.current_job().update_metadata({EXPIRES_KEY: AT_ONCE})
+        await note.run()
+
+    job = await flow.enqueue()
+    await testing.drain(client)
+    assert (await client.get_job(job.id)).state == "completed"
+
+
 async def test_jobs_of_a_schedule_expire_after_their_own_enqueue(client, note):
     client.periodic("soon", "@yearly", note, expires=AT_ONCE)
     client.periodic("hour", "@yearly", note)

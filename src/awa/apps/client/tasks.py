@@ -9,7 +9,6 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
-    Generic,
     ParamSpec,
     Protocol,
     Self,
@@ -20,7 +19,9 @@ from typing import (
     overload,
 )
 
+from awa.apps.client.children import ChildCalls
 from awa.core import context, lazy
+from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.job import Job
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
@@ -50,7 +51,7 @@ Calls: TypeAlias = Iterable[Draft[Arguments] | tuple[object, ...] | Mapping[str,
 # With FunctionTask instead of Callable, mypy would let callers omit any first parameter.
 _TakesJob: TypeAlias = Callable[Concatenate[Job[Any], Q], Any]
 
-_OPTIONS = ("connection", "delay", *JOB_OPTIONS, "key", "database")
+_OPTIONS = ("connection", "delay", *JOB_OPTIONS, "key", "database", "step")
 _SCOPES: dict[str, Scope] = {"insert": "plain", "insert_many": "atomic"}
 _CELERY_OPTIONS = {"countdown": "delay", "eta": "run_at"}
 _CELERY_METHODS = {
@@ -61,12 +62,12 @@ _CELERY_METHODS = {
 }
 
 
-class FunctionTask(Draftable, Generic[P, R]):
+class FunctionTask(Draftable, ChildCalls[P, R]):
     """A function whose calls can be enqueued. Calling it directly runs it here and now."""
 
     def __init__(self, client: TaskMethods, task: Task[Any], signature: Signature) -> None:
         update_wrapper(self, signature.function)
-        for name in vars(self).keys() & vars(FunctionTask).keys() - {"__doc__", "__module__"}:
+        for name in vars(self).keys() & {*vars(FunctionTask), "run"} - {"__doc__", "__module__"}:
             del vars(self)[name]  # the attributes of a callable object must not hide methods
         self.kind = task.kind
         self._client = client
@@ -101,6 +102,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         delay: float | timedelta | None = None,
         key: Key | None = None,
         database: str | None = None,
+        step: str | None = None,
         **options: Unpack[JobOptions],
     ) -> Self:
         """Return a copy of the task that enqueues with these options of `insert`.
@@ -108,7 +110,8 @@ class FunctionTask(Draftable, Generic[P, R]):
         With `connection`, jobs become part of its transaction. It is an `awa.Transaction`, or a
         connection or session that `awa.bridge` accepts. `delay` sets `run_at` to that many seconds
         after each enqueue. In a fleet, `key` or `database` places jobs that have no `connection`.
-        Raises ValidationError.
+        In a workflow, `step` names the call, whose arguments a replay then doesn't compare. Raises
+        ValidationError.
         """
         for name in options.keys() - JOB_OPTIONS.keys():
             instead = suggestion(_CELERY_OPTIONS.get(name, name), _OPTIONS)
@@ -117,6 +120,8 @@ class FunctionTask(Draftable, Generic[P, R]):
         vars(changed).update(vars(self))
         checked: Any = check_options(options)
         changed._options = self._options | checked
+        if step is not None:
+            changed._step = check_kind(step, field="step")
         if connection is not None:
             changed._connection = connection
         if key is not None or database is not None:
@@ -216,6 +221,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         return drafts
 
     async def _insert(self, jobs: Any, method: str, bridged: Callable[..., Awaitable[A]]) -> A:
+        self._refuse_in_workflow()
         if (eager := self._client._eager) is not None:
             ran: A = await eager.run(method, jobs)
             return ran
@@ -225,6 +231,7 @@ class FunctionTask(Draftable, Generic[P, R]):
         return await client._connector.call(self._send(client, method, jobs), _SCOPES[method])
 
     def _insert_sync(self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
+        self._refuse_in_workflow()
         if (eager := self._client._eager) is not None:
             ran: A = eager.run_sync(method, jobs)
             return ran
