@@ -14,7 +14,7 @@ from awa.core.errors import ValidationError
 from awa.core.formatting import format_span
 from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
-from awa.workflows.definition import AWAITS_KEY
+from awa.workflows import AWAITS_KEY
 
 # A job with one of these keys in its metadata continues its work after a wait.
 STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY})
