@@ -33,7 +33,7 @@ async def test_worker_cancels_expired_jobs_with_their_cause(client, note, starte
     late = [
         await note.options(expires=AT_ONCE).enqueue(),
         *await note.options(expires=PAST).enqueue_many([(), ()]),
-        await client.insert({}, kind="unknown", expires="2020-01-01T01:00+01:00"),
+        await client.insert({}, kind="note", expires="2020-01-01T01:00+01:00"),
     ]
     timely = await note.enqueue("timely")
     await client.start(["default"], roles=["worker"])

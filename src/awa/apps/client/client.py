@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Any, ClassVar, Protocol
 
-from awa.apps.client.shared import DiscoveryMethods
 from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client import BatchMethods
 from awa.callbacks.client import CallbackMethods
@@ -150,7 +149,6 @@ def _roles(roles: Iterable[str]) -> frozenset[str]:
 class AsyncClient(
     RunMethods,
     WorkflowMethods,
-    DiscoveryMethods,
     ResultMethods,
     QueueMethods,
     BatchMethods,

@@ -96,24 +96,6 @@ shared_task: Final = _AnyClient().task
 """As `client.task`, for packages that have no client. See `AsyncClient.autodiscover_tasks`."""
 
 
-class DiscoveryMethods(TaskMethods):
-    """The client's method that finds tasks."""
-
-    def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
-        """Import `tasks.py` of those packages that have one, and take on all `awa.shared_task`s.
-
-        That includes shared tasks which are declared later. They enqueue through the last client
-        that has called this method. Raises ValidationError, and Conflict for a taken kind.
-        """
-        if isinstance(packages, str):
-            raise invalid_field("packages", f"expected a list, got the string {packages!r}")
-        SHARED.connect(self)
-        import_related(packages, related_name)
-
-    def _load_tasks(self) -> None:
-        """Import tasks that only a worker needs. A framework's client overrides it."""
-
-
 def import_related(packages: Iterable[str], related_name: str = "tasks") -> None:
     """Import the module with this name from each package that has one."""
     for name in packages:

@@ -34,9 +34,11 @@ from awa.toolkit.connector import Scope
 
 if TYPE_CHECKING:
     from awa import bridge
+    from awa.apps.client import shared
     from awa.core.fleet.placement import Key
 else:
     bridge = lazy.module("awa.bridge")
+    shared = lazy.module("awa.apps.client.shared")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
 
 A = TypeVar("A")
@@ -330,6 +332,20 @@ class TaskMethods(JobMethods):
             return function
 
         return register
+
+    def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
+        """Import `tasks.py` of those packages that have one, and take on all `awa.shared_task`s.
+
+        That includes shared tasks which are declared later. They enqueue through the last client
+        that has called this method. Raises ValidationError, and Conflict for a taken kind.
+        """
+        if isinstance(packages, str):
+            raise invalid_field("packages", f"expected a list, got the string {packages!r}")
+        shared.SHARED.connect(self)
+        shared.import_related(packages, related_name)
+
+    def _load_tasks(self) -> None:
+        """Import tasks that only a worker needs. A framework's client overrides it."""
 
     def middleware(self, function: M) -> M:
         """Wrap every handler in `async def function(job, call_next)`, the first one outermost.
