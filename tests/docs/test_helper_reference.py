@@ -40,7 +40,7 @@ def test_all_fixtures_and_database_helpers_are_documented() -> None:
         if inspect.isfunction(value) and value.__module__ == databases.__name__
     }
     assert given
-    helpers -= {"elsewhere", "empty"}  # used by awa.contrib.django
+    helpers -= {"elsewhere", "empty"}  # internal
     assert (given | {name for name in helpers if not name.startswith("_")}) - documented == set()
     assert databases.SERVER_VARIABLE in documented
 
