@@ -65,6 +65,10 @@ PGQUEUER = System("PgQueuer", "pgqueuer_runner", ("pgqueuer[asyncpg]==1.6.0", "u
 AWA_PG = System("awa-pg", "awa_pg_runner", ("awa-pg==0.6.9",))
 OBAN = System("Oban", "oban_runner", ("oban==0.7.0",), "python3.12")
 PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate==3.10.0",))
+DBOS = System("DBOS", "dbos_runner", ("dbos==3.9.0",))
+ABSURD = System(
+    "Absurd", "absurd_runner", ("absurd-sdk==0.5.1", "absurdctl==0.5.1", "psycopg[binary]==3.3.11")
+)
 
 
 class Running:

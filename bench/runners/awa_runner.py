@@ -9,6 +9,7 @@ from statistics import median
 from typing import Any
 
 import asyncpg
+import awa_workflows
 import psycopg
 import sampling
 import words
@@ -286,6 +287,7 @@ COMMANDS = {
     "move": move,
     "cancel": cancel,
     "stir": stir,
+    **awa_workflows.COMMANDS,
 }
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ SMALL: dict[str, Any] = {"n": 1}
 DONE_POLL_S = 0.005
 """How often to check whether the last completions are in the database."""
 DRAIN_TIMEOUT_S = 900
+WARM_UP_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +145,17 @@ async def concurrently(count: int, concurrency: int, one: Callable[[], Awaitable
 
     shares = [count // concurrency + (i < count % concurrency) for i in range(concurrency)]
     await asyncio.gather(*(some(share) for share in shares))
+
+
+async def one_by_one(count: int, one: Callable[[], Awaitable[Any]]) -> dict[str, Any]:
+    """Make `count` calls, and return the times of the median one."""
+    await asyncio.sleep(WARM_UP_S)
+    seen = []
+    for _ in range(count):
+        watch = Stopwatch()
+        await one()
+        seen.append(watch.read())
+    return sorted(seen, key=lambda times: times["seconds"])[count // 2]
 
 
 async def at_rate(order: Order, one: Callable[[float], Awaitable[Any]]) -> None:

@@ -1,0 +1,101 @@
+"""The commands of Awa's program for workflows. `count` is the number of workflows, and `batch` that
+of the steps or children of each.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+import words
+
+import awa
+
+MAX_WORKERS = 2_000
+SLEEP_S = 7 * 86_400
+
+
+async def nothing(n: int) -> int:
+    """The step of all workflows."""
+    return n
+
+
+def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, dict[str, Any]]:
+    client = awa.AsyncClient(order.url, prepare=True)
+    child = client.task(queue=order.queue)(nothing)
+    workflow = client.workflow(queue=order.queue)
+
+    @client.task(queue=order.queue)
+    async def plain(n: int) -> int:
+        tally.one()
+        return n
+
+    @workflow
+    async def inline_steps(steps: int) -> None:
+        for n in range(steps):
+            await awa.step(nothing, n)
+        tally.one()
+
+    @workflow
+    async def child_steps(steps: int) -> None:
+        for n in range(steps):
+            await child.run(n)
+        tally.one()
+
+    @workflow
+    async def fan_out(steps: int) -> None:
+        assert await awa.gather(child.run(n) for n in range(steps)) == list(range(steps))
+        tally.one()
+
+    @workflow
+    async def sleepers(steps: int) -> None:
+        tally.one()
+        await awa.sleep(SLEEP_S)
+
+    return client, {
+        task.kind: task for task in (plain, inline_steps, child_steps, fan_out, sleepers)
+    }
+
+
+async def _run(kind: str, order: words.Order) -> dict[str, Any]:
+    """Enqueue jobs for a running worker, and wait until their ends are recorded."""
+    tally = words.Tally(order.count)
+    client, tasks = _client(order, tally)
+    await client.start([(order.queue, MAX_WORKERS)])
+    await asyncio.sleep(words.WARM_UP_S)
+    watch = words.Stopwatch()
+    calls = [(n if kind == "plain" else order.batch,) for n in range(order.count)]
+    await tasks[kind].enqueue_many(calls)
+    await tally.wait()
+
+    async def unfinished() -> int:
+        async with client.transaction() as tx:
+            found = await tx.fetch_one(words.statement("awa_unfinished"))
+        return int(found["unfinished"]) if found else 0
+
+    await words.until_none_left(unfinished)
+    seen = watch.read()
+    await client.close()
+    return seen
+
+
+async def single_chain(order: words.Order) -> dict[str, Any]:
+    """Run one workflow at a time, from its enqueue to its completion."""
+    client, tasks = _client(order, words.Tally(0))
+    ended: asyncio.Queue[awa.JobEvent] = asyncio.Queue()
+    client.on("completed")(ended.put)
+    await client.start([(order.queue, MAX_WORKERS)])
+
+    async def one() -> None:
+        await tasks["inline_steps"].enqueue(order.batch)
+        await ended.get()
+
+    return await words.one_by_one(order.count, one)
+
+
+COMMANDS: dict[str, Callable[[words.Order], Awaitable[dict[str, Any]]]] = {
+    "single_chain": single_chain,
+    **{
+        k: partial(_run, k) for k in ("plain", "inline_steps", "child_steps", "fan_out", "sleepers")
+    },
+}

@@ -1,0 +1,2 @@
+-- Do now what autovacuum would do during a measurement.
+vacuum analyze
