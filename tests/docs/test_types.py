@@ -25,7 +25,8 @@ def test_strict_type_checker_finds_exactly_the_invalid_calls(
 ) -> None:
     for name, text in FILES.items():
         (tmp_path / name).write_text(text)
-    shutil.copy(Path(__file__).with_name("typed_calls.py"), tmp_path)
+    for sample in ("typed_calls.py", "typed_workflows.py"):
+        shutil.copy(Path(__file__).with_name(sample), tmp_path)
     strict = {"typeCheckingMode": "strict", "reportUnnecessaryTypeIgnoreComment": True}
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(strict))
     monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # no search for a newer version

@@ -9,8 +9,6 @@ import pytest
 import awa
 from awa.testing import drain
 
-pytestmark = [pytest.mark.storage, pytest.mark.server]
-
 
 @dataclass
 class Label:

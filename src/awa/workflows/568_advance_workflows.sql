@@ -28,6 +28,7 @@ BEGIN
         ids := ARRAY(SELECT i.workflow_id FROM awa.workflow_inbox i WHERE i.unread
                       ORDER BY i.added_at LIMIT p_limit);
     END IF;
+    PERFORM awa.pause_point('wake.before_read');
     WITH gone AS (
         DELETE FROM awa.workflow_inbox d WHERE d.ctid = ANY (ARRAY(
             SELECT r.ctid
@@ -46,7 +47,6 @@ BEGIN
     )
     SELECT array_agg(DISTINCT g.workflow_id) INTO seen FROM gone g;
     IF seen IS NULL THEN RETURN 0; END IF;
-    PERFORM awa.pause_point('wake.before_check');
     -- A new statement, so that it sees the events of all rows that were deleted.
     due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
                   WHERE d.job_id = ANY (seen)
@@ -54,8 +54,11 @@ BEGIN
                         THEN awa.can_continue(d.job_id, d.metadata -> '_awa_awaits', now_) END);
     IF cardinality(due) > 0 THEN
         PERFORM awa.pause_point('wake.before_locks');
+        -- The wait is over. If it stayed in the metadata, it would also end the snooze of a
+        -- middleware, or of a worker that doesn't know the kind.
         WITH changed AS (
-            UPDATE awa.deferred_jobs u SET run_at = least(u.run_at, clock_timestamp())
+            UPDATE awa.deferred_jobs u SET run_at = least(u.run_at, clock_timestamp()),
+                   metadata = u.metadata || '{"_awa_awaits": null}'
              WHERE u.job_id = ANY (ARRAY(
                    SELECT k.job_id FROM (SELECT d.job_id, d.state FROM awa.deferred_jobs d
                                           WHERE d.job_id = ANY (due) OFFSET 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from contextlib import suppress
+from copy import deepcopy
 from datetime import UTC, datetime
 from time import monotonic
 from typing import Any, Final
@@ -53,6 +54,8 @@ class _Attempt:
         # With these changes, the job also gets a row when it completes, and its journal lives as
         # long as that row.
         self._note({WORKFLOW_KEY: True, AWAITS_KEY: None} | self._trace())
+        args = deepcopy(self._job.args) if self._store.verifies else None
+        followers = self._attempt.followers
         while True:
             journal = await self._store.load(self._owner.job_id, self._workflow.max_bytes)
             before = set(self._recorded)
@@ -76,6 +79,9 @@ class _Attempt:
             await self._record(replay)
             if not self._store.verifies or self._recorded == before:
                 return replay.result if replay.outcome == "returned" else self._wait(replay)
+            # The next replay must find what a new attempt would.
+            self._job.args.update(deepcopy(args))
+            self._attempt.followers = followers
 
     def _note(self, changes: dict[str, Any]) -> None:
         self._attempt.changes = (self._attempt.changes or {}) | changes
@@ -126,7 +132,8 @@ class _Attempt:
         except Exception as problem:
             if isinstance(problem, TerminalError) and not isinstance(problem, WorkflowError):
                 raise
-            problem.add_note(f"in step {entry.key}")
+            with suppress(AttributeError):  # a frozen dataclass
+                problem.add_note(f"in step {entry.key}")
             replay.stop(problem)
         finally:
             with suppress(ValueError):  # the garbage collector closes it in another context

@@ -69,9 +69,7 @@ class Step(Call[T_co]):
 
     __slots__ = ("args", "digest", "failed", "function", "kwargs", "reader", "takes_transaction")
 
-    def __init__(
-        self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]
-    ) -> None:
+    def __init__(self, function: Any, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
         replay = current_replay("awa.step")
         inner = unwrapped(function)
         super().__init__(replay, getattr(inner, "__name__", type(inner).__name__))
@@ -80,7 +78,8 @@ class Step(Call[T_co]):
                 function.close()
             remedy = "write awa.step(function, argument), not awa.step(function(argument))"
             replay.refuse(f"step {self.key} is not a function", remedy)
-        self.function, self.args, self.kwargs = function, args, kwargs
+        self.function: Callable[..., Any] = function
+        self.args, self.kwargs = args, kwargs
         self.digest = combined([digest_of((args, kwargs) if kwargs else args)])
         self.failed: Entry | None = None
         try:
@@ -123,14 +122,14 @@ class Step(Call[T_co]):
 
 
 @overload
-def step(  # type: ignore[overload-overlap]
+def step(
     function: Callable[Concatenate[Tx, P], Coroutine[Any, Any, T]],
     /,
     *args: P.args,
     **kwargs: P.kwargs,
 ) -> Awaitable[T]: ...
 @overload
-def step(  # type: ignore[overload-overlap]
+def step(
     function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
 ) -> Awaitable[T]: ...
 @overload

@@ -129,7 +129,7 @@ def _branch(replay: Replay, item: object) -> Branch:
         return Branch(replay.branch.path)
     if not isinstance(item, Coroutine):
         replay.refuse(
-            f"awa.gather in {replay.branch.path or replay.job.kind} got a {type(item).__name__}",
+            f"awa.gather in {replay.branch.path or replay.job.kind} got a value of type {type(item).__name__}",
             "pass calls such as task.run(…), or coroutines",
         )
     name = getattr(item, "__name__", "branch") + "()"

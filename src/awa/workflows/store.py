@@ -11,6 +11,7 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from contextvars import Context
+from copy import deepcopy
 from datetime import datetime
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 from uuid import UUID
@@ -22,7 +23,7 @@ from awa.core.db.errors import is_lost_connection, is_transient, is_unstorable
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
 from awa.core.engine import metrics
-from awa.core.engine.enqueue import CHUNK_BYTES, CHUNK_JOBS, chunks
+from awa.core.engine.enqueue import CHUNK_BYTES, CHUNK_JOBS, SMALL_JOB_BYTES, chunks
 from awa.core.errors import AwaError, Conflict
 from awa.core.options import Options
 from awa.core.prepare import NewJob
@@ -40,6 +41,7 @@ BATCH_MAX_CHILDREN: Final = 2_000
 CALL_MAX_TRIES: Final = 12
 PAUSE_FIRST_S: Final = 0.05
 PAUSE_MAX_S: Final = 5.0
+_OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")
 
 
 class Owner(NamedTuple):
@@ -150,11 +152,9 @@ class DatabaseStore:
     async def _load_all(self, requests: list[tuple[int, int]]) -> list[Journal]:
         async with connection(self._pool) as conn:
             journals = await load_journals(conn, dict(requests), self.now)
-            # A replay changes its journal, so a second attempt of the same job needs its own.
-            return [
-                journals.pop(job_id, None) or (await load_journals(conn, {job_id: limit}))[job_id]
-                for job_id, limit in requests
-            ]
+        found = [journals[job_id] for job_id, _ in requests]
+        # A replay changes its journal, so two attempts of the same job can't share one.
+        return found if len(journals) == len(found) else [deepcopy(one) for one in found]
 
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
@@ -240,7 +240,9 @@ async def record_steps(
     conn: Connection, requests: Sequence[tuple[Owner, Sequence[Entry]]]
 ) -> set[Owner]:
     """Record the entries of one runtime's attempts. Returns the attempts that have ended."""
-    rows, values, jobs, entry_nos = [], [], [], []
+    rows, values = [], []
+    jobs: list[NewJob] = []
+    entry_nos: list[int] = []
     for attempt, (_, entries) in enumerate(requests, 1):
         for entry in entries:
             row = {"attempt": attempt, "key": entry.key, "type": entry.type, "digest": entry.digest}
@@ -257,7 +259,7 @@ async def record_steps(
                 entry_nos += [len(values)] * len(entry.jobs)
             rows.append(row)
     owners = [owner for owner, _ in requests]
-    params = {
+    params: dict[str, Any] = {
         "runtime": owners[0].runtime_id,
         "ids": int8_array([owner.job_id for owner in owners]),
         "lanes": int4_array([owner.lane_id for owner in owners]),
@@ -268,8 +270,9 @@ async def record_steps(
         "entry_nos": int4_array(entry_nos),
         **_children(jobs),
     }
-    ((lost,),) = await run.tuples(conn, "workflows/record", params, binary=True)
+    # A kept cursor is faster, but it also keeps the parameters in memory.
+    if len(params["values"].payload) + len(params["args"].payload) <= SMALL_JOB_BYTES:
+        ((lost,),) = await run.frequent_tuples(conn, "workflows/record", params)
+    else:
+        ((lost,),) = await run.tuples(conn, "workflows/record", params, binary=True)
     return {owners[number - 1] for number in lost}
-
-
-_OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")

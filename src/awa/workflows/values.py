@@ -11,6 +11,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import lru_cache, partial
 from hashlib import blake2b
+from operator import itemgetter
 from types import SimpleNamespace, UnionType
 from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
@@ -20,6 +21,7 @@ from pydantic_core import PydanticSerializationError, from_json, to_json, to_jso
 
 from awa.core.engine.results import encode_result
 from awa.core.errors import text_of
+from awa.core.job import Job
 from awa.core.json import bounded
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.core.pydantic_errors import field_problems
@@ -54,18 +56,21 @@ def _canonical(value: Any) -> object:
     if isinstance(value, list | tuple):
         return [_canonical(item) for item in value]
     if isinstance(value, Mapping):
-        return sorted([(ascii(_canonical(key)), _canonical(item)) for key, item in value.items()])
+        pairs = [(ascii(_canonical(key)), _canonical(item)) for key, item in value.items()]
+        return sorted(pairs, key=itemgetter(0))
     if isinstance(value, set | frozenset):
         return sorted(ascii(_canonical(item)) for item in value)
     if isinstance(value, Enum):
         return _canonical(value.value)
+    if isinstance(value, Job):  # its other fields change between attempts
+        return value.id
     if isinstance(value, pydantic.BaseModel):
         defaults = {name: field.default for name, field in type(value).model_fields.items()}
         return _fields(value, defaults)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return _fields(value, {field.name: field.default for field in dataclasses.fields(value)})
     if not hasattr(value, "__next__"):  # reading an iterator would use it up
-        with suppress(PydanticSerializationError):
+        with suppress(PydanticSerializationError, ValueError):
             return to_jsonable_python(value)
     return ...
 

@@ -22,6 +22,7 @@ from tests.proofs.mutations import (
     scheduling,
     snapshots,
     undoing,
+    waking,
 )
 
 MUTATIONS = (
@@ -40,4 +41,5 @@ MUTATIONS = (
     *controlling.MUTATIONS,
     *undoing.MUTATIONS,
     *ruling.MUTATIONS,
+    *waking.MUTATIONS,
 )

@@ -93,7 +93,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the end of an attempt passes on the place of the job",
-        (Rewrite("290_finish_variously", " LEFT JOIN places ON true;", ";"),),
+        (Rewrite("290_finish_variously", "LEFT JOIN places ON true", ""),),
         proofs.test_ending_attempt_admits_a_job_that_was_committed_before_it_looked,
     ),
     Mutation(
@@ -108,7 +108,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim records jobs with a concurrency key",
-        (Rewrite("200_claim_lane", " OR e.concurrency_key IS NOT NULL AS keyed", " AS keyed"),),
+        (Rewrite("200_claim_lane", "OR e.concurrency_key IS NOT NULL", ""),),
         proofs.test_completed_job_hands_its_place_to_the_next,
     ),
 )
