@@ -68,7 +68,7 @@ class Recording(Tasks):
 
     def __init__(self, tasks: Tasks) -> None:
         self._by_kind, self._by_type = tasks._by_kind, tasks._by_type
-        self._tasks, self.middleware = tasks, tasks.middleware
+        self._tasks, self.middleware, self.defaults = tasks, tasks.middleware, tasks.defaults
         self.job: Job[Any] | None = None  # as the handler received it
         self.returned: object = None
         self.exception: BaseException | None = None

@@ -279,7 +279,7 @@ class Finisher:
         log.error(message, attempt.row.job_id, problem)
         if attempt.followers is not None or attempt.if_failed is not None:
             ending, error = without_followers(attempt, ending, problem), None
-        elif ending.value is not None and attempt.changes is None:
+        elif ending.writes or (ending.value is not None and attempt.changes is None):
             sentence = f"the result could not be stored: {problem}"
             ending = AttemptResult("failed", error={"error": sentence, "kind": UNSTORABLE})
         elif attempt.carried(ending.outcome) is None and (
@@ -298,13 +298,15 @@ async def _send_with_results(
     conn: Connection, ledger: HeldAttempts, endings: list[Ended]
 ) -> tuple[set[int], dict[int, str]]:
     """As `_send_endings`, and store the results of the attempts that were still ours."""
-    results = [(e.attempt.row, e.ending.value) for e in endings if e.ending.value]
+    results = [(e.attempt.row, e.ending) for e in endings if e.ending.value or e.ending.writes]
     if not results:
         return await _send_endings(conn, ledger, endings)
     async with conn.transaction():
         lost, states = await _send_endings(conn, ledger, endings)
-        ours = {row.job_id: value for row, value in results if row.lane_seq not in lost}
-        await store_results(conn, ours)
+        ours = {row.job_id: ending for row, ending in results if row.lane_seq not in lost}
+        await store_results(conn, {job: e.value for job, e in ours.items() if e.value})
+        if writes := {job: e.writes for job, e in ours.items() if e.writes}:
+            await next(iter(writes.values())).write_all(conn, writes)
     return lost, states
 
 
