@@ -49,8 +49,8 @@ async def test_arguments_of_a_step_that_are_not_deterministic(offline):
 
 
 async def test_control_flow_that_is_not_deterministic(offline, echo):
-    calls = iter([lambda: echo.run(1), lambda: awa.sleep(1)])
-    text = await error_of(offline, lambda: next(calls)(), awa.WorkflowChanged)
+    calls = [awa.sleep, echo.run]
+    text = await error_of(offline, lambda: calls.pop()(1), awa.WorkflowChanged)
     assert "step echo#1 is no longer reached" in text
 
 

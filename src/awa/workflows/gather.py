@@ -128,8 +128,9 @@ def _branch(replay: Replay, item: object) -> Branch:
     if isinstance(item, Call):
         return Branch(replay.branch.path)
     if not isinstance(item, Coroutine):
+        place = replay.branch.path.rstrip("/") or replay.job.kind
         replay.refuse(
-            f"awa.gather in {replay.branch.path or replay.job.kind} got a value of type {type(item).__name__}",
+            f"awa.gather in {place} got a value of type {type(item).__name__}",
             "pass calls such as task.run(…), or coroutines",
         )
     name = getattr(item, "__name__", "branch") + "()"
