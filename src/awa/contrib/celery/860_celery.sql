@@ -1,0 +1,261 @@
+-- Functions that producers call run as the owner, because a producer has no rights on tables.
+
+-- Adds the jobs of Celery tasks, and records their task ids.
+-- moves: nothing -> available | scheduled
+-- bound: the given rows
+-- params: as awa.enqueue_many
+CREATE OR REPLACE FUNCTION awa.celery_publish(p_args json[], p_options jsonb) RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
+DECLARE
+    added record;
+BEGIN
+    IF cardinality(p_args) = 1 THEN
+        added := awa.enqueue_alike(
+            p_args, jsonb_populate_record(awa.default_options(), p_options -> 0));
+        INSERT INTO awa.celery_jobs (job_id, task_id)
+        VALUES (added.job_ids[1], p_options #>> '{0,metadata,celery,id}');
+    ELSE
+        INSERT INTO awa.celery_jobs (job_id, task_id)
+        SELECT e.job_id, p_options -> (e.ord - 1) #>> '{metadata,celery,id}'
+          FROM awa.enqueue_many(p_args, p_options) e;
+    END IF;
+END $$;
+
+-- Does the same in a transaction of its own, and wakes a worker or the leader after its commit,
+-- like awa.enqueue_and_wake.
+-- bound: the given rows, two commits
+-- params: as awa.enqueue_many; the queue to wake, or '' for the leader
+CREATE OR REPLACE PROCEDURE awa.celery_publish_and_wake(
+    p_args json[], p_options jsonb, p_queue text, INOUT unused text DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SET LOCAL awa.wake TO 'later';
+    unused := awa.celery_publish(p_args, p_options);
+    IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN
+        COMMIT;
+        unused := awa.wake_if_idle(p_queue);
+    END IF;
+END $$;
+
+-- Stores states and results. As in Celery's own backends, no other state replaces a success.
+-- index: celery_results primary key
+-- bound: the given rows
+-- params: whether the jobs end in this transaction; one row for each task id; null in keep_s means
+--         forever
+CREATE OR REPLACE FUNCTION awa.celery_store(
+    p_is_final boolean, p_task_ids text[], p_job_ids bigint[], p_states text[], p_values bytea[],
+    p_keep_s float8[]) RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
+BEGIN
+    INSERT INTO awa.celery_results AS r (task_id, job_id, is_final, state, value, expires_at)
+    SELECT u.task_id, u.job_id, p_is_final, u.state, u.value,
+           coalesce(clock_timestamp() + make_interval(secs => u.keep_s), 'infinity')
+      FROM unnest(p_task_ids, p_job_ids, p_states, p_values, p_keep_s)
+           u(task_id, job_id, state, value, keep_s)
+     ORDER BY u.task_id COLLATE "C"
+    ON CONFLICT (task_id) DO UPDATE
+       SET job_id = excluded.job_id, is_final = excluded.is_final, state = excluded.state,
+           value = excluded.value, expires_at = excluded.expires_at
+     WHERE r.state <> 'SUCCESS' OR excluded.state = 'SUCCESS';
+END $$;
+
+-- Returns the states of tasks that have one. A failure doesn't count while its job is retried. If
+-- a job has ended without its task, the value is null and the error is that of the job.
+-- index: celery_results and finished_jobs primary keys, celery_jobs (task_id); awa.find_job
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.celery_read(p_task_ids text[])
+RETURNS TABLE (task_id text, state text, value bytea, error text)
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
+    SELECT u.id, coalesce(e.state, r.state), CASE WHEN e.state IS NULL THEN r.value END, e.error
+      FROM unnest(p_task_ids) u(id)
+      LEFT JOIN LATERAL (
+           SELECT s.state, s.value FROM awa.celery_results s
+            WHERE s.task_id = u.id AND s.expires_at > clock_timestamp()
+              AND CASE WHEN s.is_final AND s.state IN ('FAILURE', 'REVOKED')
+                       THEN NOT EXISTS (SELECT FROM awa.find_job(s.job_id) j WHERE j.state IN
+                                        ('scheduled', 'available', 'running', 'retryable'))
+                       ELSE true END OFFSET 0) r ON true
+      LEFT JOIN LATERAL (
+           SELECT CASE f.state WHEN 'cancelled' THEN 'REVOKED' ELSE 'FAILURE' END AS state,
+                  f.errors -> -1 ->> 'error' AS error
+             FROM awa.finished_jobs f
+            WHERE (r.state IN ('SUCCESS', 'FAILURE', 'REVOKED')) IS NOT TRUE
+              AND f.job_id = (SELECT max(j.job_id + 0) FROM awa.celery_jobs j
+                               WHERE j.task_id = u.id)
+              AND f.state IN ('failed', 'cancelled')
+              AND f.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded', 'RuntimeLost',
+                                                'UnknownJobKind', 'Unstorable') OFFSET 0) e ON true
+     WHERE coalesce(e.state, r.state) IS NOT NULL;
+END $$;
+
+-- Deletes a result or a saved group.
+-- index: celery_results primary key
+CREATE OR REPLACE FUNCTION awa.celery_forget(p_task_id text) RETURNS void
+LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
+    DELETE FROM awa.celery_results r WHERE r.task_id = p_task_id;
+$$;
+
+-- Sets the size of chords, or adds to it. A chord that has ended starts again.
+-- index: celery_chords and celery_parts primary keys
+-- bound: the given rows, and the parts of chords that start again
+-- params: one row for each chord; null in sizes means unchanged
+CREATE OR REPLACE FUNCTION awa.celery_size_chords(p_group_ids text[], p_sizes int[], p_added int[])
+RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    WITH ended AS (
+        DELETE FROM awa.celery_chords c
+         WHERE c.group_id = ANY (p_group_ids) AND (c.is_joined OR c.error_job_id IS NOT NULL)
+           AND p_sizes[array_position(p_group_ids, c.group_id)] IS NOT NULL
+        RETURNING c.group_id
+    )
+    DELETE FROM awa.celery_parts p WHERE p.group_id = ANY (ARRAY(SELECT e.group_id FROM ended e));
+    INSERT INTO awa.celery_chords AS c (group_id, size, added)
+    SELECT * FROM unnest(p_group_ids, p_sizes, p_added) u(id, size, added) ORDER BY u.id COLLATE "C"
+    ON CONFLICT (group_id) DO UPDATE
+       SET size = coalesce(excluded.size, c.size), added = c.added + excluded.added,
+           changed_at = excluded.changed_at;
+END $$;
+
+-- Records how tasks of chord headers have ended, in the transaction that ends their jobs. Returns
+-- the chords whose last part this was, with a part that has failed, if any. A chord is returned
+-- once with a failure, and once without, also if that takes a retry of the failed jobs.
+-- index: celery_chords and celery_parts primary keys
+-- bound: the given rows, and the parts of the chords that are complete
+-- params: one row for each part
+CREATE OR REPLACE FUNCTION awa.celery_end_parts(
+    p_group_ids text[], p_task_ids text[], p_job_ids bigint[], p_places int[], p_states text[],
+    p_values bytea[]) RETURNS TABLE (group_id text, failed_id text)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    -- Locks the chords, so that the next statements see the parts of all earlier transactions.
+    INSERT INTO awa.celery_chords AS c (group_id)
+    SELECT DISTINCT id COLLATE "C" FROM unnest(p_group_ids) id ORDER BY 1
+    ON CONFLICT (group_id) DO UPDATE SET changed_at = excluded.changed_at;
+    WITH given AS MATERIALIZED (
+        SELECT u.*, (SELECT true FROM awa.celery_parts p
+                      WHERE p.group_id = u.group_id AND p.task_id = u.task_id) AS is_known
+          FROM unnest(p_group_ids, p_task_ids, p_job_ids, p_places, p_states, p_values)
+               u(group_id, task_id, job_id, place, state, value)
+         WHERE NOT (SELECT c.is_joined FROM awa.celery_chords c WHERE c.group_id = u.group_id)
+    ), stored AS (
+        INSERT INTO awa.celery_parts AS p (group_id, task_id, job_id, place, state, value)
+        SELECT g.group_id, g.task_id, g.job_id, g.place, g.state, g.value FROM given g
+        ON CONFLICT (group_id, task_id) DO UPDATE
+           SET job_id = excluded.job_id, place = excluded.place, state = excluded.state,
+               value = excluded.value
+         WHERE p.state <> 'SUCCESS'
+    )
+    UPDATE awa.celery_chords c SET ended = c.ended + n.parts
+      FROM (SELECT g.group_id, count(*) AS parts FROM given g WHERE g.is_known IS NULL
+             GROUP BY 1) n
+     WHERE c.group_id = n.group_id AND c.group_id = ANY (p_group_ids);
+    RETURN QUERY
+    WITH complete AS MATERIALIZED (
+        SELECT c.group_id, c.error_job_id,
+               (SELECT p.task_id FROM awa.celery_parts p
+                 WHERE p.group_id = c.group_id AND p.state <> 'SUCCESS'
+                 ORDER BY p.place LIMIT 1) AS failed_id
+          FROM awa.celery_chords c
+         WHERE c.group_id = ANY (p_group_ids) AND NOT c.is_joined AND c.ended >= c.size + c.added
+    ), outdated AS (
+        DELETE FROM awa.celery_results r WHERE r.state <> 'SUCCESS' AND r.job_id = ANY (ARRAY(
+               SELECT k.error_job_id FROM complete k WHERE k.failed_id IS NULL))
+    )
+    UPDATE awa.celery_chords c
+       SET is_joined = k.failed_id IS NULL, error_job_id = coalesce(c.error_job_id, 0)
+      FROM complete k
+     WHERE c.group_id = k.group_id AND c.group_id = ANY (p_group_ids)
+       AND (k.failed_id IS NULL OR k.error_job_id IS NULL)
+    RETURNING c.group_id, k.failed_id;
+END $$;
+
+-- Keeps tasks from starting, and cancels their jobs. Workers discard the jobs that this misses,
+-- because they are claimed, locked or not published yet.
+-- moves: available | scheduled | retryable -> cancelled; with p_terminate also running -> cancelled
+-- index: celery_revoked primary key, celery_jobs (task_id); those of the functions that it calls
+-- bound: the given rows
+-- params: task ids or stamps; whether to stop running tasks; whether a worker must hear of each
+--         cancelled job, and not only of those in groups
+CREATE OR REPLACE FUNCTION awa.celery_revoke(p_keys text[], p_terminate boolean, p_report boolean)
+RETURNS void
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
+DECLARE
+    ids constant bigint[]
+        := ARRAY(SELECT j.job_id FROM awa.celery_jobs j WHERE j.task_id = ANY (p_keys) ORDER BY 1);
+    w record;
+    cancelled bigint[];
+    stopped bigint[];
+BEGIN
+    INSERT INTO awa.celery_revoked (key) SELECT DISTINCT unnest(p_keys) ORDER BY 1
+    ON CONFLICT (key) DO UPDATE SET revoked_at = excluded.revoked_at;
+    SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.lane_seq) AS seqs,
+           array_agg(k.slot) AS slots INTO w FROM awa.lock_waiting(ids) k;
+    IF w.ids IS NOT NULL THEN
+        cancelled := ARRAY(SELECT * FROM awa.cancel_waiting(w.ids, w.lanes, w.seqs, w.slots,
+                                                            'revoked'));
+    END IF;
+    IF p_terminate AND ids <> '{}' THEN
+        stopped := ARRAY(SELECT c.job_id FROM awa.cancel_running(ids, 'terminated') c);
+    END IF;
+    PERFORM awa.enqueue('celery.report_end', json_build_object('job_id', f.job_id), f.queue, 1)
+       FROM awa.finished_jobs f
+      WHERE f.job_id = ANY (cancelled || stopped)
+        AND (p_report OR f.metadata -> 'celery' ? 'group');
+END $$;
+
+-- Deletes what has expired, and returns the greatest number of rows of one table.
+-- index: celery_results (expires_at), celery_jobs (check_at)
+-- bound: p_limit rows of each table, and the parts of these chords; reads all of celery_chords and
+--        celery_revoked
+CREATE OR REPLACE FUNCTION awa.celery_expire(p_limit int, p_now timestamptz) RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    now_ constant timestamptz := coalesce(p_now, clock_timestamp());
+    due constant bigint[] := ARRAY(SELECT j.job_id FROM awa.celery_jobs j WHERE j.check_at < now_
+                                    ORDER BY j.check_at LIMIT p_limit);
+    most int;
+BEGIN
+    DELETE FROM awa.celery_jobs j WHERE j.job_id = ANY (ARRAY(SELECT unnest(awa.gone_jobs(due))));
+    UPDATE awa.celery_jobs j SET check_at = now_ + interval '2 days' WHERE j.job_id = ANY (due);
+    WITH results AS (
+        DELETE FROM awa.celery_results r WHERE r.task_id = ANY (ARRAY(
+               SELECT k.task_id FROM awa.celery_results k WHERE k.expires_at < now_
+                ORDER BY k.expires_at LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING 1
+    ), chords AS (
+        DELETE FROM awa.celery_chords c WHERE c.group_id = ANY (ARRAY(
+               SELECT k.group_id FROM awa.celery_chords k
+                WHERE k.changed_at < now_ - CASE WHEN k.is_joined AND NOT EXISTS (
+                          SELECT FROM awa.celery_parts p WHERE p.group_id = k.group_id)
+                      THEN interval '1 hour' ELSE interval '30 days' END
+                LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING c.group_id
+    ), parts AS (
+        DELETE FROM awa.celery_parts p WHERE p.group_id = ANY (ARRAY(SELECT * FROM chords))
+    ), revoked AS (
+        DELETE FROM awa.celery_revoked r WHERE r.key = ANY (ARRAY(
+               SELECT k.key FROM awa.celery_revoked k WHERE k.revoked_at < now_ - interval '3 hours'
+                LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING 1
+    )
+    SELECT greatest(cardinality(due), (SELECT count(*) FROM results), (SELECT count(*) FROM chords),
+                    (SELECT count(*) FROM revoked)) INTO most;
+    RETURN most;
+END $$;
+
+-- Removes the states and results of erased jobs. A chord that still needs one of them fails.
+-- index: each table's index on job_id, celery_results primary key
+-- bound: the given jobs
+CREATE OR REPLACE FUNCTION awa.celery_erase(p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    WITH tasks AS (DELETE FROM awa.celery_jobs j WHERE j.job_id = ANY (p_ids) RETURNING j.task_id)
+    DELETE FROM awa.celery_results r WHERE r.task_id = ANY (ARRAY(SELECT * FROM tasks));
+    DELETE FROM awa.celery_results r WHERE r.job_id = ANY (p_ids);
+    UPDATE awa.celery_parts p SET state = 'REVOKED', value = NULL WHERE p.job_id = ANY (p_ids);
+END $$;

@@ -1,0 +1,193 @@
+"""What a task causes after its function has returned: results, parts of chords and next tasks.
+
+The transport and the backend record these effects instead of writing them. The worker writes them
+in the transaction that ends the attempt, so they happen once or not at all.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from awa.contrib.celery.messages import BODY, KEY
+from awa.core import json
+from awa.core.db import run
+from awa.core.db.arrays import json_array
+from awa.core.db.run import Connection
+from awa.core.engine import metrics
+from awa.core.engine.enqueue import CHUNK_JOBS, enqueue_many
+from awa.core.prepare import NewJob
+
+JOIN_CHORD: Final = "celery.join_chord"
+REPORT_END: Final = "celery.report_end"
+
+
+class Result(NamedTuple):
+    """The state of a task, encoded by the backend. None in `keep_s` means forever."""
+
+    state: str
+    value: bytes
+    keep_s: float | None
+
+
+class Part(NamedTuple):
+    """How a task of a chord's header has ended."""
+
+    place: int | None
+    state: str
+    value: bytes
+
+
+class RetryChange(NamedTuple):
+    """What a retry changes in its job. None means unchanged."""
+
+    args: str | None
+    queue: str | None
+    priority: int | None
+
+
+@dataclass(slots=True)
+class Effects:
+    """The effects of one attempt."""
+
+    queue: str = ""
+    is_repeated: bool = False  # the job has had an attempt before
+    jobs: list[NewJob] = field(default_factory=list)
+    results: dict[str, Result] = field(default_factory=dict)
+    parts: dict[tuple[str, str], Part] = field(default_factory=dict)  # by group id and task id
+    bodies: dict[str, list[str]] = field(default_factory=dict)  # of these chords, encoded
+    sizes: dict[str, tuple[int | None, int]] = field(default_factory=dict)  # set and added
+    joined: str | None = None  # the chord whose body is among the jobs
+    retry: RetryChange | None = None
+
+    def is_empty(self) -> bool:
+        """Return whether there is nothing to write."""
+        has_rows = self.results or self.jobs or self.parts or self.sizes
+        return not (has_rows or self.is_repeated or self.joined or self.retry)
+
+    async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
+        """Write the effects of the attempts that this transaction has ended."""
+        if repeated := [job_id for job_id, one in by_job.items() if one.is_repeated]:
+            await run.count(conn, "celery/drop_failures", {"job_ids": repeated})
+        results = {
+            task_id: (task_id, job_id, *result)
+            for job_id, one in by_job.items()
+            for task_id, result in one.results.items()
+        }
+        await store_results(conn, list(results.values()), is_final=True)
+        if retries := [(job_id, *one.retry) for job_id, one in by_job.items() if one.retry]:
+            columns = _columns("job_ids args queues priorities", retries)
+            await run.count(conn, "celery/change_retries", columns)
+        if joined := [one.joined for one in by_job.values() if one.joined]:
+            await run.count(conn, "celery/end_joins", {"group_ids": joined})
+        await size_chords(conn, {k: v for one in by_job.values() for k, v in one.sizes.items()})
+        await _end_parts(conn, by_job)
+        await publish(conn, [job for one in by_job.values() for job in one.jobs])
+
+
+@dataclass(slots=True)
+class Running:
+    """The attempt that runs in this context."""
+
+    job_id: int | None
+    task_id: str | None
+    retries: int
+    effects: Effects
+    is_recording: bool = True  # false while the task's function runs
+    retry: NewJob | None = None  # the message that `self.retry` has published
+    soft_limit_s: float | None = None
+
+    def takes_as_retry(self, job: NewJob) -> bool:
+        """Keep a message if it is the retry of this task."""
+        own = job.options["metadata"][KEY]
+        if self.retry is None and own["id"] == self.task_id and own.get("retries", 0) > self.retries:
+            self.retry = job
+            return True
+        return False
+
+
+RUNNING: Final[ContextVar[Running | None]] = ContextVar("awa_celery_running", default=None)
+
+
+@contextmanager
+def running(attempt: Running) -> Iterator[Running]:
+    """Record the effects of the block."""
+    token = RUNNING.set(attempt)
+    try:
+        yield attempt
+    finally:
+        RUNNING.reset(token)
+        attempt.is_recording = False  # for threads that have a copy of the context
+
+
+def recording() -> Effects | None:
+    """Return where effects must be recorded, or None if they are written at once."""
+    attempt = RUNNING.get()
+    return attempt.effects if attempt is not None and attempt.is_recording else None
+
+
+async def publish(conn: Connection, jobs: Sequence[NewJob], *, alone: bool = False) -> None:
+    """Add the jobs of tasks. `alone` means that the caller has no open transaction."""
+    for first in range(0, len(jobs), CHUNK_JOBS):
+        chunk = jobs[first : first + CHUNK_JOBS]
+        params: dict[str, Any] = {
+            "args": json_array([job.args_json for job in chunk]),
+            "options": json.dumps([job.options for job in chunk]).decode(),
+        }
+        if alone and len(chunk) == 1 and conn not in run.needs_transaction:
+            options = chunk[0].options
+            params["queue"] = "" if "run_at" in options else options["queue"]
+            await run.tuples(conn, "celery/publish_alone", params)
+        else:
+            await run.tuples(conn, "celery/publish", params)
+    for queue, count in Counter(job.options["queue"] for job in jobs).items():
+        metrics.INSERTED.add(count, queue)
+
+
+async def store_results(conn: Connection, rows: Sequence[Sequence[Any]], *, is_final: bool) -> None:
+    """Store rows of a task id, a job id and the fields of a `Result`."""
+    if rows:
+        columns = _columns("task_ids job_ids states values keep_s", rows)
+        await run.tuples(conn, "awa.celery_store", {"is_final": is_final, **columns})
+
+
+async def size_chords(conn: Connection, sizes: Mapping[str, tuple[int | None, int]]) -> None:
+    """Set the sizes of chords, and add to them."""
+    if sizes:
+        rows = [(group_id, *size) for group_id, size in sizes.items()]
+        await run.tuples(conn, "awa.celery_size_chords", _columns("group_ids sizes added", rows))
+
+
+async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
+    """Record the parts, and add a job for each chord that they complete."""
+    parts = {
+        ids: (*ids, job_id, *part)
+        for job_id, one in by_job.items()
+        for ids, part in one.parts.items()
+    }
+    if not parts:
+        return
+    columns = _columns("group_ids task_ids job_ids places states values", list(parts.values()))
+    complete = await run.tuples(conn, "awa.celery_end_parts", columns)
+    last = {group_id: one for one in by_job.values() for group_id in one.bodies}
+    joins = [
+        NewJob(
+            json.dumps(
+                {"group_id": group_id, "failed_id": failed_id, BODY: last[group_id].bodies[group_id]}
+            ),
+            {"kind": JOIN_CHORD, "queue": last[group_id].queue, "priority": 1},
+        )
+        for group_id, failed_id in complete
+    ]
+    if joins:
+        added = zip(complete, await enqueue_many(conn, joins), strict=True)
+        if errors := [(group_id, job.job_id) for (group_id, failed), job in added if failed]:
+            await run.count(conn, "celery/note_error_jobs", _columns("group_ids job_ids", errors))
+
+
+def _columns(names: str, rows: Sequence[Sequence[Any]]) -> dict[str, list[Any]]:
+    return dict(zip(names.split(), map(list, zip(*rows, strict=True)), strict=True))

@@ -1,0 +1,224 @@
+"""The result backend."""
+
+from __future__ import annotations
+
+import base64
+import time
+from collections.abc import Callable, Collection, Iterator
+from typing import Any, Final
+
+from celery import states
+from celery.backends.base import BaseBackend
+from celery.canvas import maybe_signature
+from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
+from celery.exceptions import TimeoutError as CeleryTimeout
+from celery.result import GroupResult, allow_join_result, result_from_tuple
+from celery.utils.functional import _regen
+from kombu import serialization
+from kombu.utils.encoding import ensure_bytes
+
+from awa.contrib.celery import effects
+from awa.contrib.celery.database import Database, begin_header, database_of, is_ours
+from awa.contrib.celery.effects import Part, Result
+from awa.contrib.celery.internals.transport import without_secrets
+from awa.core.errors import DatabaseError
+
+# Between two reads, `get` waits for a twentieth of the time that it has waited so far.
+PAUSE_SHARE: Final = 0.05
+PAUSE_MIN_S: Final = 0.002
+PAUSE_MAX_S: Final = 0.5
+_GROUP: Final = "GROUP"
+
+Meta = dict[str, Any]
+
+
+class Backend(BaseBackend):
+    """`awa://` and `awa+postgresql://…`."""
+
+    supports_native_join = True
+    supports_autoexpire = True
+    supports_result_compression = True
+
+    @property
+    def _database(self) -> Database:
+        return database_of(self.url)
+
+    def as_uri(self, include_password: bool = False) -> str:
+        url: str = self.url or "awa://"
+        return url if is_ours(url) else f"awa+{url if include_password else without_secrets(url)}"
+
+    def exception_safe_to_retry(self, exc: BaseException) -> bool:
+        return isinstance(exc, DatabaseError)
+
+    def _store_result(
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: str | None = None,
+        request: Any = None,
+        **_: Any,
+    ) -> Any:
+        meta = self._get_result_meta(result, state, traceback, request)
+        self._store(str(task_id), state, meta | {"task_id": str(task_id)})
+        return result
+
+    def _store(self, key: str, state: str, value: Meta) -> None:
+        result = Result(state, ensure_bytes(self.encode(value)), float(self.expires or 0) or None)
+        if (recorded := effects.recording()) is not None:
+            if key not in recorded.results or recorded.results[key].state != states.SUCCESS:
+                recorded.results[key] = result
+            return
+        attempt = effects.RUNNING.get()
+        row = (key, attempt and attempt.job_id, *result)
+        self._database.call(lambda conn: effects.store_results(conn, [row], is_final=False))
+
+    def _read(self, keys: Collection[str]) -> dict[str, Meta]:
+        """Return what is stored, or is about to be stored by the running task."""
+        recorded = effects.recording()
+        own = {} if recorded is None else recorded.results
+        metas = {key: self.decode(own[key].value) for key in keys if key in own}
+        if len(metas) < len(keys):
+            rest = [key for key in keys if key not in own]
+            for key, state, value, error in self._database.rows("awa.celery_read", task_ids=rest):
+                metas[key] = self._ended(key, state, error) if value is None else self.decode(value)
+        return metas
+
+    def _ended(self, task_id: str, state: str, error: str) -> Meta:
+        """Return the state of a task whose job was ended by an operator or by the leader."""
+        problem = (TaskRevokedError if state == states.REVOKED else WorkerLostError)(error)
+        meta = {"result": self.prepare_exception(problem), "traceback": None, "children": []}
+        return {"task_id": task_id, "status": state, "date_done": None, **meta}
+
+    def _get_task_meta_for(self, task_id: str) -> Any:
+        meta = self._read([str(task_id)]).get(str(task_id))
+        return self.meta_from_decoded(meta) if meta else {"status": states.PENDING, "result": None}
+
+    def _forget(self, task_id: str) -> None:
+        if (recorded := effects.recording()) is not None:
+            recorded.results.pop(str(task_id), None)
+        self._database.rows("awa.celery_forget", task_id=str(task_id))
+
+    def _save_group(self, group_id: str, result: Any) -> Any:
+        self._store(f"{_GROUP} {group_id}", _GROUP, {"result": result.as_tuple()})
+        return result
+
+    def _restore_group(self, group_id: str) -> Meta | None:
+        saved = self._read([f"{_GROUP} {group_id}"]).get(f"{_GROUP} {group_id}")
+        return saved and {"result": result_from_tuple(saved["result"], self.app)}
+
+    def _delete_group(self, group_id: str) -> None:
+        self._forget(f"{_GROUP} {group_id}")
+
+    def wait_for_pending(
+        self, result: Any, callback: Any = None, propagate: bool = True, **options: Any
+    ) -> Any:
+        self._ensure_not_eager()
+        for _, meta in self.get_many([result.id], **options):
+            result._maybe_set_cache(meta)
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def get_many(
+        self,
+        task_ids: Collection[str],
+        *,
+        timeout: float | None = None,
+        interval: float | None = None,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        **_: Any,
+    ) -> Iterator[tuple[str, Meta]]:
+        """Yield the states of tasks as they end."""
+        waiting, seen = {str(one): one for one in task_ids}, dict[str, Meta]()
+        began_s = time.monotonic()
+        while waiting:
+            for key, meta in self._ensure_retryable(self._read, list(waiting)).items():
+                if on_message is not None and seen.get(key) != meta:
+                    seen[key] = dict(meta)
+                    on_message(self.meta_from_decoded(dict(meta)))
+                if meta["status"] in states.READY_STATES:
+                    yield waiting.pop(key), self.meta_from_decoded(meta)
+            if not waiting:
+                return
+            if on_interval:
+                on_interval()
+            waited_s = time.monotonic() - began_s
+            if timeout is not None and waited_s >= timeout:
+                raise CeleryTimeout("The operation timed out.")
+            # A read of many tasks costs more, so it is repeated less often.
+            least_s = PAUSE_MIN_S * (1 + len(waiting) / 20)
+            pause_s = min(max(waited_s * PAUSE_SHARE, least_s), interval or PAUSE_MAX_S)
+            time.sleep(pause_s if timeout is None else min(pause_s, timeout - waited_s))
+
+    def ensure_chords_allowed(self) -> None:
+        if not (is_ours(self.app.conf.broker_url) or self.app.conf.task_always_eager):
+            raise NotImplementedError("chords with the backend awa:// need the broker awa://")
+
+    def apply_chord(self, header_result_args: Any, body: Any, **_: Any) -> None:
+        self.ensure_chords_allowed()
+        if isinstance(header_result_args[1], _regen):  # a generator may wait for earlier tasks
+            return
+        header = self.app.GroupResult(*header_result_args)
+        if any(isinstance(one, GroupResult) for one in header.results):
+            self.save_group(header.id, header)  # the body gets nested lists
+        else:
+            begin_header(header.id)
+
+    def set_chord_size(self, group_id: str, chord_size: int) -> None:
+        if is_ours(self.app.conf.broker_url):
+            database_of(self.app.conf.broker_url).size_chord(group_id, chord_size)
+
+    def add_to_chord(self, group_id: str, result: Any) -> None:
+        database_of(self.app.conf.broker_url).size_chord(group_id, None, added=1)
+
+    def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
+        attempt = effects.RUNNING.get()
+        if attempt is None or not request.group or not request.id:
+            return
+        value = ensure_bytes(self.encode([self.encode_result(result, state)]))
+        attempt.effects.parts[request.group, request.id] = Part(request.group_index, state, value)
+        try:
+            *content, body = serialization.dumps(request.chord, self.app.conf.task_serializer)
+        except serialization.EncodeError:  # the task was published with another serializer
+            *content, body = serialization.dumps(request.chord, "pickle")
+        attempt.effects.bodies[request.group] = [
+            base64.b64encode(ensure_bytes(body)).decode(),
+            *content,
+        ]
+
+    def join_chord(self, group_id: str, failed_id: str | None, encoded: list[str]) -> bool:
+        """Publish the body of a complete chord, or report its failure. Returns True for the
+        former.
+        """
+        accept = serialization.prepare_accept_content(self.app.conf.accept_content)
+        signature = serialization.loads(base64.b64decode(encoded[0]), *encoded[1:], accept=accept)
+        body = maybe_signature(signature, app=self.app)
+        parts = database_of(self.app.conf.broker_url).rows("celery/parts", group_id=group_id)
+        if not parts or (failed_id is not None and all(p[1] == states.SUCCESS for p in parts)):
+            return False  # the body has run, or another job starts it after a retry
+        try:
+            values = [self._value_of(*part) for part in parts]
+            if (nested := self.restore_group(group_id, cache=False)) is not None and any(
+                isinstance(one, GroupResult) for one in nested.results
+            ):
+                with allow_join_result():
+                    values = nested.join_native(timeout=self.app.conf.result_chord_join_timeout)
+            body.delay(values)
+        except DatabaseError:
+            raise
+        except ChordError as problem:
+            self.chord_error_from_stack(body, problem)
+            return False
+        except Exception as problem:
+            self.chord_error_from_stack(body, ChordError(f"Callback error: {problem!r}"))
+            return False
+        return True
+
+    def _value_of(self, task_id: str, state: str, value: bytes | None) -> Any:
+        if value is None:
+            raise ChordError(f"Dependency {task_id} was erased")
+        (result,) = self.decode(value)
+        if state == states.SUCCESS:
+            return result
+        problem = self.exception_to_python(result)
+        raise ChordError(f"Dependency {task_id} raised {problem!r}") from problem

@@ -1,0 +1,292 @@
+"""Run a task with Celery's own tracer, and report failures with its own `Request`."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from functools import cached_property
+from types import SimpleNamespace
+from typing import Any, Final, NamedTuple
+from unittest.mock import patch
+
+import orjson
+from billiard.einfo import ExceptionInfo
+from celery import signals, states
+from celery.app import trace
+from celery.exceptions import MaxRetriesExceededError, SoftTimeLimitExceeded, WorkerLostError
+from celery.utils.nodenames import default_nodename
+from kombu import serialization
+from kombu.utils import json as kombu_json
+from kombu.utils.imports import symbol_by_name
+
+from awa.apps.worker.exceptions import stored_error
+from awa.contrib.celery import effects
+from awa.contrib.celery.effects import Effects, RetryChange, Running
+from awa.contrib.celery.messages import DEFAULT_HEADERS, KEY, body_of, headers_of
+from awa.core.engine.results import encode_result
+from awa.core.outcome import TerminalError
+
+_OURS: Final = ("awa.contrib.celery.", "celery.app.trace")
+
+
+class Call(NamedTuple):
+    """An attempt of a task's job. `own` is Celery's part of its metadata."""
+
+    job_id: int
+    kind: str
+    queue: str
+    priority: int
+    attempt: int
+    args_json: str
+    own: dict[str, Any]
+
+
+class Report(NamedTuple):
+    """How an attempt has ended. `own` replaces Celery's part of the job's metadata."""
+
+    outcome: str
+    effects: Effects
+    error: dict[str, Any] | None = None
+    delay_s: float | None = None
+    own: dict[str, Any] | None = None
+    value: bytes | None = None
+
+
+class Tracer:
+    """Runs the tasks of an application."""
+
+    def __init__(self, app: Any) -> None:
+        self.app = app
+        self.hostname: str = default_nodename(None)
+        self._tracers: dict[str, Any] = {}
+
+    @cached_property
+    def _accept(self) -> Any:
+        return serialization.prepare_accept_content(self.app.conf.accept_content)
+
+    def run(self, call: Call) -> Report:
+        """Run a task in this thread."""
+        task = self.app.tasks[call.kind]
+        with effects.running(_running(call)) as attempt:
+            try:
+                args, kwargs, canvas = body_of(call.args_json, call.own, self._loads)
+            except Exception as problem:
+                return self._unreadable(call, attempt, problem)
+            request = self._headers(call) | canvas | self._delivery(call)
+            request["args"], request["kwargs"] = args, kwargs
+            attempt.is_recording = False
+            attempt.soft_limit_s = request["timelimit"][1] or task.soft_time_limit
+            tracer = self._tracers.get(call.kind) or self._build(task)
+            value, info, _, _ = tracer(request["id"], args, kwargs, request)
+            if info is not None and info.state == states.REJECTED:
+                return self._rejected(call, attempt, value, info.retval)
+        if info is not None and info.state == states.RETRY and attempt.retry is not None:
+            return _retried(call, attempt, info.retval.exc or info.retval)
+        if attempt.retry is not None:  # retry(throw=False), or the task has caught Retry
+            attempt.effects.jobs.append(attempt.retry)
+        if info is None:
+            is_kept = not (task.ignore_result or request["ignore_result"])
+            return Report("completed", attempt.effects, value=_shown(value) if is_kept else None)
+        if info.state == states.IGNORED:
+            return Report("completed", attempt.effects)
+        return Report("failed", attempt.effects, _error(info.retval))
+
+    def announce(self, call: Call) -> None:
+        """Send the signal `task_received`. Arguments that can't be read are reported by `run`."""
+        try:
+            request = self._request(call, [])
+        except Exception:
+            return
+        signals.task_received.send(sender=self, request=request)
+
+    def revoked(self, call: Call, reason: str) -> Report:
+        """Report that a task is revoked, terminated or expired."""
+        is_terminated, is_expired = reason == "terminated", reason == "expired"
+        with effects.running(_running(call)) as attempt:
+            signum = signal.SIGKILL if is_terminated else None
+            self._request(call, [])._announce_revoked(reason, is_terminated, signum, is_expired)
+        error = {"error": reason, "kind": "Expired" if is_expired else "Revoked"}
+        # Without its limit, so that an operator can retry the job.
+        own = {k: v for k, v in call.own.items() if not k.startswith("expires")}
+        return Report("cancelled", attempt.effects, error, own=own if is_expired else None)
+
+    def timed_out(self, call: Call, limit_s: float) -> Report:
+        """Report that a task's process was killed at its time limit."""
+        error = {"error": f"killed at its time limit of {limit_s:g} s", "kind": "TimeLimitExceeded"}
+        return self._report(call, error, lambda request: request.on_timeout(False, limit_s))
+
+    def lost(self, call: Call, cause: str, *, is_final: bool = False) -> Report:
+        """Report that a task's process or worker is gone. `is_final` rules out another attempt."""
+
+        def report(request: Any) -> None:
+            try:
+                raise WorkerLostError(cause)
+            except WorkerLostError:
+                if is_final:
+                    self._mark_failed(request, ExceptionInfo())
+                else:
+                    request.on_failure(ExceptionInfo(), return_ok=True)
+
+        return self._report(call, {"error": cause, "kind": "WorkerLostError"}, report)
+
+    def _mark_failed(self, request: Any, info: Any) -> None:
+        problem = info.exception.exc
+        request.task.backend.mark_as_failure(
+            request.id, problem, request=request._context, store_result=request.store_errors
+        )
+
+    def _rejected(self, call: Call, attempt: Running, info: Any, reject: Any) -> Report:
+        cause = reject.reason if isinstance(reject.reason, BaseException) else reject
+        return self._report(
+            call, _error(cause), lambda request: request.on_failure(info, return_ok=True), attempt
+        )
+
+    def _report(
+        self,
+        call: Call,
+        error: dict[str, Any],
+        report: Callable[[Any], object],
+        attempt: Running | None = None,
+    ) -> Report:
+        """Let Celery's `Request` decide whether a failed task is delivered again."""
+        requeued: list[bool] = []
+        with effects.running(attempt or _running(call)) as attempt:
+            report(self._request(call, requeued))
+        if attempt.retry is not None:
+            return _retried(call, attempt, None)._replace(error=error)
+        if any(requeued):
+            return Report("retried", attempt.effects, error, delay_s=0.0)
+        return Report("failed", attempt.effects, error)
+
+    def _unreadable(self, call: Call, attempt: Running, problem: Exception) -> Report:
+        self.app.tasks[call.kind].backend.mark_as_failure(call.own["id"], problem)
+        return Report("failed", attempt.effects, _error(problem))
+
+    def _request(self, call: Call, requeued: list[bool]) -> Any:
+        task, delivery = self.app.tasks[call.kind], self._delivery(call)
+        body = body_of(call.args_json, call.own, self._loads)
+        message = SimpleNamespace(headers=self._headers(call), body=body, **delivery)
+        request = symbol_by_name(task.Request)(
+            message,
+            on_reject=lambda _log, _errors, requeue: requeued.append(requeue),
+            hostname=self.hostname,
+            app=self.app,
+            task=task,
+            decoded=True,
+        )
+        request.acknowledged = not task.acks_late
+        return request
+
+    def _headers(self, call: Call) -> dict[str, Any]:
+        headers = headers_of(call.kind, call.own)
+        headers.pop("expires_s", None)
+        for name in headers.keys() - DEFAULT_HEADERS.keys() | {"stamps"}:
+            if headers[name] and isinstance(headers[name], dict | list):
+                headers[name] = kombu_json.loads(orjson.dumps(headers[name]))
+        # Celery logs these two, so they must not contain values that the console masks.
+        headers["argsrepr"], headers["kwargsrepr"] = "(…)", "{…}"
+        return headers
+
+    def _delivery(self, call: Call) -> dict[str, Any]:
+        properties = {"correlation_id": call.own["id"], "reply_to": ""}
+        properties |= call.own.get("_call", {}).get("properties", {})
+        return {
+            "properties": properties,
+            "correlation_id": properties["correlation_id"],
+            "reply_to": "",
+            "hostname": self.hostname,
+            "is_eager": False,
+            "delivery_info": {
+                "exchange": "",
+                "routing_key": call.queue,
+                "priority": properties.get("priority"),
+                "redelivered": call.attempt > call.own.get("retries", 0) + 1,
+            },
+        }
+
+    def _loads(self, data: Any, content_type: str, content_encoding: str) -> Any:
+        return serialization.loads(data, content_type, content_encoding, accept=self._accept)
+
+    def _build(self, task: Any) -> Any:
+        """Build Celery's tracer around a function that marks where the task's own code ends."""
+        has_custom = trace.task_has_custom
+        function = task if has_custom(task, "__call__") else task.run
+
+        def run(*args: Any, **kwargs: Any) -> Any:
+            attempt = effects.RUNNING.get()
+            assert attempt is not None
+            try:
+                with _soft_limit(attempt.soft_limit_s):
+                    return function(*args, **kwargs)
+            finally:
+                attempt.is_recording = True
+
+        def has_other(task: Any, name: str) -> Any:
+            return name != "__call__" and has_custom(task, name)
+
+        with patch.object(trace, "task_has_custom", has_other), patch.object(task, "run", run):
+            tracer = trace.build_tracer(task.name, task, self.app.loader, self.hostname, app=self.app)
+        return self._tracers.setdefault(task.name, tracer)
+
+
+def _running(call: Call) -> Running:
+    recorded = Effects(call.queue, is_repeated=call.attempt > 1)
+    return Running(call.job_id, call.own["id"], call.own.get("retries", 0), recorded)
+
+
+@contextmanager
+def _soft_limit(limit_s: float | None) -> Iterator[None]:
+    """Raise SoftTimeLimitExceeded in the block, with the signal that Celery uses for it."""
+    if not limit_s or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+
+    def interrupt(*_: object) -> None:
+        raise SoftTimeLimitExceeded
+
+    signal.signal(signal.SIGUSR1, interrupt)
+    timer = threading.Timer(limit_s, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))
+    timer.start()
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGUSR1, lambda *_: None)
+        timer.cancel()
+
+
+def _retried(call: Call, attempt: Running, cause: BaseException | None) -> Report:
+    """Return the end of an attempt whose job continues as the message of `self.retry`."""
+    assert attempt.retry is not None
+    args_json, options = attempt.retry
+    own = options["metadata"][KEY]
+    priorities = (one.get("_call", {}).get("properties", {}).get("priority") for one in (own, call.own))
+    change = RetryChange(
+        None if args_json.decode() == call.args_json else args_json.decode(),
+        None if options["queue"] == call.queue else options["queue"],
+        None if len(set(priorities)) == 1 else options["priority"],
+    )
+    attempt.effects.retry = change if any(change) else None
+    now = datetime.now(UTC)
+    delay_s = max((options.get("run_at", now).astimezone(UTC) - now).total_seconds(), 0.0)
+    return Report("retried", attempt.effects, None if cause is None else _error(cause), delay_s, own)
+
+
+def _error(problem: BaseException) -> dict[str, Any]:
+    """Return the stored form of a task's error, without the frames above the task."""
+    frame = problem.__traceback__
+    while frame is not None and frame.tb_frame.f_globals.get("__name__", "").startswith(_OURS):
+        frame = frame.tb_next
+    if isinstance(problem, MaxRetriesExceededError):  # its message lists the arguments
+        return {"error": "the task has no retries left", "kind": type(problem).__name__}
+    return stored_error(problem.with_traceback(frame or problem.__traceback__))
+
+
+def _shown(value: object) -> bytes | None:
+    """Return a result for the job's page. Celery's backend also keeps those that aren't JSON."""
+    try:
+        return None if value is None else encode_result(value)
+    except TerminalError:
+        return None

@@ -1,0 +1,236 @@
+"""The kombu transport. It publishes tasks as jobs, and revokes them; Awa's worker consumes."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any, Final, NoReturn
+
+import orjson
+from celery import _state, signals, states
+from kombu import compression, serialization
+from kombu.exceptions import OperationalError
+from kombu.transport import base
+from kombu.utils import json as kombu_json
+
+from awa.contrib.celery.database import database_of, is_ours
+from awa.contrib.celery.messages import Message, Parameters, job_priority, stamp_keys, to_job
+from awa.core.errors import DatabaseError, ValidationError
+from awa.core.logs import Log
+
+CACHED_MAX_TASKS: Final = 4096
+# Options of `apply_async` that Celery also passes as properties, and those that only AMQP needs.
+_NOT_KEPT: Final = frozenset({"delivery_mode", "expiration", "reply_to", "correlation_id"})
+_NOT_STARTED: Final = frozenset({states.PENDING, states.RECEIVED, states.RETRY})
+_PLAIN: Final = (str, int, bool, type(None))
+
+log = Log("awa.celery")
+
+
+class Channel(base.StdChannel):
+    """The part of an AMQP channel that publishing needs."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.connection: Transport | None = transport
+        self.events: dict[str, set[Any]] = defaultdict(set)
+        self._url = transport.client.hostname
+
+    def prepare_message(  # noqa: PLR0917 - kombu's signature
+        self,
+        body: Any,
+        priority: int | None,
+        content_type: str,
+        content_encoding: str,
+        headers: dict[str, Any],
+        properties: dict[str, Any],
+    ) -> Message:
+        if codec := headers.get("compression"):
+            body = compression.decompress(body, codec)
+        kept = {k: v for k, v in properties.items() if v is not None and k not in _NOT_KEPT}
+        if priority is not None:
+            kept["priority"] = priority
+        return Message(headers, kept, body, content_type, content_encoding)
+
+    def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
+        try:
+            if "task" in message.headers:
+                self._publish_task(message, exchange, routing_key)
+            elif exchange.endswith(".pidbox"):
+                self._control(serialization.loads(*message[2:]))
+            elif "hostname" not in message.headers:  # events have that header, and are dropped
+                raise ValidationError(
+                    "awa:// only carries Celery's tasks of protocol 2",
+                    hint="remove task_protocol = 1, and send other messages through another broker",
+                )
+        except DatabaseError as problem:
+            raise OperationalError(str(problem)) from problem
+
+    def _publish_task(self, message: Message, exchange: str, routing_key: str) -> None:
+        app, task = _find_task(message.headers["task"])
+        message = message._replace(
+            headers=_as_json(message.headers), properties=_plain_only(message.properties)
+        )
+        parameters = Parameters() if task is None else _parameters(task.run)
+        for queue in _queues(app, exchange, routing_key):
+            declared = dict.get(app.amqp.queues, queue)
+            job = to_job(
+                message,
+                parameters,
+                queue=queue,
+                priority=job_priority(
+                    message.properties.get("priority"), _greatest_priority(app, declared)
+                ),
+                max_retries=0 if task is None else task.max_retries,
+            )
+            database_of(self._url).publish(job, message.headers.get("group"))
+
+    def _control(self, command: Mapping[str, Any]) -> None:
+        arguments, task_ids = command["arguments"], []
+        if command["method"] == "revoke":
+            given = arguments["task_id"]
+            keys = task_ids = list(map(str, given if isinstance(given, list) else [given]))
+        elif command["method"] == "revoke_by_stamped_headers":
+            keys = stamp_keys(arguments["headers"])
+        else:
+            log.warning(
+                "Celery's remote control command %r has no effect on Awa; use the console, "
+                "`awa queue` or `awa rule`",
+                command["method"],
+            )
+            return
+        database_of(self._url).rows(
+            "awa.celery_revoke",
+            keys=keys,
+            terminate=bool(arguments.get("terminate")),
+            report=bool(signals.task_revoked.receivers),
+        )
+        app = _state.get_current_app()
+        if app.conf.result_backend:
+            for task_id in task_ids:
+                state = app.backend.get_state(task_id)
+                is_stopped = arguments.get("terminate") and state not in states.READY_STATES
+                if is_stopped or state in _NOT_STARTED:
+                    app.backend.mark_as_revoked(task_id, "revoked")
+
+    def basic_consume(self, queue: str, *_: Any, **__: Any) -> None:
+        if not queue.endswith(".pidbox") or ".reply." not in queue:  # replies never come
+            raise SystemExit(
+                "Celery's own worker can't consume from awa://. Start the worker with: "
+                "awa worker run MODULE:APP"
+            )
+
+    def queue_purge(self, *_: Any, **__: Any) -> NoReturn:
+        raise NotImplementedError("awa:// can't purge; run: awa queue drain QUEUE")
+
+    def queue_declare(self, queue: str = "", **_: Any) -> tuple[str, int, int]:
+        return queue, 0, 0
+
+    def close(self) -> None:
+        self.connection = None
+
+    def _not_needed(self, *_: Any, **__: Any) -> None:
+        """Accept a declaration. Awa's queues need none."""
+
+    exchange_declare = queue_bind = queue_delete = basic_cancel = basic_qos = _not_needed
+
+
+class Transport(base.Transport):
+    """`awa://` and `awa+postgresql://…`. It is its own connection, because `Database` has those."""
+
+    Channel = Channel
+    can_parse_url = True
+    driver_type = driver_name = "awa"
+
+    def establish_connection(self) -> Transport:
+        return self
+
+    def create_channel(self, connection: Transport) -> Any:
+        return Channel(self)
+
+    def close_connection(self, connection: Transport) -> None:
+        """Do nothing, because all connections share a pool."""
+
+    def drain_events(self, connection: Transport, **_: Any) -> NoReturn:
+        raise TimeoutError("Awa's workers don't answer Celery's remote control")
+
+    def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
+        if is_ours(uri):
+            return uri
+        return f"awa+{uri if include_password else without_secrets(uri)}"
+
+
+def without_secrets(url: str) -> str:
+    """Return a URL without its user, password and parameters."""
+    return re.sub("://.*@", "://", url).partition("?")[0]
+
+
+def _find_task(name: str) -> tuple[Any, Any]:
+    """Return the application that publishes, and its task if this program has it."""
+    current = _state.get_current_app()
+    if name not in current._tasks or not is_ours(current.conf.broker_url):
+        for app in list(_state._get_active_apps()):
+            if name in app._tasks and is_ours(app.conf.broker_url):
+                return app, app._tasks[name]
+    return current, current._tasks.get(name)
+
+
+@lru_cache(CACHED_MAX_TASKS)
+def _parameters(function: Any) -> Parameters:
+    declared = list(inspect.signature(function).parameters.values())
+    names = [one.name for one in declared if one.kind <= one.POSITIONAL_OR_KEYWORD]
+    rest = next((one.name for one in declared if one.kind is one.VAR_POSITIONAL), "args")
+    return Parameters(names, rest)
+
+
+def _greatest_priority(app: Any, queue: Any) -> int | None:
+    """Return the greatest priority of a queue, if the application was written for RabbitMQ."""
+    own = queue and (queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority"))
+    greatest: int | None = own or app.amqp.queues.max_priority
+    return greatest
+
+
+def _queues(app: Any, exchange: str, routing_key: str) -> list[str]:
+    """Return the queues that an AMQP broker would route a message to."""
+    if not exchange:
+        return [routing_key]
+    names = [
+        queue.name
+        for queue in app.amqp.queues.values()
+        if any(_matches(one, exchange, routing_key) for one in (queue, *queue.bindings))
+    ]
+    if not names:
+        raise ValidationError(
+            f"no queue is bound to the exchange {exchange!r} with the key {routing_key!r}",
+            hint="declare it in task_queues, or route the task with queue=",
+        )
+    return names
+
+
+def _matches(binding: Any, exchange: str, routing_key: str) -> bool:
+    if binding.exchange is None or binding.exchange.name != exchange:
+        return False
+    if binding.exchange.type == "fanout":
+        if getattr(binding, "alias", None):
+            raise ValidationError(
+                f"awa:// can't send a task to every worker, as the Broadcast {exchange!r} asks",
+                hint="give each worker a queue of its own",
+            )
+        return True
+    if binding.exchange.type != "topic":
+        return bool(binding.routing_key == routing_key)
+    wildcards = {"*": r"\.[^.]+", "#": r"(\.[^.]+)*"}
+    words = (wildcards.get(w, re.escape(f".{w}")) for w in binding.routing_key.split("."))
+    return re.fullmatch("".join(words), f".{routing_key}") is not None
+
+
+def _as_json(headers: Mapping[str, Any]) -> Any:
+    """Return headers as plain JSON values, with kombu's markers for dates, UUIDs and the like."""
+    kept = {**headers, "id": str(headers["id"]), "argsrepr": None, "kwargsrepr": None}
+    return orjson.loads(kombu_json.dumps(kept))
+
+
+def _plain_only(properties: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in properties.items() if isinstance(value, _PLAIN)}

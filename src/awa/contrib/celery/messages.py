@@ -1,0 +1,207 @@
+"""Convert Celery's messages to jobs and back.
+
+A job's arguments are those of the call, by the names of the task's parameters. Its metadata has the
+rest of the message under `celery`, without the headers that have their default.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, NamedTuple
+from uuid import NAMESPACE_OID, uuid5
+
+from awa.core.checks import (
+    ARGS_MAX_BYTES,
+    MAX_ATTEMPTS_DEFAULT,
+    MAX_ATTEMPTS_MAX,
+    METADATA_MAX_BYTES,
+    PRIORITY_DEFAULT,
+    PRIORITY_FIRST,
+    PRIORITY_LAST,
+    check_kind,
+    check_queue,
+)
+from awa.core.errors import invalid_field
+from awa.core.prepare import NewJob
+
+KEY: Final = "celery"
+# These two contain arguments without their names, so their own names make the console mask them.
+CANVAS: Final = "secret_canvas"
+BODY: Final = "secret_body"
+JSON: Final = "application/json"
+
+DEFAULT_HEADERS: Final[dict[str, Any]] = {
+    "lang": "py",
+    "shadow": None,
+    "eta": None,
+    "expires": None,
+    "group": None,
+    "group_index": None,
+    "retries": 0,
+    "timelimit": [None, None],
+    "parent_id": None,
+    "origin": None,
+    "ignore_result": None,
+    "replaced_task_nesting": 0,
+    "stamped_headers": None,
+    "stamps": {},
+}
+NO_CANVAS: Final = dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))
+# The two representations would keep values that were masked or edited.
+_LEFT_OUT: Final = frozenset({"task", "argsrepr", "kwargsrepr", "compression"})
+# What PostgreSQL can't search in JSON: NUL, and the first half of a surrogate pair or the second.
+_NOT_SEARCHABLE: Final = re.compile("\\\\u0000|[\ud800-\udfff]")
+_encode: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+
+class Parameters(NamedTuple):
+    """The names of a task's positional parameters, and that of its `*args`."""
+
+    names: Sequence[str] = ()
+    rest: str = "args"
+
+
+class Message(NamedTuple):
+    """A message of Celery's protocol 2. The headers and properties are plain JSON values."""
+
+    headers: Mapping[str, Any]
+    properties: Mapping[str, Any]
+    body: bytes | str
+    content_type: str
+    content_encoding: str
+
+
+def to_job(
+    message: Message, parameters: Parameters, *, queue: str, priority: int, max_retries: int | None
+) -> NewJob:
+    """Return the job of a message. Raises ValidationError."""
+    headers = message.headers
+    own = {
+        name: value
+        for name, value in headers.items()
+        if name not in _LEFT_OUT and DEFAULT_HEADERS.get(name, ...) != value
+    }
+    own["id"] = str(own["id"])
+    if own.get("root_id") == own["id"]:
+        del own["root_id"]
+    form: dict[str, Any] = {"properties": message.properties}
+    args_json = _readable_args(message, parameters, form) or _opaque_args(message, form)
+    if len(args_json) > ARGS_MAX_BYTES:
+        raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(args_json)}")
+    # One attempt more than Celery's retries need is left for the report of a lost worker.
+    attempts = MAX_ATTEMPTS_MAX if max_retries is None else int(max_retries) + 2
+    options = {
+        "kind": check_kind(headers["task"]),
+        "queue": check_queue(queue),
+        "priority": priority,
+        "max_attempts": min(max(attempts, MAX_ATTEMPTS_DEFAULT), MAX_ATTEMPTS_MAX),
+        "metadata": {KEY: own | {"_call": form}},
+    }
+    if eta := headers.get("eta"):
+        options["run_at"] = datetime.fromisoformat(eta)
+    return NewJob(args_json, options)
+
+
+def _readable_args(message: Message, parameters: Parameters, form: dict[str, Any]) -> bytes | None:
+    """Return the arguments by name, or None if JSON in PostgreSQL can't represent them."""
+    if message.content_type != JSON:
+        return None
+    args, kwargs, canvas = json.loads(message.body)
+    names = list(parameters.names[: len(args)])
+    if not kwargs.keys().isdisjoint(names):
+        names = []
+    named = dict(zip(names, args, strict=False)) | kwargs
+    if len(args) > len(names):
+        rest = parameters.rest
+        while rest in named:
+            rest += "_"
+        named[rest], form["rest"] = args[len(names) :], rest
+    if CANVAS in named or BODY in named:
+        return None
+    form["positional"] = names
+    if canvas := {name: part for name, part in (canvas or {}).items() if part}:
+        # As text, because jsonb would reorder the keys of the arguments in it.
+        text = json.dumps(canvas, separators=(",", ":"))
+        (form if len(text) < METADATA_MAX_BYTES // 2 else named)[CANVAS] = text
+    try:
+        text = _encode(named)
+    except ValueError:  # NaN
+        return None
+    return None if _NOT_SEARCHABLE.search(text) else text.encode()
+
+
+def _opaque_args(message: Message, form: dict[str, Any]) -> bytes:
+    for name in ("positional", "rest", CANVAS):
+        form.pop(name, None)
+    form["content"] = [message.content_type, message.content_encoding]
+    body = message.body.encode() if isinstance(message.body, str) else message.body
+    return _encode({BODY: base64.b64encode(body).decode()}).encode()
+
+
+def own_metadata(metadata: Mapping[str, Any] | None, job_id: int, created_s: float) -> Any:
+    """Return the part of a job's metadata that describes its message.
+
+    A job of a schedule, or one that wasn't published by Celery, gets a task id of its own.
+    """
+    own = (metadata or {}).get(KEY) or {}
+    if "id" in own:
+        return own
+    return own | {"id": str(uuid5(NAMESPACE_OID, f"{job_id} {created_s:.3f}"))}
+
+
+def headers_of(kind: str, own: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the headers of a job's message."""
+    headers = {**DEFAULT_HEADERS, "stamps": {}, "root_id": own["id"], **own, "task": kind}
+    headers.pop("_call", None)
+    return headers
+
+
+def body_of(
+    args_json: str, own: Mapping[str, Any], loads: Callable[[Any, str, str], Any]
+) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
+    """Return the positional and keyword arguments and the canvas of a job's message.
+
+    `loads(data, content_type, content_encoding)` decodes what the application accepts.
+    """
+    form = own.get("_call", {})
+    if "content" in form:
+        args, kwargs, canvas = loads(base64.b64decode(json.loads(args_json)[BODY]), *form["content"])
+        return args, kwargs, NO_CANVAS | (canvas or {})
+    kwargs = loads(args_json, JSON, "utf-8")
+    if not isinstance(kwargs, dict):
+        raise invalid_field("args", f"expected an object, got {type(kwargs).__name__}")
+    text = kwargs.pop(CANVAS, None) or form.get(CANVAS)
+    args = []
+    for name in form.get("positional", ()):
+        if name not in kwargs:  # removed by an edit, so the later ones are passed by name
+            break
+        args.append(kwargs.pop(name))
+    else:
+        if "rest" in form:
+            args += kwargs.pop(form["rest"], ())
+    return args, kwargs, NO_CANVAS | (loads(text, JSON, "utf-8") if text else {})
+
+
+def job_priority(priority: int | None, greatest: int | None) -> int:
+    """Return Awa's priority for Celery's.
+
+    As on Redis, 0 is first, with steps at 3, 6 and 9. If the queue has a `greatest` priority, which
+    is a setting for RabbitMQ, that one is first.
+    """
+    if priority is None:
+        return PRIORITY_LAST if greatest else PRIORITY_DEFAULT
+    step = (greatest - priority) * PRIORITY_LAST // (greatest + 1) if greatest else priority // 3
+    return min(max(PRIORITY_FIRST + int(step), PRIORITY_FIRST), PRIORITY_LAST)
+
+
+def stamp_keys(stamps: Mapping[str, Any]) -> list[str]:
+    """Return the keys under which tasks with these stamps are revoked."""
+    return [
+        json.dumps([name, one], default=str)
+        for name, value in stamps.items()
+        for one in (value if isinstance(value, list | tuple) else [value])
+    ]
