@@ -138,6 +138,7 @@ BEGIN
     p_ids := ARRAY(SELECT unnest(p_ids) ORDER BY 1);
     PERFORM awa.erase_copies(p_ids, NULL);
     DELETE FROM awa.job_results r WHERE r.job_id = ANY (p_ids);
+    PERFORM awa.celery_erase(p_ids);
     DELETE FROM awa.callbacks c WHERE c.job_id = ANY (p_ids);
     DELETE FROM awa.attempts a WHERE a.job_id = ANY (p_ids);
     DELETE FROM awa.handler_stacks s WHERE s.job_id = ANY (p_ids);

@@ -27,6 +27,8 @@ SHORTHANDS: Final = {
     "@hourly": "0 * * * *",
 }
 EVERY: Final = "@every "
+# A plus before the weekday: it must match together with the day, not instead of it.
+BOTH_DAYS: Final = " +"
 _UNITS: Final = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
 _ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) ?", re.I)
 _RANGE: Final = re.compile(r"(\w+)-(\w+)(?:/([0-9]+))?")
@@ -81,7 +83,17 @@ def read_expression(given: object) -> Expression:
         return Expression(interval_text(_checked_seconds(_seconds_of(text))), zone)
     if text.startswith("@"):
         return Expression(_expanded(text), zone)
+    days, plus, weekday = text.rpartition(BOTH_DAYS)
+    if plus and " " not in weekday:
+        return Expression(BOTH_DAYS.join(_checked_fields(f"{days} {weekday}").rsplit(" ", 1)), zone)
     return Expression(_checked_fields(text), zone)
+
+
+def local_times(text: str, after: datetime) -> CronSim:
+    """Return an iterator over the local times that an expression in the standard form matches."""
+    times = CronSim(text.replace(BOTH_DAYS, " "), after)
+    times.day_and |= BOTH_DAYS in text
+    return times
 
 
 def fields_of(text: str) -> list[tuple[Field, str]]:

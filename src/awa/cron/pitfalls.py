@@ -21,7 +21,7 @@ def pitfalls(expression: str) -> Iterator[str]:
         yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
         return
     day, weekday = parts[-3], parts[-1]
-    if not {day, weekday} & {"*", "*/1"}:
+    if not {day, weekday} & {"*", "*/1"} and not weekday.startswith("+"):
         yield from _about_days(day, weekday)
         fields = [one for one in fields if one[0].unit not in ("day", "weekday")]
     for field, part in fields:

@@ -15,10 +15,8 @@ from itertools import count, islice
 from typing import Final
 from zoneinfo import ZoneInfo
 
-from cronsim import CronSim
-
 from awa.core.errors import invalid_field
-from awa.cron.expression import interval_s, read_expression
+from awa.cron.expression import interval_s, local_times, read_expression
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 SECOND: Final = timedelta(seconds=1)
@@ -79,7 +77,7 @@ def _ticks(cron_expr: str, timezone: str, after: datetime) -> Iterator[datetime]
 
 def _when_first_reached(text: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
     """Yield the moment at which the clock first reaches or passes each matching local time."""
-    for local in CronSim(text, _local(after, zone)):
+    for local in local_times(text, _local(after, zone)):
         first, second = _readings(local, zone)
         yield first if first <= second else _end_of_gap(second, first, zone)
 
@@ -91,7 +89,7 @@ def _whenever_shown(text: str, zone: ZoneInfo, after: datetime) -> Iterator[date
     start -= _readings(start, zone)[1] - after
     repeats: deque[datetime] = deque()
     last_year = start.year + SEARCH_MAX_YEARS
-    for local in CronSim(text, start):
+    for local in local_times(text, start):
         first, second = _readings(local, zone)
         while repeats and repeats[0] < first:
             yield repeats.popleft()

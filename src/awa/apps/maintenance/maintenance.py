@@ -30,6 +30,7 @@ from awa.workflows import duties as workflows
 
 # For the lease, for batch operations, and a spare one.
 OTHER_CONNECTIONS = 3
+CELERY_MAX_ROWS = 2_000
 
 
 @asynccontextmanager
@@ -48,6 +49,7 @@ def duties(settings: Settings) -> list[Duty]:
     """Return the duties of all features. A round runs them in this order, frequent ones first."""
     features = (engine, rules, workflows, cron, callbacks, dead_letters, batch, monitoring)
     table = [duty for feature in features for duty in feature.duties(settings)]
+    table.append(Duty.of_statement("celery-retention", 60.0, CELERY_MAX_ROWS, "celery/expire"))
     return sorted(table, key=lambda duty: duty.interval_s)
 
 

@@ -63,6 +63,7 @@ class Effects:
     sizes: dict[str, tuple[int | None, int]] = field(default_factory=dict)  # set and added
     joined: str | None = None  # the chord whose body is among the jobs
     retry: RetryChange | None = None
+    owner_id: int | None = None  # the job that the results belong to, if it is another one
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
@@ -74,7 +75,7 @@ class Effects:
         if repeated := [job_id for job_id, one in by_job.items() if one.is_repeated]:
             await run.count(conn, "celery/drop_failures", {"job_ids": repeated})
         results = {
-            task_id: (task_id, job_id, *result)
+            task_id: (task_id, one.owner_id or job_id, *result)
             for job_id, one in by_job.items()
             for task_id, result in one.results.items()
         }
@@ -104,7 +105,11 @@ class Running:
     def takes_as_retry(self, job: NewJob) -> bool:
         """Keep a message if it is the retry of this task."""
         own = job.options["metadata"][KEY]
-        if self.retry is None and own["id"] == self.task_id and own.get("retries", 0) > self.retries:
+        if (
+            self.retry is None
+            and own["id"] == self.task_id
+            and own.get("retries", 0) > self.retries
+        ):
             self.retry = job
             return True
         return False
@@ -165,7 +170,7 @@ async def size_chords(conn: Connection, sizes: Mapping[str, tuple[int | None, in
 async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
     """Record the parts, and add a job for each chord that they complete."""
     parts = {
-        ids: (*ids, job_id, *part)
+        ids: (*ids, one.owner_id or job_id, *part)
         for job_id, one in by_job.items()
         for ids, part in one.parts.items()
     }
@@ -177,7 +182,11 @@ async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
     joins = [
         NewJob(
             json.dumps(
-                {"group_id": group_id, "failed_id": failed_id, BODY: last[group_id].bodies[group_id]}
+                {
+                    "group_id": group_id,
+                    "failed_id": failed_id,
+                    BODY: last[group_id].bodies[group_id],
+                }
             ),
             {"kind": JOIN_CHORD, "queue": last[group_id].queue, "priority": 1},
         )

@@ -169,7 +169,9 @@ def body_of(
     """
     form = own.get("_call", {})
     if "content" in form:
-        args, kwargs, canvas = loads(base64.b64decode(json.loads(args_json)[BODY]), *form["content"])
+        args, kwargs, canvas = loads(
+            base64.b64decode(json.loads(args_json)[BODY]), *form["content"]
+        )
         return args, kwargs, NO_CANVAS | (canvas or {})
     kwargs = loads(args_json, JSON, "utf-8")
     if not isinstance(kwargs, dict):

@@ -40,13 +40,10 @@ from awa.core.prepare import Draft
 from awa.core.states import JobState
 from awa.core.task import Tasks
 from awa.cron.schedule import make_schedule
+from awa.monitoring.celery_findings import DIFFERENCES
 
-DIFFERENCES: Final = (
-    "Celery's remote control, inspect and events, and so Flower, don't work on Awa; revoke does. "
-    "Use the console (`awa serve`), `awa queue`, `awa rule` and `awa worker check`."
-)
 # The errors with which the leader ends an attempt whose worker is gone.
-_LOST: Final = frozenset({"RuntimeLost", "AttemptStranded"})
+_LOST: Final = frozenset({"RuntimeLost", "Stranded"})
 _LOST_CAUSE: Final = "the worker is gone, and without acks_late a task isn't started again"
 _NO_FIELDS: Final = dict.fromkeys(JOB_COLUMNS)
 _SHARED_FIELDS: Final = ("id", "queue", "priority", "attempt", "max_attempts")
@@ -59,7 +56,7 @@ class CeleryClient(AsyncClient):
 
     def __init__(self, app: Any, native: AsyncClient | None = None) -> None:
         self._celery = celery = Application(app)
-        address = _address_of(app)
+        self._prepare = partial(process.prepare, *_address_of(app))
         celery.load()
         name = celery.name if native is None or native.app == APP_DEFAULT else native.app
         settings = None if native is None else native._connector.given_settings
@@ -67,7 +64,6 @@ class CeleryClient(AsyncClient):
         if native is not None:
             self.tasks, self.hooks = native.tasks, native.hooks
             self.schedules.update(native.schedules)
-        self.tasks.process_setup.append(partial(process.prepare, *address))
         self._in_process = Tasks().add(dict, process.run, kind=KEY, executor="process")
         self._revocations = Revocations(self.connection)
         for kind, limits in celery.tasks().items():
@@ -81,8 +77,7 @@ class CeleryClient(AsyncClient):
         """Register the handler of a Celery task."""
         rate = RateLimit(limits.per_second) if limits.per_second else None
         handler = partial(self._handle, limits, rate)
-        task = self.tasks.add(dict, handler, kind=kind, queue=limits.queue, on_failed=_report_later)
-        object.__setattr__(task, "decode", _decode)
+        self.tasks.add(dict, handler, kind=kind, queue=limits.queue, on_failed=_report_later)
 
     def _add_schedules(self) -> None:
         for name, times, job, expires_s in self._celery.periodic():
@@ -122,6 +117,8 @@ class CeleryClient(AsyncClient):
         if options and not self.settings.process_pool_size:
             slots = max_workers or sum(one.max_workers for one in options)
             self.settings = replace(self.settings, process_pool_size=min(slots, 1000))
+        if self._prepare not in self.tasks.process_setup:  # last, so that the log is set up
+            self.tasks.process_setup.append(self._prepare)
         notes = [*self._celery.settings_without_effect(), *self._celery.notes]
         await asyncio.to_thread(self._celery.will_start)
         await super().start(options, max_workers=max_workers, roles=roles)
@@ -169,7 +166,9 @@ class CeleryClient(AsyncClient):
         limit_s = (call.own.get("timelimit") or [None])[0] or limits.time_limit_s
         task = replace(self._in_process, timeout_s=limit_s) if limit_s else self._in_process
         # The process needs few of the job's fields, and sending the others would cost time.
-        sent = SimpleNamespace(**_NO_FIELDS, is_cancelled=job.is_cancelled, should_stop=job.should_stop)
+        sent = SimpleNamespace(
+            **_NO_FIELDS, is_cancelled=job.is_cancelled, should_stop=job.should_stop
+        )
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind, sent.args = KEY, tuple(call)
         begun: list[None] = []
@@ -181,13 +180,15 @@ class CeleryClient(AsyncClient):
             return await _ending_of(attempt, celery.timed_out, call, limit_s)
         except (ProcessDied, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as problem:
             is_stopped = attempt.why is not None or isinstance(problem, asyncio.CancelledError)
-            if is_stopped and not (attempt.why is StopReason.SHUTDOWN and begun and not limits.acks_late):
+            if is_stopped and not (
+                attempt.why is StopReason.SHUTDOWN and begun and not limits.acks_late
+            ):
                 raise asyncio.CancelledError from None
             if not begun:
                 raise
             cause = "the task outlasted the shutdown of its worker" if is_stopped else repr(problem)
             return await _ending_of(attempt, celery.lost, call, cause)
-        return _ending(attempt, report)
+        return _ending(attempt, report.value)
 
     async def _join_chord(self, job: Job[Any]) -> AttemptResult:
         chord = job.args["group_id"], job.args["failed_id"], job.args[BODY]
@@ -208,13 +209,8 @@ class CeleryClient(AsyncClient):
         lost = partial(self._celery.lost, is_final=True)
         reporter = lost if ended.state is JobState.FAILED else self._celery.revoked
         report = await asyncio.to_thread(reporter, call, ended.errors[-1]["error"])
-        report.effects.job_id = ended.id
+        report.effects.owner_id = ended.id
         return AttemptResult("completed", writes=report.effects)
-
-
-def _decode(args: bytes | str) -> Any:
-    """Return the arguments for middleware and hooks. The task's process decodes its own."""
-    return orjson.loads(args)
 
 
 def _attempt_of(job: Job[Any]) -> Attempt:
@@ -225,13 +221,15 @@ def _report_later(job: Job[Any]) -> Draft[Any] | None:
     """Return the job that reports a failure which the task's handler hasn't seen."""
     if isinstance(job, RunningJob) and job._attempt.why is not StopReason.DEADLINE:
         return None
-    return Draft({"job_id": job.id}, {"kind": REPORT_END, "queue": job.queue})
+    return Draft({"job_id": job.id}, kind=REPORT_END, queue=job.queue)
 
 
 def _is_expired(attempt: Attempt, own: Mapping[str, Any]) -> bool:
     if "expires_s" in own:
         return bool(time() > attempt.row.created_at_s + own["expires_s"])
-    return "expires" in own and datetime.fromisoformat(own["expires"]).astimezone() < datetime.now(UTC)
+    return "expires" in own and datetime.fromisoformat(own["expires"]).astimezone() < datetime.now(
+        UTC
+    )
 
 
 async def _ending_of(attempt: Attempt, report: Callable[..., Report], *args: Any) -> AttemptResult:

@@ -131,15 +131,17 @@ class Application(Tracer):
         app = self.app
         app.set_current()
         app.set_default()
-        signals.celeryd_init.send(sender=self.hostname, instance=self._worker, conf=app.conf, options={})
+        signals.celeryd_init.send(
+            sender=self.hostname, instance=self._worker, conf=app.conf, options={}
+        )
         app.loader.init_worker()
         app.finalize(auto=True)
         signals.worker_init.send(sender=self._worker)
-        self._set_up_logging()
 
     def load_in_process(self) -> None:
         """Prepare a process that runs tasks. It isn't forked, so it repeats the worker's start."""
         self.load()
+        self._set_up_logging()
         trace.setup_worker_optimizations(self.app, self.hostname)
         _state._set_task_join_will_block(True)
         self.app.loader.init_worker_process()
@@ -161,7 +163,8 @@ class Application(Tracer):
             trace.logger.addFilter(lambda record: not hasattr(record, "data"))
 
     def will_start(self) -> None:
-        """Send the last signal before the worker takes jobs."""
+        """Set up the log, and send the last signal before the worker takes jobs."""
+        self._set_up_logging()
         signals.celeryd_after_setup.send(
             sender=self.hostname, instance=self._worker, conf=self.app.conf
         )
@@ -172,7 +175,9 @@ class Application(Tracer):
 
     def will_stop(self) -> None:
         """Send `worker_shutting_down`."""
-        signals.worker_shutting_down.send(sender=self.hostname, sig="SIGTERM", how="Warm", exitcode=0)
+        signals.worker_shutting_down.send(
+            sender=self.hostname, sig="SIGTERM", how="Warm", exitcode=0
+        )
 
     def has_stopped(self) -> None:
         """Send `worker_shutdown`."""

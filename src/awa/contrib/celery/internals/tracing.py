@@ -153,7 +153,8 @@ class Tracer:
     ) -> Report:
         """Let Celery's `Request` decide whether a failed task is delivered again."""
         requeued: list[bool] = []
-        with effects.running(attempt or _running(call)) as attempt:
+        attempt = attempt or _running(call)
+        with effects.running(attempt):
             report(self._request(call, requeued))
         if attempt.retry is not None:
             return _retried(call, attempt, None)._replace(error=error)
@@ -228,7 +229,9 @@ class Tracer:
             return name != "__call__" and has_custom(task, name)
 
         with patch.object(trace, "task_has_custom", has_other), patch.object(task, "run", run):
-            tracer = trace.build_tracer(task.name, task, self.app.loader, self.hostname, app=self.app)
+            tracer = trace.build_tracer(
+                task.name, task, self.app.loader, self.hostname, app=self.app
+            )
         return self._tracers.setdefault(task.name, tracer)
 
 
@@ -262,7 +265,9 @@ def _retried(call: Call, attempt: Running, cause: BaseException | None) -> Repor
     assert attempt.retry is not None
     args_json, options = attempt.retry
     own = options["metadata"][KEY]
-    priorities = (one.get("_call", {}).get("properties", {}).get("priority") for one in (own, call.own))
+    priorities = (
+        one.get("_call", {}).get("properties", {}).get("priority") for one in (own, call.own)
+    )
     change = RetryChange(
         None if args_json.decode() == call.args_json else args_json.decode(),
         None if options["queue"] == call.queue else options["queue"],
@@ -271,7 +276,9 @@ def _retried(call: Call, attempt: Running, cause: BaseException | None) -> Repor
     attempt.effects.retry = change if any(change) else None
     now = datetime.now(UTC)
     delay_s = max((options.get("run_at", now).astimezone(UTC) - now).total_seconds(), 0.0)
-    return Report("retried", attempt.effects, None if cause is None else _error(cause), delay_s, own)
+    return Report(
+        "retried", attempt.effects, None if cause is None else _error(cause), delay_s, own
+    )
 
 
 def _error(problem: BaseException) -> dict[str, Any]:

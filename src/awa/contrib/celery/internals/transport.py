@@ -6,6 +6,7 @@ import inspect
 import re
 from collections import defaultdict
 from collections.abc import Mapping
+from contextvars import ContextVar
 from functools import lru_cache
 from typing import Any, Final, NoReturn
 
@@ -27,7 +28,15 @@ _NOT_KEPT: Final = frozenset({"delivery_mode", "expiration", "reply_to", "correl
 _NOT_STARTED: Final = frozenset({states.PENDING, states.RECEIVED, states.RETRY})
 _PLAIN: Final = (str, int, bool, type(None))
 
+_has_priority: Final = ContextVar("awa_celery_has_priority", default=True)
+
 log = Log("awa.celery")
+
+
+@signals.before_task_publish.connect
+def _note_priority(properties: Mapping[str, Any], **_: Any) -> None:
+    """Keep what kombu loses: it passes 0 for a task without a priority."""
+    _has_priority.set(properties.get("priority") is not None)
 
 
 class Channel(base.StdChannel):
@@ -50,7 +59,7 @@ class Channel(base.StdChannel):
         if codec := headers.get("compression"):
             body = compression.decompress(body, codec)
         kept = {k: v for k, v in properties.items() if v is not None and k not in _NOT_KEPT}
-        if priority is not None:
+        if priority is not None and _has_priority.get():
             kept["priority"] = priority
         return Message(headers, kept, body, content_type, content_encoding)
 
