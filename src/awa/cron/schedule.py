@@ -17,7 +17,7 @@ from awa.core.formatting import quantity
 from awa.core.options import check_options
 from awa.core.prepare import NewJob, prepare
 from awa.core.task import Tasks
-from awa.cron.expression import interval_parts, interval_s, is_timezone, read_expression
+from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezone, read_expression
 from awa.cron.ticks import latest_tick, next_tick, next_ticks
 
 if TYPE_CHECKING:
@@ -134,7 +134,10 @@ def explain(cron_expr: str) -> str:
         words = " ".join(quantity(count, unit) for count, unit in interval_parts(every_s))
         return f"Every {words.removeprefix('1 ') if words.count(' ') == 1 else words}"
     try:
-        return CronSim(cron_expr, datetime.now(UTC)).explain()
+        words = CronSim(cron_expr.replace(BOTH_DAYS, " "), datetime.now(UTC)).explain()
+        return (
+            f"{words}, if both the day and the weekday match" if BOTH_DAYS in cron_expr else words
+        )
     except CronSimError:
         return cron_expr
 

@@ -58,6 +58,13 @@ def load_client(spec: str) -> AsyncClient:
         found.aio._reset()
         return found.aio
     clients = sorted(n for n, one in vars(module).items() if isinstance(one, AsyncClient | Client))
+    if isinstance(found, getattr(sys.modules.get("celery"), "Celery", ())):
+        # The module's own client, if it has just one, adds its tasks to the worker.
+        native = load_client(f"{module_name}:{clients[0]}") if len(clients) == 1 else None
+        client: AsyncClient = importlib.import_module("awa.contrib.celery").client_for(
+            found, native
+        )
+        return client
     raise _no_client(module_name, name, found, clients)
 
 
@@ -158,7 +165,8 @@ def run(
         str,
         typer.Argument(
             metavar="MODULE:CLIENT",
-            help="The module and the name of its client or fleet, such as myapp.jobs:client.",
+            help="The module and the name of its client, fleet or Celery application, such as "
+            "myapp.jobs:client.",
         ),
     ],
     *,
@@ -300,6 +308,8 @@ def _roles(text: str) -> list[str]:
 
 def _queues(client: AsyncClient, given: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the given queues, or those of the registered tasks."""
+    if (complete := getattr(client, "_complete_queues", None)) is not None:  # Celery's defaults
+        return list(complete(given))
     if given:
         return given
     named = client.tasks.queues()

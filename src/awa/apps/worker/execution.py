@@ -180,6 +180,8 @@ def decide(result: object) -> AttemptResult:
     match result:
         case None:
             return COMPLETED
+        case AttemptResult():  # of a Celery task
+            return result
         case RetryAfter(seconds):
             return AttemptResult("retried", delay_s=float(seconds))
         case Snooze(seconds):

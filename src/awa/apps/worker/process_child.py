@@ -88,6 +88,13 @@ class Reply(NamedTuple):
     classes: frozenset[str] = frozenset()
 
 
+class Verbatim(NamedTuple):
+    """A handler's value that reaches the worker as it is. `is_last` retires the process."""
+
+    value: Any
+    is_last: bool = False
+
+
 def pack_error(problem: BaseException) -> Reply:
     """Return the reply that raises this exception in the other process."""
     error = stored_error(without_worker(problem))
@@ -176,7 +183,7 @@ def _run(
         if isinstance(value, BaseException) and not isinstance(value, Outcome):
             raise value
     # Convert to JSON values here, so that an oversized result never reaches the worker.
-    return value if isinstance(value, Outcome) else json.loads(encode_result(value))
+    return value if isinstance(value, Verbatim | Outcome) else json.loads(encode_result(value))
 
 
 async def _awaited(value: Awaitable[object]) -> object:

@@ -47,11 +47,22 @@ class Processes:
         """Return the ids of the running processes."""
         return [process.pid for process in self._all]
 
-    async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
-        """Return or raise what the handler does. Cancelling the call kills its process."""
+    async def run(
+        self,
+        attempt: Attempt,
+        task: Task[Any],
+        job: Job[Any],
+        on_begin: Callable[[], object] | None = None,
+        *,
+        kills: bool = False,
+    ) -> object:
+        """Return or raise what the handler does. Cancelling the call kills its process.
+
+        `on_begin` is called just before the handler. With `kills`, a cancelled job has no grace.
+        """
         self.waiting.add(attempt)
         try:
-            return await self._run(attempt, task, job)
+            return await self._run(attempt, task, job, on_begin, kills=kills)
         finally:
             self.waiting.discard(attempt)
 
@@ -62,7 +73,15 @@ class Processes:
                 self.waiting.remove(attempt)
                 stop(attempt, StopReason.SHUTDOWN, 0.0)
 
-    async def _run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
+    async def _run(
+        self,
+        attempt: Attempt,
+        task: Task[Any],
+        job: Job[Any],
+        on_begin: Callable[[], object] | None,
+        *,
+        kills: bool,
+    ) -> object:
         async with self._turns.take(job.id) as turn:
             if job.should_stop():  # since it began to wait for a process
                 if attempt.why is None:
@@ -75,13 +94,16 @@ class Processes:
                 if attempt not in self.waiting:  # middleware can delay the cancellation
                     raise asyncio.CancelledError
                 self.waiting.remove(attempt)
-                reply = await process.run(attempt, task, job, turn)
+                if on_begin is not None:
+                    on_begin()
+                reply = await process.run(attempt, task, job, turn, kills=kills)
             except BaseException:
                 process.kill()
                 raise
-            if len(self._idle) < self._turns.size:
+            is_last = isinstance(reply.value, child.Verbatim) and reply.value.is_last
+            if len(self._idle) < self._turns.size and not is_last:
                 self._idle.append(process)
-            else:  # it was started while other handlers waited
+            else:  # it is used up, or was started while other handlers waited
                 process.disconnect()
         return child.unpack(reply)
 
@@ -116,6 +138,7 @@ class _Process:
         self._writer = writer
         self._loaded: set[str] = set()
         self._stack: asyncio.Future[Stack] | None = None
+        self._passing_on: asyncio.TimerHandle
         self.exited = asyncio.create_task(self._exit(process))
 
     @classmethod
@@ -150,13 +173,13 @@ class _Process:
         self._loaded.add(task.kind)
 
     async def run(
-        self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn
+        self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn, *, kills: bool
     ) -> child.Reply:
         """Run the handler, and the methods that it calls on its job."""
         self._tell_keeper(keeper.job_begins())
         self._send("run", {name: getattr(job, name) for name in JOB_COLUMNS})
         attempt.ask_for_stack = self._ask_for_stack
-        passing_on = asyncio.create_task(self._pass_on_stop(job))
+        self._pass_on_stop(job, (False, False), kills)
         try:
             async with asyncio.timeout(task.timeout_s):
                 while True:
@@ -178,7 +201,7 @@ class _Process:
             raise TimeoutError(f"killed at its timeout of {task.timeout_s:g} s") from None
         finally:
             attempt.ask_for_stack = None
-            passing_on.cancel()
+            self._passing_on.cancel()
 
     def _ask_for_stack(self) -> asyncio.Future[Stack]:
         self._stack = asyncio.get_running_loop().create_future()
@@ -203,13 +226,14 @@ class _Process:
             self.kill()
             self.disconnect()
 
-    async def _pass_on_stop(self, job: Job[Any]) -> None:
-        sent = (False, False)
-        while not all(sent):
-            if (now := (job.is_cancelled(), job.should_stop())) != sent:
-                self._send("stop", *now)
-                sent = now
-            await asyncio.sleep(child.SYNC_INTERVAL_S)
+    def _pass_on_stop(self, job: Job[Any], sent: tuple[bool, bool], kills: bool) -> None:
+        if (now := (job.is_cancelled(), job.should_stop())) != sent:
+            self._send("stop", *now)
+            if kills and now[0]:
+                self.kill()
+        self._passing_on = asyncio.get_running_loop().call_later(
+            child.SYNC_INTERVAL_S, self._pass_on_stop, job, now, kills
+        )
 
     def _send(self, *message: object) -> None:
         self._writer.write(child.frame(message))
