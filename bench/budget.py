@@ -6,6 +6,7 @@ without a limit are only for comparison.
 
 from bench.kind_cells import KIND_LINES
 from bench.wanted import Line, at_least, at_most
+from bench.workflow_lines import WORKFLOW_LINES
 
 FASTEST = "fastest other queue"
 
@@ -378,6 +379,7 @@ LINES: tuple[Line, ...] = (
             (4, "the same with four databases", 1.25),
         )
     ),
+    *WORKFLOW_LINES,
     Line("profile-wall", "profile", "elapsed time per job of a drain"),
     Line("profile-database", "profile", "share of the database", of="elapsed time"),
     Line("profile-driver", "profile", "share of the driver's CPU time", of="elapsed time"),

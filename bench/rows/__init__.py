@@ -33,6 +33,7 @@ from bench.rows import (
     unique,
     wait,
     wal,
+    workflows,
 )
 from bench.wanted import Figure
 
@@ -67,6 +68,7 @@ ROWS: dict[str, Row] = {
     "tasks": tasks.measure,
     "unique": unique.measure,
     "results": results.measure,
+    "workflows": workflows.measure,
     "fleet": fleet.measure,
     "canonical": canonical.measure,
 }
