@@ -15,6 +15,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
+from awa.monitoring.celery_findings import about_celery
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.monitoring.gate_findings import about_gates
 from awa.monitoring.rule_findings import about_rules
@@ -107,6 +108,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             lambda rows: {row["queue"]: row for row in rows},
         ),
         "schedules": schedule_findings.query(),
+        "celery": Query("celery/notes", {}, list),
         "stranded": stranded.jobs_query(search=False),
         "locks": Query("engine/lock_holders", {}, list),
         "standby": standbys.wait_query(),
@@ -137,6 +139,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_throttled(facts["throttled"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
+            *about_celery(facts["celery"]),
             *_transaction(facts["transaction"]),
             *about_standby(facts["standby"]),
             *_ring(facts["ring"]),
