@@ -16,7 +16,7 @@ from awa.core.engine.enqueue import enqueue_many
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query import search, search_text
 from awa.core.query.filter import JobFilter
-from awa.core.query.listed import key_of
+from awa.core.query.listed import key_of, with_named_ids
 from awa.core.query.walk import list_jobs
 from awa.rules.actions import Rule
 from tests.batch.kit import Conn, claim_jobs, operate, run_to_end, value
@@ -138,9 +138,10 @@ async def test_an_operation_shows_a_long_list_by_a_name_that_selects_the_same_jo
     assert (await submit(conn, "cancel", given, {}, idempotency_key="once"))["id"] == first["id"]
     (listed,), _ = await read.operations_page(conn)
     assert listed["filter"] == first["filter"]
-    assert len(orjson.dumps(first["filter"])) < 100
-    assert "2,000 given" in search_text.sentence(first["filter"])
-    again = search.parse(search_text.write(first["filter"]), now=first["submitted_at"]).filter
+    shown = with_named_ids(first["filter"])
+    assert len(orjson.dumps(shown)) < 100
+    assert "2,000 given" in search_text.sentence(shown)
+    again = search.parse(search_text.write(shown), now=first["submitted_at"]).filter
     assert (await preview(conn, "cancel", again, {}))["total_matched"] == 2
 
 
@@ -215,3 +216,11 @@ def test_an_invalid_list_is_refused_without_repeating_it(args_in: Any) -> None:
 def test_rules_refuse_lists() -> None:
     with pytest.raises(ValidationError, match="only an operation"):
         Rule.parse("hold", {}, listing(1))
+
+
+async def test_programs_get_a_long_list_of_ids_back_and_pages_get_its_name(client, console) -> None:
+    ids = list(range(100_001, 102_001))
+    operation = await client.submit_batch_operation("cancel", {}, filter={"ids": ids})
+    assert (await client.get_batch_operation(operation["id"]))["filter"] == {"ids": ids}
+    for path in ("/operations", f"/operations/{operation['id']}"):
+        assert "101500" not in (await console.client.get(path)).text

@@ -24,6 +24,7 @@ from awa.batch.short_ids import short
 from awa.batch.since import Since
 from awa.core.errors import AwaError, TooSlow
 from awa.core.formatting import format_span, quantity, rate, with_login
+from awa.core.query.listed import with_named_ids
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
@@ -117,7 +118,7 @@ def operation_page(
         "kind": f"{row['op_kind']} {_compact(row['spec'])}",
         # An undo has an empty filter, which must not look like all jobs.
         "undoes": row.get("undo_of") and f"what {row['undo_of']} changed",
-        "filter": None if row.get("undo_of") else _compact(row["filter"]),
+        "filter": None if row.get("undo_of") else _compact(with_named_ids(row["filter"])),
         "state": _known_state(row),
         "undone by": _undos(row),
         "paused": _paused(row),

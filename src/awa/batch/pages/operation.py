@@ -20,6 +20,7 @@ from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
+from awa.core.query.listed import with_named_ids
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
@@ -206,7 +207,7 @@ async def _since(target: Target, operation: dict[str, Any]) -> dict[str, Any]:
 def _commands(request: Request, operation: dict[str, Any]) -> list[Command]:
     """Return the equivalent commands."""
     if operation["undo_of"] is None:
-        return submit_commands(request, operation)
+        return submit_commands(request, operation | {"filter": with_named_ids(operation["filter"])})
     return undo_commands(request, {"id": operation["undo_of"]})
 
 
@@ -214,10 +215,11 @@ async def _meaning(
     request: Request, operation: dict[str, Any], items: list[dict[str, Any]]
 ) -> dict[str, Any]:
     """Return the filter and spec in words, or unchanged if this version can't parse them."""
+    shown = with_named_ids(operation["filter"])
     try:
-        given = JobFilter.parse(operation["filter"])
+        given = JobFilter.parse(shown)
     except ValidationError:
-        return {"filter_words": None, "filter_text": None, "result": ""}
+        return {"filter_shown": shown, "filter_words": None, "filter_text": None, "result": ""}
     error = None
     if given.error_fingerprint:
         async with reading_all(request) as target:
@@ -225,6 +227,7 @@ async def _meaning(
                 target, given, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
             )
     return {
+        "filter_shown": shown,
         "filter_words": search_text.sentence(given, error),
         "filter_text": search_text.write(given),
         "result": wording.result(operation["op_kind"], operation["spec"]),

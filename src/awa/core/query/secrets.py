@@ -7,7 +7,6 @@ from awa.core.errors import FieldProblem, Forbidden, ValidationError
 from awa.core.masking import MASKED, Mask, hidden_from_filters, hidden_in_output
 from awa.core.query.filter import JobFilter
 from awa.core.query.json_path import keys_named
-from awa.core.query.listed import with_named_ids
 
 
 def refuse_hidden_fields(given: JobFilter) -> None:
@@ -32,10 +31,9 @@ def refuse_hidden_fields(given: JobFilter) -> None:
 
 
 def mask_filters(operations: list[Row]) -> list[Row]:
-    """Hide secrets in the filter and the spec of each row, shorten long lists, return the rows."""
+    """Hide secrets in the filter and the spec of each row, and return the rows."""
     mask = hidden_in_output.get()
     for row in operations:
-        row["filter"] = with_named_ids(row["filter"])
         if "spec" in row:
             row["spec"] = masked_spec(row["spec"])
     for row in operations if mask.names else ():
