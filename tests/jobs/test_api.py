@@ -53,6 +53,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "ids": "[1]",
         "error_contains": '"a"',
         "args_contains": "{}",
+        "is_workflow": "true",
         "large_args": '"include"',
         "args_match": '"$.a > 1"',
         "args_in": '{"path": "a", "values": [1]}',

@@ -44,6 +44,8 @@ def values(pick, times, fingerprint):
         "args_contains": {"n": pick.randint(1, 3)},
         "args_match": pick.choice(["$.n > 1", "exists($.missing)", "$.missing == 1"]),
         "large_args": "include",
+        "workflow_id": 1_000,
+        "is_workflow": pick.choice([True, False]),
     }
 
 
@@ -56,7 +58,12 @@ async def test_rules_select_the_jobs_that_the_compiled_filter_selects(world):
             priority=pick.randint(1, 2),
             tags=pick.sample(TAGS, pick.randint(0, 2)) or None,
             args_json=f'{{"n": {number % 4}}}',
+            metadata={"_awa_workflow": True} if number % 5 == 0 else None,
         )
+    await world.conn.execute(
+        "INSERT INTO awa.workflow_steps (id, workflow_id, type, key, children)"
+        " VALUES (1, 1000, 'children', 'a#1', '{[5,25)}')"
+    )
     for _ in range(2):
         error = {"kind": "Timeout", "error": "slow"}
         await world.finish(await world.claim(8, "a"), "retried", error=error, delay_s=0)

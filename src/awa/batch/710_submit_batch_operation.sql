@@ -65,7 +65,7 @@ DECLARE
         := '{kind,queue,ids,tag,state,created_at_gte,created_at_lt,kinds,kind_prefix,queues,'
         'priority,tags_any,tags_all,tags_none,attempt_gte,attempt_lt,run_at_gte,run_at_lt,'
         'finalized_at_gte,finalized_at_lt,error_contains,args_contains,args_match,large_args,'
-        'states,tag_prefix,text,error_fingerprint,args_in,ids_in,'
+        'states,tag_prefix,text,error_fingerprint,args_in,ids_in,workflow_id,is_workflow,'
         'failed_at_gte,failed_at_lt,dlq_reason,dlq_at_gte,dlq_at_lt}';
     unknown text;
 BEGIN

@@ -5,6 +5,8 @@ CREATE OR REPLACE VIEW awa.active_rules AS
 SELECT r.* FROM awa.rules r
  WHERE r.ended_at IS NULL AND (r.expires_at IS NULL OR r.expires_at > clock_timestamp());
 
+DROP FUNCTION IF EXISTS awa.rule_filter;
+
 -- Returns a filter as columns. Raises an error for a value of the wrong type.
 CREATE OR REPLACE FUNCTION awa.rule_filter(p_filter jsonb)
 RETURNS TABLE (
@@ -13,7 +15,7 @@ RETURNS TABLE (
     attempt_lt int, created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
     run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
     error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
-    large_args text)
+    large_args text, workflow_id bigint, is_workflow boolean)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM jsonb_to_record(p_filter) f(
         kind text, kinds text[], kind_prefix text, priority smallint, tag text, tags_any text[],
@@ -21,7 +23,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
         attempt_gte int, attempt_lt int, created_at_gte timestamptz, created_at_lt timestamptz,
         run_at_gte timestamptz, run_at_lt timestamptz, failed_at_gte timestamptz,
         failed_at_lt timestamptz, error_contains text, error_fingerprint text,
-        args_contains jsonb, args_match jsonpath, large_args text);
+        args_contains jsonb, args_match jsonpath, large_args text, workflow_id bigint,
+        is_workflow boolean);
 END;
 
 -- Returns whether arguments match, or null if that can't be decided: they are too large to parse,
@@ -99,20 +102,22 @@ BEGIN
     WITH jobs AS MATERIALIZED (
         SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
                e.created_at, coalesce(e.run_at, e.created_at) AS run_at,
-               coalesce(e.tags, '{}') AS tags, e.errors, e.args
+               coalesce(e.tags, '{}') AS tags, e.errors, e.args, e.metadata
           FROM unnest(p_seqs) g
          CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
                               WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
                                 AND x.lane_seq < upper(g) ORDER BY x.lane_seq OFFSET 0) e
         UNION ALL
         SELECT d.kind, d.queue, d.priority, d.attempt, d.job_id, NULL, NULL, d.created_at, d.run_at,
-               coalesce(d.tags, '{}'), d.errors, d.args
+               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata
           FROM unnest(p_deferred) u(id)
          CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id OFFSET 0) d
     ), verdicts AS MATERIALIZED (
         SELECT r.id, r.action, r.created_at, j.*
           FROM awa.active_rules r
          CROSS JOIN LATERAL awa.rule_filter(r.filter) f
+         CROSS JOIN LATERAL (SELECT CASE WHEN f.workflow_id IS NOT NULL
+                                    THEN awa.descendants(f.workflow_id) END AS ids OFFSET 0) family
          -- Lateral, so that each filter is parsed once. Cheap conditions come first.
          CROSS JOIN LATERAL (
                SELECT j.job_id, j.lane_seq, j.slot,
@@ -143,6 +148,8 @@ BEGIN
                                 OR j.created_at < f.created_at_gte
                                 OR j.created_at >= f.created_at_lt
                                 OR j.run_at < f.run_at_gte OR j.run_at >= f.run_at_lt
+                                OR NOT j.job_id <@ family.ids
+                                OR f.is_workflow <> ((j.metadata ? '_awa_workflow') IS TRUE)
                                 OR j.job_id > r.guards_up_to OR NOT r.job_ids @> j.job_id
                            THEN false
                            WHEN f.tag_prefix IS NOT NULL AND NOT EXISTS (

@@ -45,6 +45,8 @@ EVERYTHING: dict[str, Any] = {
     "dlq_reason": "terminal_error",
     "dlq_at_gte": "2026-06-01T00:00:00Z",
     "dlq_at_lt": "2026-06-02T00:00:00Z",
+    "workflow_id": 7,
+    "is_workflow": False,
 }
 
 

@@ -280,6 +280,8 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     | st.just({"path": "a", "list": f"1-{24 * 'f'}"}),
     "ids_in": st.just(f"1-{24 * 'f'}"),
     "large_args": st.just("include"),
+    "workflow_id": st.integers(1, 2**63 - 1),
+    "is_workflow": st.booleans(),
     "args_match": st.sampled_from(["$.a>1", '$.items[*]."a b" == "c"']),
     **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), NAMES),
 }

@@ -28,7 +28,7 @@ SELECT ARRAY(
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
       FROM (SELECT d.job_id AS id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at,
-                   d.run_at, d.args,
+                   d.run_at, d.args, d.metadata,
                    coalesce(d.tags, ARRAY[]::text[]) AS tags,
                    coalesce(d.errors, jsonb_build_array()) AS errors,
                    NULL::timestamptz AS finalized_at
@@ -103,7 +103,7 @@ WITH lanes AS MATERIALIZED (
                       j.due AND j.unclaimed AND j.id <= %(bound)s AND ({filter}) AS matches
                  FROM (SELECT r.job_id AS id, r.kind, h.queue, 'available'::text AS state,
                               h.priority, r.attempt, r.created_at,
-                              coalesce(r.run_at, r.created_at) AS run_at, r.args,
+                              coalesce(r.run_at, r.created_at) AS run_at, r.args, r.metadata,
                               coalesce(r.tags, ARRAY[]::text[]) AS tags,
                               coalesce(r.errors, jsonb_build_array()) AS errors,
                               NULL::timestamptz AS finalized_at,

@@ -30,7 +30,7 @@ WITH walked AS MATERIALIZED (
       FROM ({lane_rows}
             UNION ALL
             SELECT k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.created_at, k.run_at,
-                   k.args, k.tags, k.errors, k.finalized_at, NULL, NULL, NULL
+                   k.args, k.metadata, k.tags, k.errors, k.finalized_at, NULL, NULL, NULL
               FROM (SELECT * FROM awa.deferred_places UNION ALL SELECT * FROM awa.finished_places) k
              WHERE k.id = ANY ((SELECT ids FROM wanted)::bigint[])
             OFFSET 0) j
@@ -56,7 +56,7 @@ SELECT (SELECT count(*) FROM walked) AS walked, (SELECT max(id) FROM walked) AS 
 -- index: those of awa.lane_states_of
 SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
-       coalesce(r.run_at, r.created_at) AS run_at, r.args,
+       coalesce(r.run_at, r.created_at) AS run_at, r.args, r.metadata,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
        coalesce(r.errors, jsonb_build_array()) AS errors, s.closed_at AS finalized_at,
        s.lane_id, s.lane_seq, s.slot

@@ -158,6 +158,8 @@ class JobFilter(BaseModel):
     dlq_reason: Needle | None = None
     dlq_at_gte: Moment | None = None
     dlq_at_lt: Moment | None = None
+    workflow_id: JobId | None = None
+    is_workflow: bool | None = None
 
     @model_validator(mode="after")
     def _bounds_in_order(self) -> Self:

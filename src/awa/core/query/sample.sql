@@ -9,8 +9,16 @@ SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exa
        coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
        min(awa.due_since(k.created_at, k.run_at, k.ready_at)) AS oldest
   FROM (SELECT j.*, {rows} AS hit
-          FROM awa.job_sample(%(states)b::text[], %(lane_queues)b::text[],
-                              %(lane_priority)s::smallint, %(sample)s::int) j OFFSET 0) k
+          -- The metadata is only looked up if the filter reads it.
+          FROM (SELECT s.*, coalesce(
+                       (SELECT r.metadata FROM awa.ready_entries r
+                         WHERE r.lane_id = s.lane_id AND r.lane_seq = s.lane_seq LIMIT 1),
+                       (SELECT d.metadata FROM awa.deferred_jobs d WHERE d.job_id = s.id),
+                       (SELECT f.metadata FROM awa.finished_jobs f WHERE f.job_id = s.id))
+                       AS metadata
+                  FROM awa.job_sample(%(states)b::text[], %(lane_queues)b::text[],
+                                      %(lane_priority)s::smallint, %(sample)s::int) s) j
+        OFFSET 0) k
  GROUP BY 1, 2, 3, 4, 5
 
 
@@ -26,14 +34,14 @@ WITH pages AS MATERIALIZED (
 )
 SELECT coalesce(sum(j.weight) FILTER (WHERE {places} AND {rows}), 0)::bigint AS jobs,
        count(*) = count(*) FILTER (WHERE j.weight = 1) AND (SELECT share = 1 FROM pages) AS exact
-  FROM (SELECT c.*, l.queue, l.priority, 'completed' AS state
+  FROM (SELECT c.*, l.queue, l.priority, 'completed' AS state, NULL::jsonb AS metadata
           FROM awa.completed_sample(ARRAY(SELECT j.lane_id FROM awa.lanes j WHERE {places}),
                                     %(sample)s::int) c
           LEFT JOIN awa.lanes l ON l.lane_id = c.lane_id
         UNION ALL
         SELECT f.job_id, f.kind, NULL, f.attempt, f.args, coalesce(f.tags, '{{}}'),
                coalesce(f.errors, '[]'), coalesce(f.run_at, f.created_at), f.created_at,
-               f.finalized_at, 1 / p.share, f.queue, f.priority, f.state
+               f.finalized_at, 1 / p.share, f.queue, f.priority, f.state, f.metadata
           FROM pages p CROSS JOIN LATERAL (
                SELECT * FROM awa.finished_jobs WHERE p.share = 1 AND state = 'completed'
                UNION ALL

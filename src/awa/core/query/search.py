@@ -179,13 +179,10 @@ def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
     match term.word.takes:
         case "names":
             return _names(term)
-        case "ids":
-            return {"ids": _ids(term)}
+        case "ids" | "list":
+            return _listed(term)
         case "values":
             return _values(term)
-        case "list":
-            path, equals, name = _only(term).rpartition("=")
-            return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
         case "state":
             return _state(term)
         case "priority":
@@ -200,6 +197,25 @@ def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
             return {TEXTS[term.word.name]: _only(term)}
         case "json":
             return {"args_contains": term.json}
+        case "workflow":
+            return _workflow(term)
+
+
+def _listed(term: SearchTerm) -> dict[str, Any]:
+    if term.word.takes == "ids":
+        return {"ids": _ids(term)}
+    path, equals, name = _only(term).rpartition("=")
+    return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
+
+
+def _workflow(term: SearchTerm) -> dict[str, Any]:
+    name, value = term.word.name, _only(term).lower()
+    if name == "workflow":
+        return {"workflow_id": _whole(term, value)}
+    if value == "workflow":
+        return {"is_workflow": name == "is"}
+    meant = f"state:{value}" if name == "is" and value in list(JobState) else term.word.example
+    raise _Wrong(f"{name}: unknown value {value!r}; write {meant}", meant)
 
 
 def _names(term: SearchTerm) -> dict[str, Any]:

@@ -12,6 +12,11 @@ from awa.core.query.search_words import NO_IDS, TEXTS, instant, quoted, word
 SHOWN_MAX_VALUES: Final = 10
 SHOWN_MAX_CHARS: Final = 300
 _WORDS: Final = {field: name for name, field in (TIMES | TEXTS).items()}
+_PLAIN_WORDS: Final = {
+    **_WORDS,
+    **{name: name for name in ("kind", "queue", "tag", "state", "priority")},
+    "workflow_id": "workflow",
+}
 _PHRASES: Final = {
     "kind_prefix": "of a kind that starts with {}",
     "tag": "with the tag {}",
@@ -23,6 +28,7 @@ _PHRASES: Final = {
     "args_match": "whose arguments satisfy {}",
     "large_args": "including those with large arguments",
     "dlq_reason": "that are dead letters for the reason “{}”",
+    "workflow_id": "that belong to workflow {}",
 }
 
 
@@ -51,6 +57,8 @@ def _phrase(name: str, value: Any) -> str:
             return _PHRASES[name].format(_short(str(value)))
         case "ids" | "ids_in" | "args_in":
             return _of_list(name, value)
+        case "is_workflow":
+            return "that are workflows" if value else "that aren't workflows"
         case "tags_any":
             return f"with the tag {_either(value)}"
         case "tags_all":
@@ -59,10 +67,9 @@ def _phrase(name: str, value: Any) -> str:
             return f"without the tag {_either(value)}"
         case "state" | "states":
             return f"that are {_either(value).replace('_', ' ')}"
-        case "attempt_gte":
-            return f"with at least {value} {_attempts(value)} started"
-        case "attempt_lt":
-            return f"with fewer than {value} {_attempts(value)} started"
+        case "attempt_gte" | "attempt_lt":
+            bound = "at least" if name == "attempt_gte" else "fewer than"
+            return f"with {bound} {value} {_attempts(value)} started"
         case "args_contains":
             return f"whose arguments contain {_short(json.dumps(value, ensure_ascii=False))}"
         case _:
@@ -150,8 +157,6 @@ def _words(given: JobFilter) -> Iterator[str]:
         yield word("attempt", fields.pop("attempt_gte"))
     for name, value in fields.items():
         match name:
-            case "kind" | "queue" | "tag" | "state" | "priority":
-                yield word(name, value)
             case "kind_prefix" | "tag_prefix":
                 yield word(name.removesuffix("_prefix"), value) + "*"
             case "kinds" | "queues" | "states":
@@ -164,8 +169,10 @@ def _words(given: JobFilter) -> Iterator[str]:
                 yield f"-tag:{','.join(quoted(tag) for tag in value)}"
             case "ids" | "ids_in" | "args_in":
                 yield _list_word(name, value)
-            case _ if name in _WORDS:
-                yield word(_WORDS[name], value)
+            case "is_workflow":
+                yield "is:workflow" if value else "-is:workflow"
+            case _ if name in _PLAIN_WORDS:
+                yield word(_PLAIN_WORDS[name], value)
             case "args_contains":
                 yield f"args:{json.dumps(value, ensure_ascii=False, separators=(',', ':'))}"
             case _:

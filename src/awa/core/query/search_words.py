@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, Literal
 
-Takes = Literal[
-    "names", "ids", "values", "list", "state", "priority", "count", "moment", "age", "text", "json"
-]
+_Compared = Literal["count", "moment", "age"]
+Takes = (
+    _Compared
+    | Literal["names", "ids", "values", "list", "state", "priority", "text", "json", "workflow"]
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +68,11 @@ WORDS: Final = (
     Word("cause", "text", "cause:3f2a9c1b7d40", "whose last error has this fingerprint"),
     Word("dlq", "text", "dlq:terminal_error", "that are dead letters for this reason"),
     Word("dead", "moment", "dead:>7d", "that have been dead letters for longer than this"),
+    Word(
+        "workflow", "workflow", "workflow:123", "that this workflow or its descendants have started"
+    ),
+    Word("is", "workflow", "is:workflow", "that are workflows"),
+    Word("-is", "workflow", "-is:workflow", "that aren't workflows"),
     Word("text", "text", "acme", "with this word anywhere in the kind, the queue or a tag"),
 )
 # The filter fields of the terms that take a text.
@@ -93,7 +100,8 @@ NEARBY: Final = {
     "tags": "tag",
     "prio": "priority",
     "status": "state",
-    "is": "state",
+    "workflow_id": "workflow",
+    "parent": "workflow",
     "attempts": "attempt",
     "type": "kind",
     "older": "age",

@@ -152,6 +152,12 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "dlq_reason": _dead_letter("reason", "= %(f_dlq_reason)s"),
     "dlq_at_gte": _dead_letter("dlq_at", ">= %(f_dlq_at_gte)s"),
     "dlq_at_lt": _dead_letter("dlq_at", "< %(f_dlq_at_lt)s"),
+    "workflow_id": Condition(
+        "j.id <@ (SELECT awa.descendants(%(f_workflow_id)s::bigint))", "scan", _EACH_ROW
+    ),
+    "is_workflow": Condition(
+        "((j.metadata ? '_awa_workflow') IS TRUE) = %(f_is_workflow)s", "scan", _EACH_ROW
+    ),
 }
 
 # A deferred job that became due since the scan is available now, and still selected.
@@ -245,6 +251,7 @@ RAW_FIELDS = frozenset(
         "args_match",
         "args_in",
         "ids_in",
+        "workflow_id",
         "large_args",
         "tag_prefix",
         "error_fingerprint",

@@ -2,7 +2,7 @@
 CREATE OR REPLACE VIEW awa.lane_rows AS
 SELECT r.lane_id, r.lane_seq, r.slot, r.txid, r.job_id, r.kind, r.attempt, r.created_at, r.run_at,
        r.args, r.tags, r.errors,
-       r.claim_id IS NULL AS unclaimed
+       r.claim_id IS NULL AS unclaimed, r.metadata
   FROM awa.ready_entries r;
 
 -- Returns null: this storage has no tombstones, because a job that moves keeps its row.

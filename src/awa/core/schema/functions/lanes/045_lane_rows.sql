@@ -2,7 +2,7 @@
 CREATE OR REPLACE VIEW awa.lane_rows AS
 SELECT r.lane_id, r.lane_seq, r.slot, r.txid, r.job_id, r.kind, r.attempt, r.created_at, r.run_at,
        r.args, r.tags, r.errors,
-       true AS unclaimed
+       true AS unclaimed, r.metadata
   FROM awa.ready_entries r;
 
 -- Returns the tombstone ranges that overlap a range of a lane, or null.
