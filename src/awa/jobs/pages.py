@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa import batch, callbacks, rules
+from awa import batch, callbacks, rules, workflows
 from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, TooSlow, ValidationError, invalid_field
@@ -130,6 +130,7 @@ async def _find(
                 page = await fleet.list_jobs(target, wanted.filter, **paging)
             if wanted.filter.state == "running":
                 await each(target, partial(table.add_workers, jobs=page.rows))
+            await workflows.add_waits(target, page.rows)
             if not page.rows and cursor is None:
                 found = await each(target, lambda conn: similar_searches(conn, wanted))
                 similar = max(found.values(), key=len)
@@ -172,6 +173,7 @@ def _page(
         sentence=search_text.sentence(wanted.filter, found.error) if wanted else "",
         columns=table.columns(wanted.filter.state if wanted else None),
         node_of=node_of,
+        parent_of=workflows.parent_of,
         why_not=batch.why_not,
         help_words=search_words.WORDS,
     )
@@ -182,10 +184,10 @@ PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))
 
 @router.get("/jobs/{job_id}")
 @needs(Right.READ)
-async def job_page(request: Request, job_id: str) -> Response:
-    """Show a job."""
+async def job_page(request: Request, job_id: str, steps: str | None = None) -> Response:
+    """Show a job. `steps` is the cursor of a workflow's earlier steps."""
     await select_job(request, job_number(job_id))
-    return await _job_page(request, job_number(job_id))
+    return await _job_page(request, job_number(job_id), steps=steps)
 
 
 @router.post("/jobs/{job_id}/cancel")
@@ -245,6 +247,21 @@ async def respond(request: Request, job_id: str, callback_id: str) -> Response:
     return await _do(request, job_id, change_job)
 
 
+@router.post("/jobs/{job_id}/signals")
+@needs(Right.CHANGE)
+async def send_signal(request: Request, job_id: str) -> Response:
+    """Send a signal to the workflow."""
+    form = await read_form(request)
+    name, text = form.one("name"), form.get("payload").strip()
+
+    async def change_job(conn: Connection, identity: int) -> str:
+        payload, actor = _payload(text) if text else None, actor_of(request).name
+        sent = await workflows.send_as_operator(conn, identity, name, payload, actor=actor)
+        return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
+
+    return await _do(request, job_id, change_job, payload=text)
+
+
 @router.post("/jobs/{job_id}/priority")
 @needs(Right.CHANGE)
 async def set_priority(request: Request, job_id: str) -> Response:
@@ -273,7 +290,10 @@ async def move(request: Request, job_id: str) -> Response:
 
 
 async def _do(
-    request: Request, job_id: str, change_job: Callable[[Connection, int], Awaitable[str]]
+    request: Request,
+    job_id: str,
+    change_job: Callable[[Connection, int], Awaitable[str]],
+    payload: str = "",
 ) -> Response:
     """Change the job, and show the result or the error on its page."""
     identity = job_number(job_id)
@@ -282,18 +302,25 @@ async def _do(
             notice = await change_job(conn, identity)
     except (Conflict, ValidationError) as refusal:
         status = 409 if isinstance(refusal, Conflict) else 422
-        return await _job_page(request, identity, status=status, refusal=refusal)
+        return await _job_page(request, identity, status=status, refusal=refusal, payload=payload)
     return go_to(request, job_url(request, identity), notice=notice)
 
 
 async def _job_page(
-    request: Request, job_id: int, *, status: int = 200, refusal: AwaError | None = None
+    request: Request,
+    job_id: int,
+    *,
+    status: int = 200,
+    refusal: AwaError | None = None,
+    steps: str | None = None,
+    payload: str = "",
 ) -> Response:
     async with reading(request) as conn:
         detail = await read.detail(conn, job_id, mask=mask_of(request))
         job: dict[str, Any] = detail["job"]
         rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
         wait, stack = await whereabouts.wait_of(conn, job), await whereabouts.stack_of(conn, job)
+        workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
     return render(
         request,
         "jobs/job.html",
@@ -302,6 +329,10 @@ async def _job_page(
         rule=rule,
         wait=wait,
         stack=stack,
+        workflow=workflow,
+        parent=workflows.parent_of(job),
+        steps_cursor=steps,
+        typed_payload=payload,
         marks=MARKS,
         operation_result=batch.result,
         reason_in_words=batch.reason_in_words,
@@ -320,8 +351,12 @@ def _response_fields(action: str, text: str) -> dict[str, Any]:
         return {}
     if action in {"fail", "retry"}:
         return {"error": text}
+    return {"payload": _payload(text)}
+
+
+def _payload(text: str) -> Any:
     try:
-        return {"payload": loads_strictly(text)}
+        return loads_strictly(text)
     except ValueError as problem:
         raise invalid_field("payload", f"is not JSON: {problem}") from None
 

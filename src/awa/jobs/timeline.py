@@ -9,10 +9,11 @@ from datetime import datetime
 from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
-from awa import batch
+from awa import batch, workflows
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
 from awa.core.formatting import with_login
+from awa.core.prepare import WORKFLOW_KEY
 
 _ENDS: Final[Mapping[str, tuple[str, str]]] = {
     "completed": ("completed", "Completed"),
@@ -96,6 +97,9 @@ def events(
     around = zip([None, *stays], stays, [*stays[1:], None], strict=False)
     for before, stay, after in around:
         history += _stay(stay, errors, seen, before, after)
+    if WORKFLOW_KEY in job["metadata"]:
+        for event in history:
+            event["text"] = "Started to wait" if event["what"] == "snoozed" else event["text"]
     history += _old_errors(job, errors, seen)
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
@@ -220,7 +224,9 @@ def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
 
 def _ahead(job: Row) -> Iterator[Event]:
     if job["state"] == "scheduled":
-        yield _event(job["run_at"], "due", "Will be ready", future=True)
+        is_woken = job["metadata"].get(workflows.AWAITS_KEY)
+        text = "Will be ready at the latest" if is_woken else "Will be ready"
+        yield _event(job["run_at"], "due", text, future=True)
     elif job["state"] == "retryable":
         text = f"Attempt {job['attempt'] + 1} will be ready"
         yield _event(job["run_at"], "due", text, attempt=job["attempt"] + 1, future=True)

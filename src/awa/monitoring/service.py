@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, TypedDict
 
-from awa import batch, dead_letters, queues, rules
+from awa import batch, dead_letters, queues, rules, workflows
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
@@ -35,11 +35,13 @@ async def update_gauges(conn: Connection) -> None:
             "leader": runtimes.leader_query(),
             "waits": statistics.histograms("queue", None),
             "unknown_kinds": duties.unknown_kinds_query(),
+            "workflows": workflows.health_query(),
         }
         found = await run_queries(conn, queries)
         waiting = await queues.whole_backlog(conn, None, found["lanes"])
         metrics.set_dead_letters(found["runtimes"]["served"], await dead_letters.depth(conn))
     metrics.set_backlogs(found["runtimes"]["served"], waiting, found["now"])
+    workflows.set_gauges(found["workflows"])
     metrics.set_pickups(found["waits"])
     metrics.set_leader(found["leader"] is not None)
     unknown = {(row["queue"], row["kind"]): row["jobs"] for row in found["unknown_kinds"]}

@@ -26,6 +26,7 @@ from awa.monitoring.client import MonitoringMethods
 from awa.queues.client import QueueMethods
 from awa.rules.client import RuleMethods
 from awa.timeline.client import TimelineMethods
+from awa.workflows.client import JournalMethods
 
 
 class Node(Protocol):
@@ -149,6 +150,7 @@ def _roles(roles: Iterable[str]) -> frozenset[str]:
 class AsyncClient(
     RunMethods,
     WorkflowMethods,
+    JournalMethods,
     ResultMethods,
     QueueMethods,
     BatchMethods,

@@ -252,10 +252,11 @@ def _announce(out: Output, running: Running) -> None:
         out.literally(f"Console   {running.login_url or running.console}", style="bold")
     out.literally(f"Database  {running.url}")
     out.literally(f"Worker    process {running.worker_pid}, on the queue {WORKED_QUEUE}")
+    out.literally(f"Workflow  job {running.workflow_id}, a release that will ask for your approval")
     if running.seeded:
         out.say(f"Seeded with {quantity(running.seeded, 'job')}; {WAITING_QUEUE} waits for you.")
     out.say("\nTry in another terminal:", style="bold")
-    for command in SUGGESTED_STEPS:
+    for command in (*SUGGESTED_STEPS, f"awa --embedded workflow show {running.workflow_id}"):
         out.literally(f"  {command}", style="cyan")
     out.say("\nCtrl-C stops everything and keeps the data.")
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
 import orjson
 
@@ -24,6 +24,7 @@ from awa.apps.demo.load import (
 )
 from awa.apps.demo.processes import Child, stop_all
 from awa.core.errors import AwaError
+from awa.core.prepare import WORKFLOW_KEY
 
 WIDTH: Final = 4
 PACE_S: Final = 0.05
@@ -44,6 +45,7 @@ class Running:
     login_url: str | None
     seeded: int
     worker_pid: int
+    workflow_id: int
 
 
 async def run_dev(
@@ -54,6 +56,8 @@ async def run_dev(
         await client.migrate()
         async with client.connection() as conn:
             seeded = await seed(conn, SECRET)
+        options: Any = {"queue": WORKED_QUEUE, "priority": 1, "metadata": {WORKFLOW_KEY: True}}
+        workflow = await client.insert({"version": "2.4.0"}, kind="release", **options)
         children = [_worker(url, folder)]
         try:
             server: dict[str, str] = {}
@@ -61,7 +65,8 @@ async def run_dev(
                 children.append(_server(url, folder, port))
                 server = await _started(port, children)
             address, token, link = map(server.get, ("url", "token", "login_url"))
-            announce(Running(url, address, address, token, link, seeded, children[0].pid))
+            pid = children[0].pid
+            announce(Running(url, address, address, token, link, seeded, pid, workflow.id))
             await _carry_on(client, children)
         finally:
             stop_all(children)

@@ -1,9 +1,10 @@
-"""The worker of `awa dev`: the handlers of the demo, and two schedules."""
+"""The worker of `awa dev`: the handlers of the demo, two schedules and a workflow."""
 
 from typing import Any, Final
 
 from awa.apps.demo.demo_worker import client
 from awa.apps.demo.load import WORKED_QUEUE
+from awa.apps.demo.release import release  # noqa: F401 -- registers the workflow
 from awa.core.job import Job
 from awa.core.logs import Log
 

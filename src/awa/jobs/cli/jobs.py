@@ -12,12 +12,13 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
-from awa import rules
+from awa import rules, workflows
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
 from awa.core.formatting import brief
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
+from awa.core.prepare import WORKFLOW_KEY
 from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
@@ -119,6 +120,7 @@ _COLUMNS = (
     Column("priority", "PRIO", right=True),
     Column("attempts", "TRY", right=True),
     Column("run_at", "RUN AT"),
+    Column("waits", "WORKFLOW", elastic=True, wrap=True),
     Column("tags", "TAGS", elastic=True),
     Column("args", "ARGUMENTS", elastic=True),
 )
@@ -169,18 +171,21 @@ def list_jobs(
         async with session.client.connection() as conn, omitting_large(conn):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             warnings = [] if jobs else await remarks.about(conn, wanted)
-        _list(session.out, jobs, limit, warnings)
+            waits = await workflows.waits(conn, [job.id for job in jobs])
+        _list(session.out, jobs, limit, warnings, waits)
 
     run(context, work, JobMethods)
 
 
-def _list(out: Output, jobs: Sequence[Job[Any]], limit: int, warnings: list[str]) -> None:
+def _list(
+    out: Output, jobs: Sequence[Job[Any]], limit: int, warnings: list[str], waits: dict[int, Any]
+) -> None:
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:
         page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
         out.json(remarks.added(page, warnings))
         return
-    lines = [job_line(job) for job in jobs]
+    lines = [job_line(job) | {"waits": waits.get(job.id, {}).get("description")} for job in jobs]
     columns = [column for column in _COLUMNS if any(line[column.key] for line in lines)]
     out.listing(lines, columns, empty="No jobs found.")
     out.warn(warnings)
@@ -222,6 +227,8 @@ def show(
         else:
             session.out.show(job_page(job, key, **where))
             whereabouts.show(session.out, job_id, job.state, place)
+            if WORKFLOW_KEY in job.metadata:
+                session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
         if rule is not None and not session.out.as_json:
             does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
             session.out.warn([f"{rules.in_words(rule)} {does} this job."])

@@ -132,6 +132,7 @@ SHEETS: Final = tuple(
         "figures",
         "pages",
         "operations",
+        "workflows",
     )
 )
 # The navigation: the page's key, its path and its label.

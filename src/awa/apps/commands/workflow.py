@@ -1,0 +1,107 @@
+"""`awa workflow …`, with the check of new code against open workflows."""
+
+from typing import Annotated, Any, Final
+
+import typer
+from rich.padding import Padding
+from rich.text import Text
+
+from awa.core.db.migrate import check_schema
+from awa.core.errors import Conflict
+from awa.core.fleet.gather import gather
+from awa.core.formatting import quantity
+from awa.toolkit.cli.options import options_of
+from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.progress import progress
+from awa.toolkit.cli.session import Session, run_client
+from awa.workflows import cli
+
+app = typer.Typer(help="Show, signal and check workflows.", no_args_is_help=True)
+app.command("show")(cli.show)
+app.command("signal")(cli.signal)
+
+_TITLES: Final = {
+    "mismatch": "doesn't fit",
+    "error": "raises an error",
+    "missing": "is missing",
+    "not_reached": "is recorded, but isn't reached",
+    "would_fail": "would fail",
+    "would_start": "would start",
+}
+_MARKS: Final = {"problem": ("✗", "red"), "warning": ("!", "yellow"), "note": ("→", "cyan")}
+_NOT_REACHED: Final = (
+    "A step isn't reached if it was removed or renamed, or comes after a new step, where the check "
+    "ends. A renamed step runs again, unless its task has the old name in `aliases`."
+)
+
+
+@app.command("check")
+def check(
+    context: typer.Context,
+    client: Annotated[
+        str,
+        typer.Argument(metavar="MODULE:CLIENT", help="The new code, such as myapp.jobs:client."),
+    ],
+    *,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Also refuse recorded steps that aren't reached.")
+    ] = False,
+) -> None:
+    """Replay open workflows against new code, without running a step or writing anything.
+
+    Exits with 0 if all fit, with 4 if some don't, and with 1 or 2 if they couldn't be checked.
+    """
+    from awa.apps.commands.worker import load_client
+    from awa.apps.commands.worker_databases import exported_url, select_databases
+
+    options = options_of(context)
+    with exported_url(options):
+        found = select_databases(load_client(client), options)
+        run_client(found, options, lambda session: _check(session, strict), must_fit=False)
+
+
+async def _check(session: Session[Any], strict: bool) -> None:
+    from awa.workflows import check as checking
+
+    out, tasks, databases = session.out, session.client.tasks, session.client._databases
+    if out.database in databases:
+        databases = {out.database: databases[out.database]}
+    # A database that is left out could hold the workflows that don't fit.
+    for error in (await gather(databases, lambda _, conn: check_schema(conn))).errors.values():
+        raise error
+    ids = {name: await checking.open_ids(borrow, tasks) for name, borrow in databases.items()}
+    report, done = checking.Report(), 0
+    if total := sum(map(len, ids.values())):
+        with progress(out, "Replaying", total, "workflows") as bar:
+            for name, borrow in databases.items():
+                async for jobs in checking.check(borrow, tasks, ids[name], report):
+                    bar.at(done := done + jobs)
+    findings = report.findings()
+    _list(out, findings)
+    refused = report.unfit + report.doubtful * strict
+    if out.as_json:
+        numbers = {name: getattr(report, name) for name in ("checked", "unfit", "doubtful")}
+        out.json(numbers | {"findings": findings})
+    checked = quantity(report.checked, "open workflow")
+    if refused:
+        hint = "change the code, or let these workflows end before you deploy it"
+        raise Conflict(f"the code doesn't fit {refused:,} of {checked}", hint=hint)
+    if report.doubtful:
+        out.warn([f"No mismatches in {checked}, but warnings for {report.doubtful:,}."])
+    else:
+        out.say(f"The code fits {checked}." if total else "No workflow is open.", style="green")
+
+
+def _list(out: Output, findings: list[dict[str, Any]]) -> None:
+    for one in findings:
+        subject = f"{one['kind']}: {one['step']}" if one["step"] else one["kind"]
+        ids = ", ".join(map(str, one["ids"])) + (", …" * (one["workflows"] > len(one["ids"])))
+        count = f"  {quantity(one['workflows'], 'workflow')}: {ids}"
+        title = f" {subject} {_TITLES[one['type']]}"
+        out.show(Text.assemble(_MARKS[one["severity"]], (title, "bold"), (count, "dim")))
+        for words in filter(None, (one["detail"], one["hint"] and f"Hint: {one['hint']}")):
+            out.show(Padding(Text(words), (0, 0, 0, 2), expand=False))
+    if any(one["type"] == "not_reached" for one in findings):
+        out.say(f"\n{_NOT_REACHED}")
+    if findings:
+        out.say("")

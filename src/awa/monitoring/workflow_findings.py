@@ -1,0 +1,38 @@
+"""Findings about workflows that can't continue."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from awa.core.db.run import Row
+from awa.core.formatting import format_span, quantity
+from awa.monitoring.findings import Finding, Severity, some
+
+# The leader reads these events five times a second.
+UNREAD_MAX_S: Final = 30
+
+
+def about_workflows(health: Row, leader: Row | None) -> Iterator[Finding]:
+    """Report events that nobody reads, and code that doesn't fit open workflows."""
+    if health["unread_s"] > UNREAD_MAX_S:
+        yield Finding(
+            "workflows_not_woken",
+            Severity.PROBLEM,
+            "Waiting workflows aren't woken",
+            f"A signal or the end of a child has been unread for "
+            f"{format_span(health['unread_s'])}. The maintenance leader reads them"
+            + (", unless its release has no workflows." if leader else ", but none is running."),
+            f"Upgrade the leader ({leader['host']}, process {leader['pid']}), or check its log."
+            if leader
+            else "Start a maintenance process.",
+            page="runtimes",
+        )
+    if changed := health["changed"]:
+        yield Finding(
+            "workflows_changed",
+            Severity.PROBLEM,
+            f"The deployed code doesn't fit {quantity(sum(changed.values()), 'open workflow')}",
+            f"Kinds: {some(sorted(changed))}. They raise WorkflowChanged, and are retried until "
+            "they have no attempts left.",
+            "Roll back, or deploy code that passes this check.",
+            "awa workflow check MODULE:CLIENT",
+        )

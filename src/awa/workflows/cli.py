@@ -1,0 +1,117 @@
+"""`awa workflow show` and `awa workflow signal`."""
+
+from collections.abc import Iterator
+from typing import Annotated, Any, Final
+
+import typer
+
+from awa.core.checks import PAGE_MAX_ROWS
+from awa.core.db.reading import omitting_large, snapshot
+from awa.core.formatting import brief, quantity
+from awa.core.masking import Mask
+from awa.toolkit.cli.output import Column, Output, short_time
+from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.values import json_value
+from awa.toolkit.client import ClientBase
+from awa.workflows import read
+
+JobId = Annotated[int, typer.Argument(metavar="ID", help="The workflow's job id.")]
+
+_COLUMNS: Final = (
+    Column("step", "STEP", elastic=True),
+    Column("state", "STATE"),
+    Column("at", "RECORDED"),
+    Column("details", "DETAILS", elastic=True, wrap=True),
+)
+
+
+def show(
+    context: typer.Context,
+    job_id: JobId,
+    *,
+    limit: Annotated[
+        int, typer.Option(help="Maximum number of steps.", min=1, max=PAGE_MAX_ROWS)
+    ] = read.PAGE_STEPS,
+    cursor: Annotated[str | None, typer.Option(help="Continue with earlier steps.")] = None,
+) -> None:
+    """Show the latest steps of a workflow, and what it waits for. Secrets are hidden."""
+
+    async def work(session: Session[ClientBase]) -> None:
+        mask = Mask.of(session.client.settings.masked_keys)
+        async with session.client.connection() as conn, snapshot(conn), omitting_large(conn):
+            found = await read.get(conn, job_id, limit=limit, cursor=cursor, mask=mask)
+        if session.out.as_json:
+            session.out.json(found)
+        else:
+            _show(session.out, found)
+
+    run(context, work, ClientBase)
+
+
+def _show(out: Output, found: read.WorkflowDetail) -> None:
+    steps = quantity(found["total_steps"], "step")
+    out.say(f"Workflow {found['id']} ({found['kind']}): {found['state']}, {steps}.", style="bold")
+    if wait := found["waits_for"]:
+        timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
+        out.say(f"{wait['description']}{timer}.")
+    if found["steps"]:
+        out.say("")
+        out.page(list(_lines(found["steps"])), _COLUMNS, empty="", more=found["next_cursor"])
+    for one in found["unreceived_signals"]:
+        out.warn([f"The signal {one['name']} from {one['sent_by']} hasn't been received."])
+
+
+def _lines(steps: list[read.Step]) -> Iterator[dict[str, Any]]:
+    before: list[str] = []
+    for step in steps:
+        branches = step["branches"]
+        for depth, name in enumerate(branches):
+            if before[: depth + 1] != branches[: depth + 1]:
+                yield {"step": "│ " * depth + name, "state": "", "at": "", "details": ""}
+        before = branches
+        yield {
+            "step": "│ " * len(branches) + step["name"],
+            "state": step["state"].replace("_", " "),
+            "at": short_time(step["recorded_at"]),
+            "details": ", ".join(_details(step)),
+        }
+
+
+def _details(step: read.Step) -> Iterator[str]:
+    jobs: Any = step["children"]
+    if jobs and jobs["total"] == 1:
+        yield f"job {jobs['first_id']}"
+    elif jobs:
+        for state in ("completed", "open", "failed", "cancelled", "deleted"):
+            is_estimate = not jobs["is_exact"] and state in ("failed", "cancelled")
+            if jobs[state]:
+                yield f"{'about ' * is_estimate}{jobs[state]:,} {state}"
+    if jobs and jobs["is_handled"]:
+        yield "handled"
+    if step["type"] == "signal":
+        yield f"signal from {step['sent_by']}" if step["sent_by"] else "signal"
+    if step["until"]:
+        yield f"until {short_time(step['until'])}"
+    if step["error"] or step["value"] is not None:
+        yield step["error"] or brief(step["value"])
+
+
+def signal(
+    context: typer.Context,
+    job_id: JobId,
+    name: Annotated[str, typer.Argument(help="The name that awa.receive waits for.")],
+    *,
+    payload: Annotated[
+        str | None, typer.Option(metavar="JSON", help="Any JSON value, or @file.")
+    ] = None,
+    by: Annotated[str | None, typer.Option("--by", help="Who sends it.")] = None,
+) -> None:
+    """Send a signal to a workflow, which keeps it until it is received."""
+    value = None if payload is None else json_value(payload, "--payload")
+
+    async def work(session: Session[ClientBase]) -> None:
+        async with session.client.connection() as conn:
+            sent = await read.send_as_operator(conn, job_id, name, value, actor=by)
+        session.out.result(sent, f"Sent the signal {name} to job {job_id}.")
+
+    run(context, work, ClientBase)

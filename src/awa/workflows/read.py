@@ -1,0 +1,295 @@
+"""Read the steps of a workflow and what it waits for, and send the signals of operators."""
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Annotated, Any, Final, TypedDict
+
+from awa.core.checks import check_page
+from awa.core.db import run
+from awa.core.db.arrays import int8_array
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection, Row
+from awa.core.engine import change as engine
+from awa.core.errors import NotFound
+from awa.core.fleet.gather import SOLE, gather
+from awa.core.formatting import quantity
+from awa.core.masking import MASKED, NO_MASK, Mask
+from awa.core.paging import BY_JOB
+from awa.core.prepare import WORKFLOW_KEY
+from awa.core.states import JobState
+from awa.toolkit.fleet import Target
+from awa.workflows.definition import PARENT_KEY
+from awa.workflows.service import send_signal
+
+PAGE_STEPS: Final = 100
+SIGNALS_MAX_ROWS: Final = 20
+NAMED_MAX_SIGNALS: Final = 3
+# With more unsuccessful children in a step, the shares of failed and cancelled ones are estimated.
+SAMPLE_JOBS: Final = 10_000
+
+_PART: Final = re.compile(r"(.+?#\d+)(?:/|(?:!\d*)?$)")
+_ENDED: Final = {JobState.COMPLETED, JobState.FAILED, JobState.CANCELLED}
+# The type and the state of a step, by the type of its entry.
+_ENTRIES: Final = {
+    "step": ("inline", "completed"),
+    "failed_step": ("inline", "failed"),
+    "children": ("children", "waiting"),
+    "sleep": ("sleep", "waiting"),
+    "receive": ("signal", "waiting"),
+    "signal": ("signal", "completed"),
+    "timeout": ("signal", "timed_out"),
+    "rejected": ("signal", "rejected"),
+}
+
+
+class Children(TypedDict):
+    """The child jobs of a step. `open` ones haven't ended, and `deleted` ones hadn't completed."""
+
+    total: int
+    completed: int
+    open: int
+    failed: int
+    cancelled: int
+    deleted: int
+    is_exact: Annotated[bool, "false if the shares of failed and cancelled are estimated"]
+    is_handled: Annotated[bool, "whether the workflow went on after their failures"]
+    first_id: int
+    first_state: Annotated[str | None, "null, like `kind`, once that job has been deleted"]
+    kind: str | None
+
+
+class Step(TypedDict):
+    """A call of a workflow. A fan-out is one step."""
+
+    key: str
+    branches: Annotated[list[str], "the branches around it, outermost first"]
+    name: str
+    type: Annotated[str, "inline, children, sleep or signal"]
+    state: Annotated[str, "waiting, completed, failed, cancelled, timed_out, rejected or abandoned"]
+    recorded_at: datetime
+    until: datetime | None
+    value: Annotated[Any, "the result or the payload; null for a fan-out"]
+    error: str | None
+    sent_by: str | None
+    children: Children | None
+
+
+class Wait(TypedDict):
+    """What a workflow waits for."""
+
+    description: str
+    children: int
+    open_children: int
+    signals: list[str]
+    until: datetime | None
+
+
+class WorkflowDetail(TypedDict):
+    """A workflow with its latest steps."""
+
+    id: int
+    kind: str
+    state: str
+    waits_for: Annotated[Wait | None, "null unless it waits for children, signals or a time"]
+    total_steps: int
+    steps: Annotated[list[Step], "oldest first, with the steps of each branch together"]
+    next_cursor: Annotated[str | None, "for the steps before these"]
+    unreceived_signals: Annotated[list[Row], "the oldest 20"]
+
+
+class SentSignal(TypedDict):
+    """A signal that has been stored."""
+
+    id: int
+    job_id: int
+    name: str
+    warnings: list[str]
+
+
+async def get(
+    conn: Connection,
+    job_id: int,
+    *,
+    limit: int = PAGE_STEPS,
+    cursor: str | None = None,
+    mask: Mask = NO_MASK,
+) -> WorkflowDetail:
+    """Return a workflow. Raises ValidationError, TooSlow, and NotFound also for other jobs."""
+    engine.check_job_id(job_id)
+    async with bounded(conn, "reading this workflow", "ask for fewer steps"):
+        if (job := await engine.read_job(conn, job_id)) is None:
+            raise engine.no_job(job_id)
+        found = await of_job(conn, job, limit=limit, cursor=cursor, mask=mask)
+    if found is None:
+        parent = parent_of(job)
+        hint = f"it is a step of the workflow {parent}" if parent else f"run: awa job show {job_id}"
+        raise NotFound(f"job {job_id} is not a workflow, or hasn't started", hint=hint)
+    return found
+
+
+async def of_job(
+    conn: Connection, job: Row, *, limit: int = PAGE_STEPS, cursor: str | None = None, mask: Mask
+) -> WorkflowDetail | None:
+    """As `get`, for a row of `awa.jobs`. Returns None unless it is a workflow."""
+    check_page(limit)
+    page = {"before_id": BY_JOB.decode(cursor), "max_rows": limit + 1, "sample": SAMPLE_JOBS}
+    async with bounded(conn, "reading the steps of this workflow", "try again in a moment"):
+        rows = await run.rows(conn, "workflows/steps", {"id": job["id"], **page})
+        if not rows and WORKFLOW_KEY not in job["metadata"]:
+            return None
+        params = {"id": job["id"], "max_rows": SIGNALS_MAX_ROWS}
+        signals = await run.rows(conn, "workflows/unreceived", params)
+        wait = (await waits(conn, [job["id"]])).get(job["id"])
+    rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
+    return {
+        "id": job["id"],
+        "kind": job["kind"],
+        "state": job["state"],
+        "waits_for": wait,
+        "total_steps": rows[0]["total"] if rows else 0,
+        "steps": _by_branch([_step(row, job["state"] in _ENDED, mask) for row in reversed(rows)]),
+        "next_cursor": following,
+        "unreceived_signals": [
+            one | {"payload": _masked(mask, one["name"], one["payload"])} for one in signals
+        ],
+    }
+
+
+def parent_of(job: Mapping[str, Any]) -> int | None:
+    """Return the id of the workflow that has started a job."""
+    parent = job["metadata"].get(PARENT_KEY)
+    return parent if type(parent) is int and parent > 0 else None
+
+
+def _masked(mask: Mask, name: str, value: Any) -> Any:
+    """Hide secrets in a value. The name of its step or signal counts as that of a field."""
+    return MASKED if value is not None and mask.hides(name) else mask.value(value)[0]
+
+
+def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
+    *branches, own = _PART.findall(row["key"])
+    kind, state = _ENTRIES[row["type"]]
+    name, value, error, children = own.rpartition("#")[0], row["value"], None, None
+    if kind == "children":
+        children = _children(row)
+        state = "waiting" if children["open"] else "completed"
+        if not children["open"] and children["completed"] < children["total"]:
+            state = "failed" if children["failed"] or children["deleted"] else "cancelled"
+        if children["total"] == 1 and state != "completed" and row["error"]:
+            error = ": ".join(filter(None, (row["error_kind"], row["error"])))
+    elif state == "failed":
+        value, error = None, ": ".join(value[key] for key in ("kind", "error") if key in value)
+    elif state == "rejected":
+        value, error = None, str(value)
+    elif state == "waiting" and has_ended and not (kind == "sleep" and row["is_due"]):
+        state = "abandoned"
+    elif kind == "sleep" and row["is_due"]:
+        state = "completed"
+    if kind == "signal":
+        name = name.removeprefix("receive:")
+    return {
+        "key": "/".join([*branches, own]),
+        "branches": branches,
+        "name": name,
+        "type": kind,
+        "state": state,
+        "recorded_at": row["recorded_at"],
+        "until": row["wake_at"],
+        "value": _masked(mask, name, value),
+        "error": error,
+        "sent_by": row["sent_by"],
+        "children": children,
+    }
+
+
+def _children(row: Row) -> Children:
+    unsuccessful = row["unsuccessful"]
+    cancelled = round(unsuccessful * (row["cancelled_share"] or 0))
+    return {
+        "total": row["child_count"],
+        "completed": row["child_count"] - row["not_completed"] - row["deleted"],
+        "open": row["not_completed"] - unsuccessful,
+        "failed": unsuccessful - cancelled,
+        "cancelled": cancelled,
+        "deleted": row["deleted"],
+        "is_exact": unsuccessful <= SAMPLE_JOBS,
+        "is_handled": row["is_handled"],
+        "first_id": row["first_child"],
+        "first_state": row["child_state"],
+        "kind": row["kind"],
+    }
+
+
+def _by_branch(steps: list[Step]) -> list[Step]:
+    """Move the steps of each branch up to its first one."""
+    first: dict[tuple[str, ...], int] = {}
+    places = []
+    for n, step in enumerate(steps):
+        paths = [tuple(step["branches"][: depth + 1]) for depth in range(len(step["branches"]))]
+        places.append([*(first.setdefault(path, n) for path in paths), n])
+    return [steps[place[-1]] for place in sorted(places)]
+
+
+async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:
+    """Return what those of these jobs wait for that are waiting workflows."""
+    rows = await run.rows(conn, "workflows/waits", {"ids": int8_array(list(job_ids))})
+    return {row["job_id"]: _wait(row) for row in rows}
+
+
+def _wait(row: Row) -> Wait:
+    # Any program can write the metadata.
+    signals = [str(name) for name in row["signals"]] if isinstance(row["signals"], list) else []
+    until = None
+    with suppress(TypeError, ValueError):
+        until = datetime.fromisoformat(row["until"]).astimezone()
+    parts = []
+    if row["open"] and row["children"] == 1:
+        parts.append(f"the step {row['step'].removesuffix('#1')}")
+    elif row["open"]:
+        parts.append(f"{row['open']:,} of {row['children']:,} children")
+    if len(signals) > NAMED_MAX_SIGNALS:
+        parts.append(quantity(len(signals), "signal"))
+    elif signals:
+        parts.append(f"the signal{'s' * (len(signals) > 1)} {', '.join(signals)}")
+    idle = "Waiting to continue after its children" if row["children"] else "Sleeping"
+    return {
+        "description": f"Waiting for {' and '.join(parts)}" if parts else idle,
+        "children": row["children"],
+        "open_children": row["open"],
+        "signals": signals,
+        "until": until,
+    }
+
+
+async def add_waits(target: Target, jobs: Sequence[Row]) -> None:
+    """Add `waits_for` to the waiting workflows among these rows of `awa.jobs`."""
+    scheduled = [job for job in jobs if job["state"] == "scheduled"]
+
+    async def add(database: str, conn: Connection) -> None:
+        own = {job["id"]: job for job in scheduled if job.get("database", SOLE) == database}
+        async with bounded(conn, "counting the children of workflows", "search for fewer jobs"):
+            for job_id, wait in (await waits(conn, list(own))).items():
+                own[job_id]["waits_for"] = wait
+
+    if scheduled:
+        (await gather(target, add)).check()
+
+
+async def send_as_operator(
+    conn: Connection, job_id: int, name: str, payload: object, *, actor: str | None
+) -> SentSignal:
+    """Send a signal, and record it in the timeline without its payload. Raises as `send_signal`."""
+    async with conn.transaction():
+        wait = (await waits(conn, [engine.check_job_id(job_id)])).get(job_id)
+        signal_id = await send_signal(conn, job_id, name, payload, by=actor)
+        change = {"job_id": job_id, "change": f"signalled “{name}”", "actor": actor}
+        await run.rows(conn, "awa.record_change", change)
+    warnings = []
+    if wait is None or name not in wait["signals"]:
+        now = f" It is {wait['description'][0].lower()}{wait['description'][1:]}." if wait else ""
+        warnings.append(
+            f"Job {job_id} doesn't wait for this signal.{now} The signal is kept in case it does."
+        )
+    return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}

@@ -1,0 +1,115 @@
+-- name: steps
+-- Returns a page of a journal, newest first, with one row per call, and the number of all calls.
+-- index: workflow_steps (workflow_id, key), workflow_inbox (workflow_id, step_id),
+--        finished_jobs_failed_children, both of workflow_values
+-- bound: the entries of the workflow; the index entries of the page's failed children
+-- params: id, before_id (null: from the newest), max_rows, sample (failed children read per step)
+WITH calls AS MATERIALIZED (
+    SELECT s.id FROM awa.workflow_steps s
+     WHERE s.workflow_id = %(id)s AND s.type <> 'handled'
+       AND (s.type <> 'receive' OR NOT EXISTS (
+            SELECT FROM awa.workflow_steps o
+             WHERE o.workflow_id = s.workflow_id AND o.key = s.key || '!' OFFSET 0))
+)
+SELECT s.id, s.key, s.type, s.recorded_at, s.wake_at, s.wake_at <= clock_timestamp() AS is_due,
+       (SELECT count(*) FROM calls) AS total, s.child_count, lower(s.children) AS first_child,
+       unless_large(v.value, 4) AS value, g.sent_by, c.*, child.kind, child.state AS child_state,
+       left(child.errors -> -1 ->> 'error', 1000) AS error,
+       child.errors -> -1 ->> 'kind' AS error_kind
+  FROM (SELECT k.id FROM calls k WHERE k.id < %(before_id)s::bigint IS NOT FALSE
+         ORDER BY k.id DESC LIMIT %(max_rows)s) p
+ CROSS JOIN LATERAL (SELECT * FROM awa.workflow_steps x WHERE x.id = p.id OFFSET 0) s
+  LEFT JOIN LATERAL (SELECT x.sent_by, x.payload FROM awa.workflow_signals x
+                      WHERE x.workflow_id = s.workflow_id AND x.id = s.signal_id OFFSET 0) g ON true
+ CROSS JOIN LATERAL (
+       SELECT CASE WHEN s.type = 'signal' THEN g.payload
+                   WHEN s.child_count = 1 THEN (
+                        SELECT x.value FROM awa.workflow_values x
+                         WHERE x.workflow_id = s.workflow_id AND x.step_id = s.id)
+                   ELSE s.value END AS value OFFSET 0) v
+  LEFT JOIN LATERAL (SELECT * FROM awa.find_job(lower(s.children)) WHERE s.type = 'children')
+       child ON true
+  LEFT JOIN LATERAL (
+       SELECT (SELECT coalesce(sum(i.delta), 0) FROM awa.workflow_inbox i
+                WHERE i.workflow_id = s.workflow_id AND i.step_id = s.id) AS not_completed,
+              (SELECT count(*) FROM awa.finished_jobs f
+                WHERE f.parent_step = s.id AND f.state <> 'completed') AS unsuccessful,
+              (SELECT avg((f.state = 'cancelled')::int)::float8
+                 FROM (SELECT x.state FROM awa.finished_jobs x
+                        WHERE x.parent_step = s.id AND x.state <> 'completed'
+                        LIMIT %(sample)s) f) AS cancelled_share,
+              (SELECT count(*) FROM awa.workflow_values x
+                WHERE x.step_id = s.id AND x.error IS NOT NULL) AS deleted,
+              EXISTS (SELECT FROM awa.workflow_steps o
+                       WHERE o.workflow_id = s.workflow_id AND o.key = s.key || '!') AS is_handled
+        WHERE s.type = 'children' OFFSET 0) c ON true
+ ORDER BY s.id DESC
+
+
+-- name: waits
+-- Returns what each of these jobs awaits, if it is a waiting workflow.
+-- index: deferred_jobs primary key; those of workflows/steps
+-- bound: the awaited steps, and the index entries of their failed children
+-- params: ids
+SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
+       d.metadata #>> '{_awa_awaits,until}' AS until, c.*
+  FROM awa.deferred_jobs d
+ CROSS JOIN LATERAL (
+       SELECT coalesce(sum(s.child_count), 0) AS children, min(s.key) AS step,
+              coalesce(sum((SELECT coalesce(sum(i.delta), 0) FROM awa.workflow_inbox i
+                             WHERE i.workflow_id = d.job_id AND i.step_id = s.id)
+                           - (SELECT count(*) FROM awa.finished_jobs f
+                               WHERE f.parent_step = s.id AND f.state <> 'completed')),
+                       0)::bigint AS open
+         FROM jsonb_path_query(d.metadata, '$._awa_awaits.steps[*]') k
+        CROSS JOIN LATERAL (SELECT x.id, x.key, x.child_count FROM awa.workflow_steps x
+                             WHERE x.workflow_id = d.job_id AND x.key = k #>> '{}' OFFSET 0) s) c
+ WHERE d.job_id = ANY (%(ids)b::bigint[]) AND d.state = 'scheduled'
+   AND jsonb_typeof(d.metadata -> '_awa_awaits') = 'object'
+
+
+-- name: unreceived
+-- Returns the oldest signals that a workflow hasn't received.
+-- bound: as awa.unreceived_signals
+-- params: id, max_rows
+SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload
+  FROM awa.workflow_signals g
+ WHERE g.workflow_id = %(id)s AND g.id IN (SELECT u.id FROM awa.unreceived_signals(%(id)s) u)
+ ORDER BY g.id LIMIT %(max_rows)s
+
+
+-- name: health
+-- Returns the age of the oldest event that nobody has read, and by kind the number of workflows
+-- that wait for a retry because their code has changed.
+-- index: workflow_inbox (added_at), deferred_jobs (state, queue)
+-- bound: max_rows retryable jobs
+SELECT coalesce((SELECT extract(epoch FROM clock_timestamp() - min(i.added_at))
+                   FROM awa.workflow_inbox i WHERE i.unread), 0)::float8 AS unread_s,
+       (SELECT coalesce(jsonb_object_agg(k.kind, k.jobs), '{}')
+          FROM (SELECT r.kind, count(*) AS jobs
+                  FROM (SELECT d.kind, d.metadata, d.errors FROM awa.deferred_jobs d
+                         WHERE nullif(d.state, 'scheduled') IS NOT NULL AND d.state = 'retryable'
+                         LIMIT %(max_rows)s) r
+                 WHERE CASE WHEN r.metadata ? '_awa_workflow'
+                       THEN r.errors -> -1 ->> 'kind' = 'WorkflowChanged' END
+                 GROUP BY r.kind) k) AS changed
+
+
+-- name: open_ids
+-- Returns the ids of the workflows that haven't ended, and of such jobs with one of these kinds.
+-- bound: all jobs that haven't ended
+-- params: kinds
+SELECT ARRAY(SELECT j.id FROM awa.jobs j
+              WHERE j.state IN ('available', 'running', 'scheduled', 'retryable')
+                AND (j.kind = ANY (%(kinds)s::text[]) OR j.metadata ? '_awa_workflow')
+              ORDER BY j.id)
+
+
+-- name: open_jobs
+-- Returns those of these jobs that haven't ended, with their arguments as text.
+-- params: ids
+SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.args::text AS args,
+       j.tags, j.metadata, j.errors, j.run_at, j.created_at, j.attempted_at, j.finalized_at,
+       extract(epoch FROM clock_timestamp())::float8 AS now_s
+  FROM unnest(%(ids)b::bigint[]) u(id), awa.find_job(u.id) j
+ WHERE j.state NOT IN ('completed', 'failed', 'cancelled')

@@ -1,0 +1,102 @@
+"""`awa workflow check` replays open workflows against new code."""
+
+import asyncio
+import importlib
+import sys
+from uuid import uuid4
+
+import pytest
+
+from awa.testing import drain
+
+pytestmark = [pytest.mark.server]
+
+APP = """
+import awa
+
+client = awa.AsyncClient()
+ran = []
+
+def load(order: int) -> int:
+    ran.append(order)
+    return order
+
+@client.task
+async def charge(order: int) -> None: ...
+
+@client.workflow
+async def fulfil(order: int) -> None:
+    await awa.step(load, order)
+    await charge.run(order)
+    await awa.receive("approved")
+"""
+STORED = """SELECT (SELECT count(*) FROM awa.workflow_steps), (SELECT count(*) FROM awa.jobs),
+                   (SELECT sum(attempt) FROM awa.jobs)"""
+
+
+@pytest.fixture
+def module(no_context, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def write(source):
+        name = f"app_{uuid4().hex}"
+        (tmp_path / f"{name}.py").write_text(source)
+        importlib.invalidate_caches()
+        return name
+
+    return write
+
+
+def start_two(module, url, monkeypatch):
+    async def start(app):
+        async with app.client:
+            for order in (1, 2):
+                await app.fulfil.enqueue(order)
+            await drain(app.client, reraise=True)
+
+    name = module(APP.replace("AsyncClient()", f"AsyncClient({url!r})"))
+    asyncio.run(start(importlib.import_module(name)))
+    monkeypatch.setenv("AWA_DATABASE_URL", url)  # the command sets it
+
+
+def test_each_kind_of_change_is_found_and_nothing_runs(
+    awa, module, rows, database_url, monkeypatch
+):
+    start_two(module, database_url, monkeypatch)
+    before = rows(STORED)
+    wait = '    await awa.receive("approved")'
+    for old, new, code, expected in [
+        ("", "", 0, []),
+        ("run(order)", "run(order + 1)", 4, [("mismatch", "charge")]),
+        ("run(order)", "run(oder)", 4, [("error", "")]),
+        ("fulfil(order: int", "fulfil(order: int, shop: str", 4, [("mismatch", "")]),
+        ("def fulfil", "def other", 4, [("missing", "")]),
+        ("    await charge.run(order)\n", "", 0, [("not_reached", "charge")]),
+        (
+            wait,
+            f"    await awa.step(load, 0)\n{wait}",
+            0,
+            [("not_reached", "receive:approved"), ("would_start", "load")],
+        ),
+    ]:
+        name = module(APP.replace(old, new))
+        ran = awa("--json", "workflow", "check", f"{name}:client")
+        findings = ran.document["findings"]
+        assert (ran.code, [(one["type"], one["step"]) for one in findings]) == (code, expected)
+        assert {one["workflows"] for one in findings} <= {2}
+        assert (ran.document["checked"], sys.modules[name].ran) == (2, [])
+        strict = awa("workflow", "check", f"{module(APP.replace(old, new))}:client", "--strict")
+        assert strict.code == (4 if expected else 0)
+    assert rows(STORED) == before
+
+
+def test_all_databases_of_a_fleet_are_checked(two, bare, module, monkeypatch):
+    start_two(module, two.urls["us"], monkeypatch)
+    monkeypatch.delenv("AWA_DATABASE_URL")
+    changed = APP.replace("run(order)", "run(0)")
+    ran = bare("workflow", "check", f"{module(changed)}:client")
+    assert (ran.code, "2 of 2 open workflows" in ran.err) == (4, True)
+    assert bare("--database", "eu", "workflow", "check", f"{module(changed)}:client").code == 0
+    monkeypatch.delenv("AWA_DATABASE_URL")
+    two.value("us", "DELETE FROM awa.schema_migrations RETURNING 1")
+    assert bare("workflow", "check", f"{module(APP)}:client").code == 1
