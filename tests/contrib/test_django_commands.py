@@ -11,6 +11,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from psycopg.conninfo import conninfo_to_dict
 
+import awa
 from awa.contrib.django.clients import connection_string
 from tests.contrib import django_site
 
@@ -101,6 +102,33 @@ def test_project_can_migrate_enqueue_and_run_tasks(project: Path, worker: str) -
     assert any("default" in line for line in seen)
     assert worker == "awa" or any("email" in line and "3 together" in line for line in seen)
     assert "Stopped" in seen[-1]
+
+
+TESTS = """
+from django.test import TransactionTestCase
+import awa
+from awa.contrib.django.clients import connection_string
+
+class Jobs(TransactionTestCase):
+    def test_first(self):
+        with awa.Client(connection_string("default")) as client:
+            assert client.list_jobs() == []
+            client.cancel(client.insert({}, kind="mail").id)
+
+    test_second = test_first
+"""
+
+
+def test_jobs_are_removed_between_tests_but_not_by_flush(
+    project: Path, empty_database_url: str
+) -> None:
+    (project / "site_tests.py").write_text(TESTS)
+    manage(project, "test", "site_tests", "--noinput")
+    manage(project, "migrate")
+    manage(project, "shell", "-c", ENQUEUE)
+    manage(project, "flush", "--noinput")
+    with awa.Client(empty_database_url) as client:
+        assert len(client.list_jobs()) == 1
 
 
 def test_worker_reports_invalid_options(

@@ -22,6 +22,16 @@ SELECT c.relname AS name
 
 
 -- name: empty_tables
--- Removes all rows of a test database's tables.
+-- Removes all rows of a test database's tables. The audit trail refuses that even to its owner.
 -- params: none; {names} are identifiers
-TRUNCATE {names} CASCADE
+DO $$
+DECLARE
+    switch text := (
+        SELECT string_agg('ALTER TABLE ' || t.tgrelid::regclass || ' %1$s TRIGGER append_only', ';')
+          FROM pg_catalog.pg_trigger t
+         WHERE t.tgfoid = 'awa.refuse_change'::regproc AND t.tgname = 'append_only');
+BEGIN
+    EXECUTE format(switch, 'DISABLE');
+    TRUNCATE {names} CASCADE;
+    EXECUTE format(switch, 'ENABLE');
+END $$

@@ -1,0 +1,23 @@
+"""Django's `flush`, which also empties Awa's tables after a `TransactionTestCase`."""
+
+from typing import Any
+
+from django.core import mail
+from django.core.management.commands import flush
+
+from awa.apps.client.blocking import Client
+from awa.contrib.django.clients import backends, connection_string
+
+
+class Command(flush.Command):
+    """A signal isn't enough: `flush` sends none without tables, or with `serialized_rollback`."""
+
+    def handle(self, **options: Any) -> None:
+        """Flush the database. Jobs are removed only in tests, where Django has an outbox."""
+        super().handle(**options)
+        using = options["database"]
+        if hasattr(mail, "outbox") and using in {backend.database for backend in backends()}:
+            from awa.testing.databases import empty
+
+            with Client(connection_string(using)) as client:
+                client._portal.run(empty(client.aio))
