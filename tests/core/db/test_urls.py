@@ -21,6 +21,9 @@ PARTS = {"user": "ann", "password": SECRET, "host": "db", "port": "5433", "dbnam
         (f" postgis://{AT}\n", {}),
         (f"postgres://{AT}?pgbouncer=true", {}),
         (f"postgres://{AT}?pgbouncer=true&ssl=true", {"sslmode": "require"}),
+        (f"postgres://{AT}?schema=public&connection_limit=1&pool_timeout=0", {}),
+        (f"postgres://{AT}?sslmode=no-verify", {"sslmode": "require"}),
+        (f"postgres://{AT}?ssl=no-verify", {"sslmode": "require"}),
         (f"jdbc:postgresql://db:5433/app?user=ann&password={SECRET}", {}),
         ("postgresql://db:5433/app?user=ann@x&password=a/b", {"user": "ann@x", "password": "a/b"}),
         ("postgresql://ann:a?ssl=b@db:5433/app", {"password": "a?ssl=b"}),
@@ -33,7 +36,9 @@ def test_pasted_url_is_translated(url: str, more: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("url", "named"),
     [
-        (f"postgresql://{AT}?schema=public", "unknown parameter 'schema'"),
+        (f"postgresql://{AT}?schema=shop", "unknown parameter 'schema'"),
+        (f"postgresql://db/app?password=a&{SECRET}=1", "%26"),
+        (f"postgresql://db/app?sslpassword=a&pgbouncer=1&{SECRET}=1", "%26"),
         (f"postgresql://{AT}?sslmod=require", "did you mean 'sslmode'"),
         (f"mysql://{AT}", "not mysql://"),
         (f"postgresql://ann:{SECRET}%zz@db/app", "invalid"),

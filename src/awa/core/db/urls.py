@@ -28,12 +28,14 @@ _CUT_PASSWORD: Final = re.compile(r"[^@/:\[]*:(?![\d]+,|\d*/[^?]*\?[^@]*=)[^@/]*
 # Certainly valid, so that creating a client needn't load the driver.
 _PLAIN: Final = re.compile(
     r"postgres(ql)?://([\w.-]+(:([\w.~-]|%[2-7][0-9A-F])*)?@)?[\w.-]*(:[0-9]+)?/[\w.-]*"
-    r"(\?sslmode=[a-z-]+)?",
+    r"(\?sslmode=(verify-)?[a-z]+)?",
     re.ASCII,
 )
-_SSL_MODES: Final = {"true": "require", "1": "require", "false": "disable", "0": "disable"}
-# Prisma's and Supabase's marks of a pooler. Awa works behind one without being told.
-_IGNORED: Final = frozenset({"pgbouncer", "supa"})
+_SSL_MODES: Final = {"false": "disable", "0": "disable"} | dict.fromkeys(
+    ["true", "1", "no-verify"], "require"
+)
+# Prisma's and Supabase's. Awa has its own pool and schema, and notices a pooler by itself.
+_IGNORED: Final = re.compile(r"(pgbouncer|supa|connection_limit|pool_timeout)(=.*)?|schema=public")
 _EXAMPLE: Final = "expected postgresql://user:password@host:5432/database"
 
 
@@ -51,7 +53,7 @@ def _parsed(url: str) -> str:
         assert parts is not None
         if _CUT_PASSWORD.match(url, scheme.end()):
             raise _invalid("the database URL is invalid", "write / in a password as %2F")
-        query = "&".join(filter(None, map(_parameter, parts[2].split("&"))))
+        query = "&".join(filter(None, (_parameter(one, parts[2]) for one in parts[2].split("&"))))
         start = "postgres://" if scheme[0] == "postgres://" else "postgresql://"
         url = f"{start}{parts[1]}{'?' if query else ''}{query}"
     given: dict[str, Any] | None = None
@@ -68,17 +70,20 @@ def _parsed(url: str) -> str:
     return url
 
 
-def _parameter(text: str) -> str:
+def _parameter(text: str, query: str) -> str:
     """Return a parameter of the query as libpq names it, or nothing if it isn't needed."""
     name, equals, value = text.partition("=")
     name = unquote(name)
-    if name == "ssl":
+    if name in ("ssl", "sslmode"):
         return f"sslmode={_SSL_MODES.get(value.lower(), value)}"
-    if name in _IGNORED:
+    if _IGNORED.fullmatch(text):
         return ""
     known = [option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()]
     # With an @, the text may be the end of a password.
     if equals and name not in (*known, "requiressl") and "@" not in text:
+        if "password=" in unquote(query[: query.rindex(text)]):  # it may be a part of that
+            message = "the database URL has an unknown parameter after the password"
+            raise _invalid(message, "write & in a password as %26")
         close = nearest(name, known)
         raise _invalid(
             f"the database URL has the unknown parameter {name!r}",
