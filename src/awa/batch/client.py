@@ -150,11 +150,8 @@ class BatchMethods(ClientBase):
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[Row]:
         """Return operations, newest first. `batch_operations_page` returns more than `limit`."""
-        rows, cursor = await self.batch_operations_page(state=state, limit=limit)
-        while cursor and len(rows) < limit:  # a fleet's page can be short
-            more, cursor = await self.batch_operations_page(state=state, limit=limit, cursor=cursor)
-            rows += more
-        return rows[:limit]
+        read = partial(self.batch_operations_page, state=state, limit=limit)
+        return await merge.pages(read, limit)  # a fleet's page can be short
 
     async def batch_operations_page(
         self,

@@ -7,6 +7,7 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from operator import itemgetter
 from typing import Any, Final, TypeVar, cast
 from uuid import UUID, uuid4
 
@@ -169,7 +170,7 @@ async def page(
     found = await _each(
         databases, lambda conn: read.rules(conn, ended=ended, before=before, limit=rows)
     )
-    return BY_TIME.page(_merged(found), limit, lambda row: (row["created_at"], row["id"]))
+    return merge.listed(BY_TIME.page(_merged(found), limit, itemgetter("created_at", "id")), found)
 
 
 async def jobs_page(
@@ -186,7 +187,8 @@ async def jobs_page(
     jobs = cast("list[RuleJob]", merge.labelled(found.results))
     if not jobs:
         await get(databases, rule_id)
-    return BY_JOB.page(sorted(jobs, key=lambda row: row["job_id"]), limit, lambda r: r["job_id"])
+    by_id = itemgetter("job_id")
+    return merge.listed(BY_JOB.page(sorted(jobs, key=by_id), limit, by_id), found)
 
 
 async def change(

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_whole_number
+from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
@@ -43,12 +45,5 @@ class TimelineMethods(ClientBase):
         wanted = service.Wanted.parse(
             since, until, actor=actor, queue=queue, action=action, subject=subject
         )
-        events: list[Event] = []
-        cursor = None
-        while len(events) < limit and (cursor or not events):
-            rows = min(limit - len(events), PAGE_MAX_ROWS)
-            page, cursor = await service.page(self._databases, wanted, limit=rows, cursor=cursor)
-            if not page:
-                break
-            events += page
-        return events
+        read = partial(service.page, self._databases, wanted, limit=min(limit, PAGE_MAX_ROWS))
+        return await merge.pages(read, limit)

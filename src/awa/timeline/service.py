@@ -19,6 +19,7 @@ from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.tables import Format
 from awa.core.times import InvalidTime, typed_time
 from awa.timeline.wording import ACTIONS, TYPES, actor_words, describe
+from awa.toolkit import merge
 
 MARKS_MAX_COUNT: Final = 200
 MARKS_PERIOD: Final = timedelta(minutes=65)
@@ -109,7 +110,7 @@ async def page(
         for event in part
     ]
     events.sort(key=_position, reverse=True)
-    return BY_TIME_AND_JOB.page(events, limit, _position)
+    return merge.listed(BY_TIME_AND_JOB.page(events, limit, _position), parts)
 
 
 async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIterator[bytes]:

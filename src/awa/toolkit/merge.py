@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
@@ -39,6 +39,23 @@ class Listed(list[T]):
     def __init__(self, rows: Iterable[T], unreachable: dict[str, str]) -> None:
         super().__init__(rows)
         self.unreachable = unreachable
+
+
+def listed(page: tuple[list[T], str | None], found: Gathered[Any]) -> tuple[Listed[T], str | None]:
+    """Add the unreachable databases to a page of rows and its cursor."""
+    return Listed(page[0], found.unreachable), page[1]
+
+
+async def pages(read: Callable[..., Awaitable[tuple[list[T], str | None]]], limit: int) -> list[T]:
+    """Call `read(cursor=…)` until there are `limit` rows or no more pages."""
+    rows, cursor = await read(cursor=None)
+    while cursor and len(rows) < limit:
+        more, cursor = await read(cursor=cursor)
+        rows += more
+        if isinstance(rows, Listed) and isinstance(more, Listed):
+            rows.unreachable |= more.unreachable
+    del rows[limit:]
+    return rows
 
 
 def first(outcome: Gathered[T]) -> T:

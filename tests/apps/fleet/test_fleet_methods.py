@@ -12,6 +12,7 @@ from awa.core.errors import TooMany
 from awa.core.fleet.gather import SOLE, Gathered, for_each, gather
 from awa.toolkit import merge
 from awa.toolkit.fleet import holder_of, in_each_database
+from tests.apps.fleet.conftest import Line
 
 # These need a single database, and a fleet refuses them.
 SINGLE = {"connection", "pool", "connect_listener"}
@@ -52,6 +53,25 @@ def test_method_for_one_database_is_detected() -> None:
         routed = in_each_database(merge.first)(direct)
 
     assert lacking(Extended) == {"direct", "indirect"}
+
+
+async def test_every_list_names_the_unreachable_databases(fleet: awa.Fleet, line: Line) -> None:
+    given = {
+        "rule_id": (await fleet.create_rule("hold", {}, {"kind": "mail"}))["id"],
+        "operation_id": (await fleet.submit_batch_operation("cancel", {}, {"kind": "mail"}))["id"],
+    }
+    line.cut()
+    found = {}
+    for name, method in inspect.getmembers(awa.Fleet, inspect.iscoroutinefunction):
+        signature = inspect.signature(method)
+        is_list = re.match(r"(tuple\[)?list\[", str(signature.return_annotation))
+        is_of_one_job = {"job", "job_id"} & signature.parameters.keys()
+        if is_list and not is_of_one_job and not re.match("_|insert_|migrate", name):
+            rows = await method(fleet, **{k: given[k] for k in given if k in signature.parameters})
+            rows = rows[0] if isinstance(rows, tuple) else rows
+            found[name] = list(getattr(rows, "unreachable", ()))
+    assert found.keys() > {"list_events", "dlq_page", "queue_stats"}
+    assert [name for name, missing in found.items() if missing != ["us"]] == []
 
 
 async def test_empty_list_of_dead_letters_names_only_a_queue_that_no_database_has(

@@ -214,3 +214,12 @@ async def test_console_offers_each_job_with_an_ambiguous_id_and_keeps_a_search(
     assert {"/db/eu/jobs/1", "/db/us/jobs/1"} <= set(page.links())
     paused = await user.send(await user.get("/queues?search=ol"), "/queue/pause")
     assert paused.location == "/queues?search=ol"
+
+
+async def test_counts_name_an_unreachable_database(
+    two: TwoDatabases, fleet_app: FastAPI, new_api: NewApi
+) -> None:
+    api = new_api(app=fleet_app, token="viewer")
+    assert "unreachable" not in (await api.get("/api/jobs/counts")).json()
+    with two.down("us"):
+        assert list((await api.get("/api/jobs/counts")).json()["unreachable"]) == ["us"]

@@ -141,7 +141,7 @@ async def operations_page(
     operations = [operation_of(one, unreachable, set(databases)) for one in parts.values() if one]
     has_more = len(keys) > limit or any(more for _, more in pages.values())
     return (
-        [one for one in operations if state in (None, one["state"])],
+        merge.Listed([one for one in operations if state in (None, one["state"])], unreachable),
         BY_TIME.encode(shown[-1]) if has_more else None,
     )
 

@@ -105,7 +105,7 @@ async def count_jobs(request: Request) -> Response:
     """Count the matching jobs by state. A `state` in the filter is ignored.
 
     If nothing matches, the header `Awa-Warnings` may have a JSON list of remarks about names that
-    don't exist.
+    don't exist. Only while databases of a fleet are left out, `unreachable` has their errors.
     """
     async with reading_all(request, search=True) as target:
         wanted = from_query(request, max((await each(target, clock)).values()))
@@ -115,9 +115,8 @@ async def count_jobs(request: Request) -> Response:
             if any(one.jobs for one in counts.values())
             else await remarks.about(target, wanted, without=unreachable(request))
         )
-    if unreachable(request):
-        counts = {state: Count(one.jobs, "at_least") for state, one in counts.items()}
-    response = with_etag(request, counts)
+    bounds = {state: Count(one.jobs, "at_least") for state, one in counts.items()}
+    response = with_etag(request, with_gaps(request, bounds) if unreachable(request) else counts)
     if warnings:  # not in the body, where programs expect only states
         response.headers["Awa-Warnings"] = json.dumps(warnings[:HEADER_MAX_WARNINGS])
     return response
