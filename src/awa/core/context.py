@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from awa.core.errors import invalid_field
 
@@ -28,7 +28,7 @@ def before_enqueue(hook: H) -> H:
     It has no parameters, and runs in the caller's thread. It may return None. If it raises an
     error, nothing is enqueued.
     """
-    if not callable(hook) or inspect.iscoroutinefunction(hook):
+    if inspect.iscoroutinefunction(hook) or not callable(cast("object", hook)):
         raise invalid_field("hook", f"expected a plain function, got {hook!r}")
     if hook not in hooks:
         hooks.append(hook)
@@ -41,7 +41,7 @@ def current() -> Mapping[str, Any]:
         return fixed
     context: dict[str, Any] = {}
     for hook in hooks:
-        values = hook()
+        values: object = hook()
         if not isinstance(values, Mapping | None):
             name, got = getattr(hook, "__qualname__", "a hook"), type(values).__name__
             raise invalid_field("context", f"{name} must return a dict or None, got {got}")

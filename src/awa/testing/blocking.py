@@ -16,7 +16,7 @@ from awa.bridge.facade import Facade
 from awa.bridge.recognise import adapter_for
 from awa.core.errors import invalid_field
 from awa.core.job import Job
-from awa.testing.databases import elsewhere
+from awa.testing.databases import elsewhere, reset
 from awa.testing.draining import drain
 from awa.testing.enqueued import EnqueuedOptions, Kind, assert_enqueued, find_enqueued
 from awa.testing.running import run_job
@@ -48,6 +48,7 @@ def _blocking(
 
 
 drain_sync = _blocking(drain)
+reset_sync = _blocking(reset)
 run_job_sync = _blocking(run_job)
 
 

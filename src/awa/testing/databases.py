@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from itertools import count
@@ -14,14 +15,18 @@ from psycopg import sql
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
+from awa.apps.fleet.fleet import Fleet
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import Pool
 from awa.core.db.urls import checked
+from awa.core.errors import Conflict
 
 SERVER_VARIABLE: Final = "AWA_TEST_DATABASE_URL"
 # Faster, and a crash doesn't matter.
 _SETTINGS: Final = {"fsync": "off", "full_page_writes": "off", "max_connections": "200"}
+
+_TEST_NAME: Final = re.compile(r"(?<![a-z])test(s|ing|db)?(?![a-z])", re.IGNORECASE)
 
 _numbers = count(1)
 
@@ -59,6 +64,23 @@ def migrated_template(server_url: str) -> Iterator[str]:
         with Client(url) as client:
             client.migrate()
         yield urlsplit(url).path.removeprefix("/")
+
+
+async def reset(client: AsyncClient) -> None:
+    """Delete all jobs, schedules, rules and queue settings, for tests that share a database.
+
+    Stop workers first. Raises Conflict unless the name of each database contains the word test.
+    """
+    members = list(client.databases.values()) if isinstance(client, Fleet) else [client]
+    for member in members:
+        async with member.connection() as conn:
+            if not _TEST_NAME.search(name := conn.info.dbname):
+                raise Conflict(
+                    f"reset would delete all jobs of {name!r}, whose name lacks the word test",
+                    hint=f"use a database such as test_{name}",
+                )
+    for member in members:
+        await empty(member)
 
 
 async def empty(client: AsyncClient) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 import awa
 from awa import testing
-from awa.apps.client.shared import SHARED
+from awa.apps.client.discovery import SHARED
 
 TASKS = """
 import os, awa

@@ -20,6 +20,7 @@ from typing import (
 )
 
 from awa.apps.client.children import ChildCalls
+from awa.apps.client.discovery import SHARED, import_related
 from awa.core import context, lazy
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field, suggestion
@@ -34,11 +35,9 @@ from awa.toolkit.connector import Scope
 
 if TYPE_CHECKING:
     from awa import bridge
-    from awa.apps.client import shared
     from awa.core.fleet.placement import Key
 else:
     bridge = lazy.module("awa.bridge")
-    shared = lazy.module("awa.apps.client.shared")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
 
 A = TypeVar("A")
@@ -341,8 +340,8 @@ class TaskMethods(JobMethods):
         """
         if isinstance(packages, str):
             raise invalid_field("packages", f"expected a list, got the string {packages!r}")
-        shared.SHARED.connect(self)
-        shared.import_related(packages, related_name)
+        SHARED.connect(self)
+        import_related(packages, related_name)
 
     def _load_tasks(self) -> None:
         """Import tasks that only a worker needs. A framework's client overrides it."""

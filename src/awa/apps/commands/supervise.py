@@ -7,10 +7,11 @@ import asyncio
 import socket
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
-from typing import Final
+from functools import partial
+from typing import Any, Final, TypeAlias
 
 import typer
 
@@ -19,17 +20,21 @@ from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
 from awa.core.errors import AwaError
 from awa.core.formatting import describe_exit, quantity
-from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe
+from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe, report_error
 from awa.toolkit.cli.options import Options
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.signals import stop_on_hangup, until_stopped
 from awa.toolkit.sockets import address_of
 
+Start: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+
 STOPPING: Final = "Stopping. Waiting for running jobs to finish."
 UNFINISHED: Final = "Interrupted. Running jobs will run again, which counts as an attempt."
 
 
-def supervise(options: Options, processes: int, listener: socket.socket | None) -> None:
+def supervise(
+    options: Options, processes: int, listener: socket.socket | None, *, reload: bool = False
+) -> None:
     """Run worker processes until a signal. Raises the error of a worker that can't start.
 
     `listener` serves health checks and metrics.
@@ -37,8 +42,9 @@ def supervise(options: Options, processes: int, listener: socket.socket | None) 
     out = Output(as_json=options.as_json)
     supervisor = Supervisor(_command(options), processes)
     supervisor.health_url = address_of(listener) if listener else None
+    start = _reloading(supervisor, out, options) if reload else supervisor.start
     try:
-        stopped = asyncio.run(_supervise(supervisor, out, listener))
+        stopped = asyncio.run(_supervise(supervisor, out, listener, start))
     except KeyboardInterrupt:
         raise Interrupted(UNFINISHED) from None
     except StartFailed as failure:
@@ -80,15 +86,25 @@ def _command(options: Options) -> Sequence[str]:
     return sys.executable, "-P", "-m", "awa", *given, *options.arguments
 
 
+def _reloading(supervisor: Supervisor, out: Output, options: Options) -> Start:
+    from awa.apps.commands.reload import keep_reloading  # needs the extra `reload`
+
+    def show(failure: StartFailed) -> None:
+        if not isinstance(error := _error_of(failure), typer.Exit):
+            report_error(error, as_json=options.as_json, debug=False)
+
+    return partial(keep_reloading, supervisor, out, show)
+
+
 async def _supervise(
-    supervisor: Supervisor, out: Output, listener: socket.socket | None
+    supervisor: Supervisor, out: Output, listener: socket.socket | None, start: Start
 ) -> Stopped:
     """Run until a signal, and return how the processes ended."""
     with until_stopped(out, STOPPING, end_now=supervisor.kill) as stop:
         stop_on_hangup(stop)
         async with serve_health(supervisor, listener):
             try:
-                if await stop.begun(supervisor.start()):
+                if await stop.begun(start()):
                     await stop.wait()
             finally:
                 stopped = await supervisor.stop()

@@ -192,6 +192,13 @@ def run(
     health_port: HealthPort = None,
     health_host: HealthHost = "",
     log_format: LogFormatOption = None,
+    reload: Annotated[
+        bool,
+        typer.Option(
+            "--reload",
+            help="For development: restart when a Python file in this directory changes.",
+        ),
+    ] = False,
 ) -> None:
     """Run jobs until Ctrl-C or SIGTERM. On shutdown, running jobs finish or are requeued.
 
@@ -209,7 +216,7 @@ def run(
         with exported_url(options):
             configure_logging(log_format, debug=options.debug)
             health = None if health_port is None else listen(health_host, health_port)
-            supervise(options, processes, health)
+            supervise(options, processes, health, reload=reload)
         return
     with report_errors(link, debug=options.debug):
         found = _load_application(client, log_format, debug=options.debug)
@@ -282,6 +289,10 @@ def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) ->
     set_up_log = partial(configure_logging, log_format, debug=debug)
     before_import()
     client = load_client(spec)
+    try:
+        client._load_tasks()
+    except Exception as error:
+        raise _broken("the tasks", error) from error
     set_up_log()
     import_module = partial(importlib.import_module, spec.partition(":")[0])
     client.tasks.process_setup += [before_import, import_module, set_up_log]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from importlib.util import find_spec
 from typing import Any
 
@@ -9,6 +10,7 @@ from django.apps import AppConfig
 from django.core import checks
 from django.db import connections
 from django.db.models.signals import post_migrate
+from django.utils.module_loading import import_string
 
 
 class AwaConfig(AppConfig):
@@ -19,7 +21,10 @@ class AwaConfig(AppConfig):
     verbose_name = "Awa"
 
     def ready(self) -> None:
-        """Migrate Awa's schema after Django's own, and add the system check."""
+        """Migrate Awa's schema after Django's own, add the system check, and adopt shared tasks."""
+        from awa.apps.client.discovery import SHARED
+
+        SHARED.find_client = partial(import_string, "awa.contrib.django.worker.client")
         post_migrate.connect(_migrate, sender=self)
         checks.register(check_driver, checks.Tags.compatibility)
 

@@ -13,6 +13,7 @@ default 25).
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -50,6 +51,9 @@ if TYPE_CHECKING:
 
 OPTIONS: Final = frozenset({"database", "max_attempts"})
 
+# The queues of Django's tasks, by database, if `"QUEUES": []` allows any.
+named_queues: Final[defaultdict[str, set[str]]] = defaultdict(set)
+
 
 class AwaBackend(BaseTaskBackend):
     """Stores tasks as jobs. `manage.py awa_worker` runs them."""
@@ -74,6 +78,12 @@ class AwaBackend(BaseTaskBackend):
             )
         except AwaError as problem:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: {problem}") from problem
+
+    def validate_task(self, task: Any) -> None:
+        """Check a task when it is defined, and note its queue for the worker."""
+        super().validate_task(task)
+        if not self.queues:  # otherwise it is one of them
+            named_queues[self.database].add(task.queue_name)
 
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Insert the job of a task, in the open transaction if there is one."""

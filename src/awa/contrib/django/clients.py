@@ -11,12 +11,14 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 import psycopg
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
+from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
 from psycopg.conninfo import make_conninfo
 from psycopg.pq import TransactionStatus as Status
 
 from awa.apps.client.client import AsyncClient
+from awa.apps.client.discovery import import_related
 from awa.bridge import at_once
 from awa.bridge.adapter import as_psycopg
 from awa.bridge.django import Django
@@ -35,9 +37,15 @@ _in_call: Final[ContextVar[Connector | None]] = ContextVar("awa_django_call", de
 
 
 def backends() -> list[AwaBackend]:
-    """Return the backends of TASKS that are Awa's."""
-    found = [task_backends[alias] for alias in task_backends]
+    """Return the backends of TASKS that are Awa's, "default" first."""
+    found = [task_backends[alias] for alias in sorted(task_backends, key="default".__ne__)]
     return [backend for backend in found if isinstance(backend, AwaBackend)]
+
+
+def main_database() -> str:
+    """Return the alias of Django's default database, unless TASKS keeps all jobs elsewhere."""
+    used = [backend.database for backend in backends()]
+    return DEFAULT_DB_ALIAS if DEFAULT_DB_ALIAS in used or not used else used[0]
 
 
 class _Connection(Facade):
@@ -129,12 +137,16 @@ class DjangoClient(AsyncClient):
     reschedule_job, reschedule_job_sync = _for_views(AsyncClient.reschedule_job)
     move_job, move_job_sync = _for_views(AsyncClient.move_job)
 
+    def _load_tasks(self) -> None:
+        import_related(app.name for app in apps.get_app_configs() if app.name != __package__)
+
 
 def make_client(alias: str = DEFAULT_DB_ALIAS) -> DjangoClient:
     """Return a client for one of DATABASES that knows all tasks. Raises ImproperlyConfigured."""
     _postgresql(alias)
     client = DjangoClient()
-    client._connector, client.tasks = _Connector(alias), DjangoTasks()
+    client._connector = _Connector(alias)
+    client.tasks = DjangoTasks([one for one in backends() if one.database == alias])
     return client
 
 

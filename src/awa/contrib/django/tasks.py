@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from inspect import iscoroutinefunction
 from typing import Any
 
+import django
+from django.conf import ENVIRONMENT_VARIABLE
 from django.core.exceptions import SynchronousOnlyOperation
 from django.db import connections
 from django.utils import timezone
 
 from awa.apps.worker.exceptions import is_from_outside
+from awa.contrib.django.backend import AwaBackend, named_queues
 from awa.contrib.django.connections import closing_connections, closing_in_process
 from awa.contrib.django.library import (
     TaskContext,
@@ -33,11 +38,17 @@ from awa.core.task import Handler, Task, Tasks
 class DjangoTasks(Tasks):
     """Finds Django's tasks by path. Tasks that are registered with the client come first."""
 
-    __slots__ = ("_found",)
+    __slots__ = ("_backends", "_found")
     knows_all = False
 
-    def __init__(self) -> None:
+    def __init__(self, backends: Sequence[AwaBackend] = ()) -> None:
+        """`backends` are those of one database. The first has the defaults of function tasks."""
         super().__init__()
+        self._backends = backends
+        if backends:
+            self.defaults = {"max_attempts": backends[0].max_attempts}
+        # A module of tasks may import models before it imports the client.
+        self.process_setup.append(_set_up_django)
         self._found: dict[str, Task[Any]] = {}
         self.process_contexts.append(closing_in_process)
 
@@ -47,8 +58,26 @@ class DjangoTasks(Tasks):
         """
         task = super().get(kind) or self._found.get(kind)
         if task is None and "." in kind:
-            task = self._found[kind] = _task(kind)
+            task = self._found[kind] = self._import(kind)
         return task and closing_connections(task)
+
+    def _import(self, kind: str) -> Task[Any]:
+        try:
+            return replace(_task(kind), defaults=self.defaults)
+        except TerminalError:
+            if (shared := super().get(kind)) is None:  # which the import has just declared
+                raise
+            return shared
+
+    def queues(self) -> set[str]:
+        """Return the queues in TASKS, and those that tasks name."""
+        named = ({*one.queues, *named_queues[one.database]} for one in self._backends)
+        return super().queues().union(*named)
+
+
+def _set_up_django() -> None:
+    if ENVIRONMENT_VARIABLE in os.environ:  # otherwise the task's module configures Django
+        django.setup()
 
 
 def _imported(kind: str) -> Any:

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import django
 from django.apps import apps
-from django.db import DEFAULT_DB_ALIAS
 
 if TYPE_CHECKING:
     from awa.contrib.django.clients import DjangoClient
@@ -23,11 +22,16 @@ def __getattr__(name: str) -> DjangoClient:
         raise AttributeError(name)
     if not apps.loading:
         django.setup()
-    return _client(alias or DEFAULT_DB_ALIAS)
+    from awa.contrib.django.clients import main_database
+
+    return _client(alias or main_database())
 
 
 @cache
 def _client(alias: str) -> DjangoClient:
-    from awa.contrib.django.clients import make_client
+    from awa.apps.client.discovery import SHARED
+    from awa.contrib.django.clients import main_database, make_client
 
-    return make_client(alias)
+    client = make_client(alias)
+    SHARED.connect(client, enqueues=SHARED.client is None and alias == main_database())
+    return client

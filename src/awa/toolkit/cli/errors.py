@@ -160,7 +160,8 @@ def _nearest(words: str, context: Any) -> str:
 
 
 def _of_missing_module(name: str) -> ErrorReport:
-    extra = "server" if name in {"fastapi", "uvicorn", "jinja2", "starlette"} else None
+    is_for_server = name in {"fastapi", "uvicorn", "jinja2", "starlette"}
+    extra = "server" if is_for_server else "reload" if name == "watchfiles" else None
     hint = f"install it: pip install 'awa-jobs[{extra}]'" if extra else f"install {name}"
     return ErrorReport("missing", f"The package {name!r} is not installed.", FAILED, hint)
 

@@ -9,47 +9,47 @@ from typing import Any
 import typer
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import connections
 
 from awa.apps.commands import worker
 from awa.apps.commands.main import main
-from awa.contrib.django.clients import backends, connection_string
+from awa.contrib.django.clients import connection_string, main_database
 
 
 class Command(BaseCommand):
     """Run tasks and maintenance."""
 
-    help = "Run Django tasks until Ctrl-C or SIGTERM. The default queues are those in TASKS."
+    help = "Run Django tasks until Ctrl-C or SIGTERM. Default queues: those of TASKS and tasks."
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Add the options."""
         for option in _worker_options():
-            parser.add_argument(
-                option.opts[0],
-                dest=option.name,
-                action="append" if option.multiple else "store",
-                metavar=option.metavar and option.metavar.partition("[:")[0],
-                help=option.help.replace("%", "%%"),
-            )
+            taken: dict[str, Any] = {
+                "action": "append" if option.multiple else "store",
+                "metavar": option.metavar and option.metavar.partition("[:")[0],
+            }
+            if option.is_flag:
+                taken = {"action": "store_true"}
+            text = option.help.replace("%", "%%")
+            parser.add_argument(option.opts[0], dest=option.name, help=text, **taken)
         parser.add_argument(
             "--database",
-            default=DEFAULT_DB_ALIAS,
             choices=tuple(connections),
             help="The alias in DATABASES of the database with the jobs.",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run until SIGINT or SIGTERM."""
-        alias = options["database"]
+        alias = options["database"] or main_database()
         try:
             command = ["--database-url", connection_string(alias)]
         except ImproperlyConfigured as problem:
             raise CommandError(problem) from problem
         command += ["worker", "run", f"awa.contrib.django.worker:client_{alias}"]
-        options["queue"] = options["queue"] or sorted(
-            {name for one in backends() if one.database == alias for name in one.queues}
-        )
         for option in _worker_options():
+            if option.is_flag:
+                command += option.opts[:1] if options[option.name] else []
+                continue
             values = options[option.name] if option.multiple else [options[option.name]]
             command += [f"{option.opts[0]}={one}" for one in values or () if one is not None]
         if options["traceback"]:

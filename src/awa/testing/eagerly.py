@@ -1,0 +1,192 @@
+"""Run jobs at the moment they are enqueued, without a worker or a database."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from contextvars import copy_context
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from itertools import count
+from queue import SimpleQueue
+from time import monotonic
+from typing import Any, Final, Unpack
+from uuid import uuid4
+
+from awa.apps.client.blocking import Client
+from awa.apps.client.client import AsyncClient
+from awa.apps.worker.attempt import Attempt, HeldAttempts
+from awa.apps.worker.execution import is_final
+from awa.apps.worker.job import RunningJob
+from awa.apps.worker.threads import Threads
+from awa.core import json
+from awa.core.errors import Conflict, NotFound
+from awa.core.job import JOB_COLUMNS, Job, JobFailed
+from awa.core.options import JobOptions, check_options
+from awa.core.prepare import NewJob, prepare, prepare_many
+from awa.core.states import JobState
+from awa.core.task import Tasks
+from awa.testing.draining import JOBS_MAX, DrainedTooMany
+from awa.testing.running import Ran, _Callbacks, _claimed, _keep, attempted, build_result
+
+_STATES: Final = {"retried": "retryable", "snoozed": "scheduled", "waiting": "waiting_external"}
+
+
+@contextmanager
+def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[list[Ran]]:
+    """Run each job that the client or its tasks enqueue during the block, at once and in memory.
+
+    Yields a list that gets a `Ran` for each attempt. Follow-ups and retries run without a delay.
+    A handler's error is raised from the enqueue; with `reraise=False`, the job is retried instead.
+    """
+    aio = client.aio if isinstance(client, Client) else client
+    runner = _Eager(aio.tasks, reraise)
+    methods = ("insert", "insert_many")
+    changes: list[tuple[object, dict[str, Any]]] = [
+        (aio, {"_eager": runner, **{name: partial(runner.run, name) for name in methods}}),
+        (aio, {"get_job": runner.get_job, "wait_job": runner.wait_job, "result": runner.result}),
+    ]
+    if client is not aio:
+        changes.append((client, {name: partial(runner.run_sync, name) for name in methods}))
+    before = [
+        {name: vars(one).pop(name) for name in new & vars(one).keys()} for one, new in changes
+    ]
+    for one, new in changes:
+        vars(one).update(new)
+    try:
+        yield runner.ran
+    finally:
+        for (one, new), old in zip(changes, before, strict=True):
+            for name in new:
+                del vars(one)[name]
+            vars(one).update(old)
+
+
+class _InCaller(Threads):
+    """Passes plain handlers to the blocked caller, whose thread has the test's transaction."""
+
+    def __init__(self) -> None:
+        self.calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+
+    async def run(self, function: Callable[[Any], Any], argument: Any) -> Any:
+        context = copy_context()
+        ended: Future[tuple[Any, BaseException | None]] = Future()
+
+        def call() -> None:
+            try:
+                ended.set_result((context.run(function, argument), None))
+            except BaseException as problem:
+                ended.set_result((None, problem))
+
+        self.calls.put(call)
+        value, problem = await asyncio.wrap_future(ended)
+        if problem is not None:
+            raise problem
+        return value
+
+
+class _Eager:
+    """The jobs of one block."""
+
+    def __init__(self, tasks: Tasks, reraise: bool) -> None:
+        self.ran: list[Ran] = []
+        self._tasks, self._reraise = tasks, reraise
+        self._ids = count(1)
+        self._jobs: dict[int, Job[Any]] = {}
+
+    async def run(self, method: str, jobs: Any, /, **options: Any) -> Any:
+        """Take the place of `insert` or `insert_many`."""
+        threads = Threads()
+        try:
+            ended = await self._run_all(self._prepared(method, jobs, **options), threads)
+        finally:
+            threads.stop()
+        return ended[0] if method == "insert" else ended
+
+    def run_sync(self, method: str, jobs: Any, /, **options: Any) -> Any:
+        """As `run`, for blocking code."""
+        prepared, threads = self._prepared(method, jobs, **options), _InCaller()
+        with ThreadPoolExecutor(1, "awa-eager") as pool:
+            work = partial(asyncio.run, self._run_all(prepared, threads))
+            running = pool.submit(copy_context().run, work)
+            running.add_done_callback(lambda _: threads.calls.put(None))
+            while (call := threads.calls.get()) is not None:
+                call()
+        return running.result()[0] if method == "insert" else running.result()
+
+    async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+        if job_id not in self._jobs:
+            raise NotFound(f"no job {job_id} has run in this eager block")
+        return self._jobs[job_id]
+
+    async def wait_job(self, job: Job[Any] | int, timeout: object = None) -> Job[Any]:  # noqa: ASYNC109
+        found = await self.get_job(job.id if isinstance(job, Job) else job)
+        if found.finalized_at is None:
+            raise Conflict(f"job {found.id} is {found.state}, and won't continue in eager mode")
+        return found
+
+    async def result(self, job: Job[Any] | int, timeout: object = None) -> Any:  # noqa: ASYNC109
+        ended = await self.wait_job(job)
+        if ended.state is not JobState.COMPLETED:
+            raise JobFailed.of(ended)
+        return ended.result
+
+    def _prepared(
+        self,
+        method: str,
+        jobs: Any,
+        *,
+        key: object = None,  # the place in a fleet doesn't matter here
+        database: object = None,
+        **options: Unpack[JobOptions],
+    ) -> list[NewJob]:
+        if method == "insert":
+            return [prepare(jobs, check_options(options), self._tasks)]
+        return prepare_many(jobs, check_options(options), self._tasks)
+
+    async def _run_all(self, jobs: list[NewJob], threads: Threads) -> list[Job[Any]]:
+        """Run the jobs, then their follow-ups. Returns the given ones."""
+        waiting, ended = deque(jobs), list[Job[Any]]()
+        while waiting:
+            if len(ended) >= len(jobs) + JOBS_MAX:
+                raise DrainedTooMany(self.ran)
+            job, follow_ups = await self._run_one(waiting.popleft(), threads)
+            ended.append(job)
+            waiting += follow_ups
+        return ended[: len(jobs)]
+
+    async def _run_one(self, new: NewJob, threads: Threads) -> tuple[Job[Any], list[NewJob]]:
+        row = _claimed(new, job_id=next(self._ids), attempt=1)
+        if self._tasks.need(row.kind).is_workflow:
+            raise Conflict(
+                f"the workflow {row.kind} can't run in eager mode",
+                hint="use awa.testing.drain or run_job",
+            )
+        ledger = HeldAttempts(uuid4(), datetime.now(UTC), _keep, _Callbacks())
+        while True:
+            attempt = Attempt(row, ledger, monotonic())
+            ending, _, kept = await attempted(attempt, self._tasks, threads)
+            state = "failed" if is_final(attempt, ending) else ending.outcome
+            if ending.error is not None:
+                row = replace(row, errors=[*(row.errors or ()), ending.error])
+            running = RunningJob(attempt, json.loads(new.args_json))
+            self._jobs[row.job_id] = job = replace(
+                Job(**{name: getattr(running, name) for name in JOB_COLUMNS}),
+                state=JobState(_STATES.get(state, state)),
+                errors=tuple(row.errors or ()),
+                finalized_at=None if state in _STATES else datetime.now(UTC),
+                insertion="inserted",
+                result=None if ending.value is None else json.loads(ending.value),
+            )
+            self.ran.append(build_result(attempt, job, ending, kept))
+            if self._reraise and kept.exception is not None:
+                raise kept.exception
+            if state != "retried":
+                following = {"completed": attempt.followers, "failed": attempt.if_failed}
+                return job, following.get(state) or []
+            metadata = (row.metadata or {}) | (attempt.carried(state) or {})
+            row = replace(row, attempt=row.attempt + 1, metadata=metadata)
