@@ -30,24 +30,23 @@ class AwaConfig(AppConfig):
 
 
 def check_driver(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Warn a project that has psycopg2: Django prefers psycopg 3, which Awa has installed."""
-    if not find_spec("psycopg2") or all(one.vendor != "postgresql" for one in connections.all()):
+    """Tell a project that has psycopg2 that Django prefers psycopg 3, which Awa has installed."""
+    drivers = {one.Database.__name__ for one in connections.all() if one.vendor == "postgresql"}
+    if "psycopg" not in drivers or not find_spec("psycopg2"):
         return []
     return [
-        checks.Warning(
+        checks.Debug(  # Django prints every level, and `check --fail-level` can fail on higher ones
             "psycopg2 is installed, but Django uses psycopg 3, which Awa requires.",
             hint="Check raw SQL and imports of psycopg2: `IN %s` with a tuple, copy_expert, "
             "psycopg2.extras and psycopg2.errors don't work with Django's connection. Then "
-            'uninstall psycopg2, or add "awa.W001" to SILENCED_SYSTEM_CHECKS.',
+            'add "awa.W001" to SILENCED_SYSTEM_CHECKS, or uninstall psycopg2 if nothing needs it.',
             id="awa.W001",
         )
     ]
 
 
 def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Migrate Awa's schema in the databases that contain jobs, and empty it between tests."""
-    from django.core import mail
-
+    """Migrate Awa's schema in the databases that contain jobs."""
     from awa.apps.client.blocking import Client
     from awa.contrib.django.clients import backends, connection_string
 
@@ -55,10 +54,5 @@ def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
         return
     with Client(connection_string(using)) as client:
         applied = client.migrate()
-        # `flush` sends no plan, and only Django's test environment has an outbox.
-        if "plan" not in kwargs and hasattr(mail, "outbox"):
-            from awa.testing.databases import empty
-
-            client._portal.run(empty(client.aio))
     if applied and verbosity >= 1:
         print(f"  Awa: applied {', '.join(applied)} to {using!r}.")
