@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from awa import batch, queues, rules
+from awa import batch, queues, rules, workflows
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
@@ -21,6 +21,7 @@ from awa.monitoring.gate_findings import about_gates
 from awa.monitoring.rule_findings import about_rules
 from awa.monitoring.standby_findings import about_standby
 from awa.monitoring.stranded_findings import about_stranded
+from awa.monitoring.workflow_findings import about_workflows
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
 # statistics and half of AWA_RUNTIME_STALE_S for heartbeats.
@@ -107,6 +108,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             {"longer_than_s": queue_findings.LONG_WAIT_S, "max_rows": RUNNING_MAX_ROWS},
             lambda rows: {row["queue"]: row for row in rows},
         ),
+        "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
         "celery": Query("celery/notes", {}, list),
         "stranded": stranded.jobs_query(search=False),
@@ -137,6 +139,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_webhook(facts["notice"]),
             *about_gates(facts["gates"]),
             *_throttled(facts["throttled"]),
+            *about_workflows(facts["workflows"], facts["leader"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
             *about_celery(facts["celery"]),

@@ -52,6 +52,7 @@ ACTIONS: Final = {
     "job.moved": "Moved the job {}",
     "job.reprioritised": "Changed the priority of the job {}",
     "job.rescheduled": "Rescheduled the job {}",
+    "job.signalled": "Sent a signal to the job {}",
     "job.edited": "Edited the arguments of the job {}",
 }
 TYPES: Final = tuple(dict.fromkeys(action.partition(".")[0] for action in ACTIONS))
@@ -91,7 +92,7 @@ def _details(action: str, details: Mapping[str, Any]) -> str:
             return f"every {format_span(details['every_s'])}"
         case ["schedule", "created" | "changed"]:
             return f"{details['cron_expr']} ({details['timezone']})"
-        case ["job", "moved" | "reprioritised" | "rescheduled"]:
+        case ["job", "moved" | "reprioritised" | "rescheduled" | "signalled"]:
             return str(details["change"]).partition(" ")[2]
     return ""
 

@@ -36,6 +36,7 @@ PANELS: Final = {
         "dlq": ("dead_letters.cli:app", "List, retry and purge dead letters."),
         "cron": ("cron.cli:app", "List, pause and trigger schedules."),
         "callback": ("callbacks.cli:app", "Respond to callbacks."),
+        "workflow": ("apps.commands.workflow:app", "Show, signal and check workflows."),
         "bulk": ("batch.cli.bulk:app", "Cancel, retry, move or repair all jobs of a search."),
         "batch-ops": ("batch.cli.operations:app", "Change many jobs with one durable operation."),
         "rule": ("rules.cli:app", "Hold, limit, move or cancel present and future jobs."),

@@ -48,6 +48,7 @@ from awa.toolkit.http.middleware import Envelope
 from awa.toolkit.http.origin import host_name
 from awa.toolkit.http.paths import SelectDatabase
 from awa.toolkit.http.tokens import TokenTable, tokens_from_environment
+from awa.workflows import api as workflows
 
 POOL_MAX_SIZE = 10
 _API = (
@@ -62,6 +63,7 @@ _API = (
     export.router,  # before /api/jobs/{id}
     jobs_api.router,
     callbacks.router,
+    workflows.router,
     queues.router,
     dead_letters.router,
     cron.router,
