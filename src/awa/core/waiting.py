@@ -1,8 +1,11 @@
 """Wait for an event with a time limit, poll at growing intervals, and end tasks."""
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
+from contextvars import copy_context
 from typing import Any, Final
 
 CANCEL_AGAIN_S: Final = 0.2
@@ -69,3 +72,18 @@ async def end_tasks(tasks: Iterable[asyncio.Future[Any]], timeout_s: float) -> N
         for task in late:
             task.cancel()
         _, late = await asyncio.wait(late, timeout=CANCEL_AGAIN_S)
+
+
+async def in_daemon_thread(function: Callable[..., Any], /, *args: Any, **named: Any) -> Any:
+    """As `asyncio.to_thread`, whose threads end with the main one and block uWSGI's shutdown."""
+    outcome: Future[Any] = Future()
+    outcome.set_running_or_notify_cancel()
+
+    def call() -> None:
+        try:
+            outcome.set_result(function(*args, **named))
+        except BaseException as error:
+            outcome.set_exception(error)
+
+    threading.Thread(target=copy_context().run, args=(call,), daemon=True).start()
+    return await asyncio.wrap_future(outcome)

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
-from weakref import WeakSet, finalize
+from weakref import WeakSet, finalize, ref
 
 from awa.core import lazy
 from awa.core.db.urls import checked
@@ -57,7 +57,7 @@ class _Loop:
         self.is_open = self.has_opened = False
         self.opening = asyncio.Lock()
         self.attached: dict[object, Any] = {}
-        self._lifetime = self._until_the_loop_ends()
+        self._lifetime = _close_with_its_loop(ref(self))
 
     async def open(self) -> None:
         if self.pool.closed and not self.has_opened:  # the application closes what it has opened
@@ -79,11 +79,13 @@ class _Loop:
             self.is_open = False
             await self.pool.close()
 
-    async def _until_the_loop_ends(self) -> AsyncGenerator[None, None]:
-        try:
-            yield  # `asyncio.run` closes generators after all tasks have ended
-        finally:
-            await self.close()
+
+async def _close_with_its_loop(weak: ref[_Loop]) -> AsyncGenerator[None, None]:
+    try:
+        yield  # `asyncio.run` closes generators after all tasks have ended
+    finally:
+        if state := weak():  # otherwise the connections were closed when it was freed
+            await state.close()
 
 
 class Connector:

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, contextmanager
 from contextvars import copy_context
+from functools import partial
 from typing import Any, TypeVar
 
 from awa.core.caller import BLOCKED_CALLER, find_caller
+from awa.core.waiting import in_daemon_thread
 
 T = TypeVar("T")
 
@@ -132,6 +135,7 @@ def _serve(started: Future[asyncio.AbstractEventLoop], used: object) -> None:
     except Exception as error:  # such as too many open files
         started.set_exception(error)
         return
+    vars(loop)["getaddrinfo"] = partial(in_daemon_thread, socket.getaddrinfo)
     started.set_result(loop)
     asyncio.set_event_loop(loop)
     try:

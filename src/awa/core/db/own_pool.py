@@ -3,6 +3,8 @@
 psycopg's pool logs each failed attempt, and its error only says that no connection became available
 in time. The errors of Awa's pools name the cause, so these log messages become debug messages.
 
+An idle pool has timers but no tasks, so it can be dropped, or outlive its loop, without a warning.
+
 Only this module uses private members of psycopg-pool, so `pyproject.toml` bounds its version.
 """
 
@@ -12,19 +14,21 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable
+from contextvars import Context, copy_context
 from functools import cached_property
 from time import monotonic
-from typing import Final
-from weakref import WeakValueDictionary, ref
+from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import psycopg
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
-from psycopg_pool.pool_async import StopWorker
+from psycopg_pool.pool_async import MaintenanceTask, Schedule
 
 from awa.core.db import silence
 from awa.core.db.errors import mapped_errors, translate
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError
+from awa.core.waiting import end_tasks
 
 Configure = Callable[[Connection], Awaitable[None]]
 
@@ -45,7 +49,6 @@ class OwnPool(AsyncConnectionPool[Connection]):
     """The `configure` of the application's pool, if this is a copy of one."""
     _first: Connection | None = None
     _address = "the server"  # host and port, which tell the databases of a fleet apart
-    _checking: asyncio.Task[None] | None = None
     _renewed_s = -math.inf
 
     async def connect(self) -> Connection:
@@ -62,16 +65,28 @@ class OwnPool(AsyncConnectionPool[Connection]):
             await self.open(wait=True, timeout=self.timeout)
 
     async def close(self, timeout: float = 5.0) -> None:  # noqa: ASYNC109
-        """Close the connections, even if the tasks of the pool have ended with their event loop."""
+        """Close the connections, even if the event loop of the pool has ended."""
         if self._first is not None:
             await self._first.close()
-        if (runner := self._sched_runner) and (runner.done() or not runner.get_loop().is_running()):
-            self._closed = True
-            while self._pool:
-                self._pool.pop().pgconn.finish()
-        elif self._checking is not None:
-            self._checking.cancel()
+        if not self.closed and self._loop is not asyncio.get_running_loop():
+            self._waiting.clear()
+            self._chores.clear()
         await super().close(timeout)
+        await end_tasks(self._chores, timeout)
+
+    def run_task(self, task: MaintenanceTask) -> None:
+        """Run a maintenance task now, with the context variables of the pool's opener."""
+        chore = self._loop.create_task(task.run(), context=self._context.copy())
+        self._chores.add(chore)
+        chore.add_done_callback(self._chores.discard)
+
+    async def schedule_task(self, task: MaintenanceTask, delay: float) -> None:
+        """Run a maintenance task later. The timer doesn't keep the pool alive."""
+        self._loop.call_later(delay, _run_if_open, task, context=Context())
+
+    def _start_workers(self) -> None:
+        self._loop, self._context = asyncio.get_running_loop(), copy_context()
+        self.run_task(Schedule(self, _CheckSilence(self), silence.CHECK_INTERVAL_S))
 
     def renew(self, borrowed: Connection) -> None:
         """Replace this connection and the idle ones, unless that has just been done."""
@@ -96,17 +111,16 @@ class OwnPool(AsyncConnectionPool[Connection]):
         try:
             conn, self._first = self._first, None
             conn = conn or await super()._connect(timeout)
-        except asyncio.CancelledError:
-            self.run_task(StopWorker(self))  # it ignores the error, and would keep the loop alive
-            raise
         except Exception as problem:
             self.problem = problem
             raise
         self.problem, self._address = None, f"{conn.info.host}:{conn.info.port}"
-        if self._checking is None and not self.closed:
-            self._checking = asyncio.create_task(_keep_checking(ref(self)), name="awa-silence")
         self._silence.connections.add(conn)
         return conn
+
+    @cached_property
+    def _chores(self) -> set[asyncio.Task[None]]:
+        return set()
 
     @cached_property
     def _silence(self) -> silence.SilenceCheck:
@@ -125,11 +139,15 @@ def application_configure(pool: AsyncConnectionPool[Connection]) -> Configure | 
     return pool.copied_configure if isinstance(pool, OwnPool) else pool._configure
 
 
-async def _keep_checking(weak: ref[OwnPool]) -> None:
-    while (pool := weak()) is not None:
+def _run_if_open(task: MaintenanceTask) -> None:
+    if (pool := task.pool()) and not pool.closed:
+        pool.run_task(task)
+
+
+class _CheckSilence(MaintenanceTask):
+    async def _run(self, pool: Any) -> None:
         await pool._check_silence()
-        del pool  # so that a pool that nobody has closed can be collected
-        await asyncio.sleep(silence.CHECK_INTERVAL_S)
+        await pool.schedule_task(self, silence.CHECK_INTERVAL_S)
 
 
 class FailFastPool(OwnPool):

@@ -26,6 +26,7 @@ from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
 from awa.core.db.silence import backend_start_s, has_input, response_limit
 from awa.core.db.urls import checked
+from awa.core.waiting import in_daemon_thread
 
 CONNECT_TIMEOUT_S = 10.0
 POOL_TIMEOUT_S = 30.0
@@ -65,7 +66,7 @@ def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
     async def current() -> str:
         try:
             # A plain function may wait for a token service.
-            made = url() if inspect.iscoroutinefunction(url) else await asyncio.to_thread(url)
+            made = url() if inspect.iscoroutinefunction(url) else await in_daemon_thread(url)
             text = await made if inspect.isawaitable(made) else made
             if not isinstance(text, str):
                 raise TypeError(f"expected a URL, got {type(text).__name__}")
