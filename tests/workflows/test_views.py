@@ -195,4 +195,4 @@ async def test_doctor_and_metrics_report_unread_events_and_changed_code(client, 
     await drain(client)
     assert await codes() == {"workflows_changed"}
     await service.update_gauges(conn)
-    assert "awa_workflows_changed" in str(read_metrics())
+    assert "awa_workflows_changed" in str(read_metrics(of_database=True))

@@ -96,10 +96,12 @@ def events(
     seen: set[Any] = set()
     around = zip([None, *stays], stays, [*stays[1:], None], strict=False)
     for before, stay, after in around:
-        history += _stay(stay, errors, seen, before, after)
-    if WORKFLOW_KEY in job["metadata"]:
-        for event in history:
-            event["text"] = "Started to wait" if event["what"] == "snoozed" else event["text"]
+        happened = list(_stay(stay, errors, seen, before, after))
+        if WORKFLOW_KEY in job["metadata"] and happened and happened[-1]["what"] == "snoozed":
+            happened[-1]["text"] = "Started to wait"
+            if before is not None:  # a workflow replays after each wait, which its steps show
+                happened.clear()
+        history += happened
     history += _old_errors(job, errors, seen)
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)

@@ -180,7 +180,8 @@ def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
         if children["total"] == 1 and state != "completed" and row["error"]:
             error = ": ".join(filter(None, (row["error_kind"], row["error"])))
     elif state == "failed":
-        value, error = None, ": ".join(value[key] for key in ("kind", "error") if key in value)
+        error = ": ".join(value[key] for key in ("kind", "error") if key in value) or None
+        value = None
     elif state == "rejected":
         value, error = None, str(value)
     elif state == "waiting" and has_ended and not (kind == "sleep" and row["is_due"]):
@@ -290,6 +291,6 @@ async def send_as_operator(
     if wait is None or name not in wait["signals"]:
         now = f" It is {wait['description'][0].lower()}{wait['description'][1:]}." if wait else ""
         warnings.append(
-            f"Job {job_id} doesn't wait for this signal.{now} The signal is kept in case it does."
+            f"Job {job_id} doesn't wait for this signal now, but keeps it for later.{now}"
         )
     return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}

@@ -65,6 +65,7 @@ SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
         CROSS JOIN LATERAL (SELECT x.id, x.key, x.child_count FROM awa.workflow_steps x
                              WHERE x.workflow_id = d.job_id AND x.key = k #>> '{}' OFFSET 0) s) c
  WHERE d.job_id = ANY (%(ids)b::bigint[]) AND d.state = 'scheduled'
+   AND d.unknown_until IS DISTINCT FROM d.run_at  -- otherwise it waits for a worker
    AND jsonb_typeof(d.metadata -> '_awa_awaits') = 'object'
 
 

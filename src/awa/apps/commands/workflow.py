@@ -73,6 +73,7 @@ async def _check(session: Session[Any], strict: bool) -> None:
     report, done = checking.Report(), 0
     if total := sum(map(len, ids.values())):
         with progress(out, "Replaying", total, "workflows") as bar:
+            bar.at(0)
             for name, borrow in databases.items():
                 async for jobs in checking.check(borrow, tasks, ids[name], report):
                     bar.at(done := done + jobs)
