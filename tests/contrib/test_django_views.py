@@ -111,10 +111,16 @@ async def test_parameters_are_read_for_each_new_connection(
             assert conn.info.parameter_status("application_name") == "rotated"
 
 
-def test_system_check_warns_about_psycopg2(django_db: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    from django.core.checks import Tags, run_checks
+def test_note_about_psycopg2_fails_no_check(
+    django_db: Any, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    from django.core.management import call_command
 
-    assert "awa.W001" in [one.id for one in run_checks(tags=[Tags.compatibility])]
+    call_command("check", "--tag=compatibility", "--fail-level=INFO")
+    assert '"awa.W001" to SILENCED_SYSTEM_CHECKS' in capsys.readouterr().err
+    with monkeypatch.context() as other_driver:
+        other_driver.setattr(django_db.Database, "__name__", "psycopg2")
+        assert apps.check_driver() == []
     monkeypatch.setattr(apps, "find_spec", lambda _: None)
     assert apps.check_driver() == []
 
@@ -123,6 +129,7 @@ def test_only_a_flush_between_tests_removes_jobs(
     client: Any, task: Any, django_db: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from django.core import mail
+    from django.core.management import call_command
 
     def filled_tables() -> Any:
         return ask(
@@ -132,14 +139,14 @@ def test_only_a_flush_between_tests_removes_jobs(
                   AND pg_relation_size(oid) > 0""",
         )
 
-    signal = partial(apps._migrate, "default")
+    flush = partial(call_command, "flush", interactive=False, inhibit_post_migrate=True)
     migrated, unique = filled_tables(), task.options(unique_opts={"key": "order-1"})
     unique.enqueue_sync()
-    signal()
+    flush()
     monkeypatch.setattr(mail, "outbox", [], raising=False)
-    signal(plan=[])
+    apps._migrate("default")
     assert len(client.list_jobs_sync()) == 1
-    signal()
+    flush()
     assert filled_tables() == migrated
     job = unique.enqueue_sync()
     assert (job.insertion, [one.id for one in client.list_jobs_sync()]) == ("inserted", [job.id])
