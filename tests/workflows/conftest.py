@@ -1,3 +1,5 @@
+"""A client for workflows that run without a database."""
+
 from collections.abc import AsyncIterator
 
 import pytest

@@ -46,7 +46,7 @@ class MemoryStore:
         journal = self._journal
         for entry in entries:
             step_id, ids = next(self._ids), [next(self._ids) for _ in entry.jobs]
-            children = f"[{ids[0]},{ids[-1] + 1})" if ids else None
+            children = f"{{[{ids[0]},{ids[-1] + 1})}}" if ids else None
             journal.entries[entry.key] = replace(entry, id=step_id, jobs=(), children=children)
             journal.size += len(entry.value or "")
             journal.signals = [one for one in journal.signals if one.id != entry.signal_id]

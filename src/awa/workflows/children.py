@@ -86,7 +86,8 @@ class Child(Generic[T_co]):
     async def _result(self) -> T_co:
         replay = current_replay(f"{self.task.kind}.run")
         replay.enter(self.key)
-        start(replay, [self])
+        if self.place is None:
+            start(replay, [self])
         if not have_ended(replay, [self]):
             replay.suspend()
         (result,) = await results_of(replay, [self])

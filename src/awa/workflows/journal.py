@@ -37,6 +37,8 @@ class Entry:
 
     def child_ids(self) -> list[int]:
         """Return the ids of the children, in the order of their calls."""
+        if self.child_count == 1 and self.children:  # each replay of a chain reads many of these
+            return [int(self.children[2 : self.children.index(",")])]
         bounds = map(int, _NUMBER.findall(self.children or ""))
         return [job_id for first in bounds for job_id in range(first, next(bounds))]
 
