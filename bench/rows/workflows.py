@@ -18,14 +18,14 @@ from bench.wanted import Figure
 STEPS = 10
 # The number of workflows for each system, and how many the peers run at once, at their best.
 SIZES = {
-    "inline_steps": {AWA: (3_000, 0), DBOS: (100, 10), ABSURD: (400, 20)},
-    "child_steps": {AWA: (500, 0), DBOS: (30, 30), ABSURD: (60, 20)},
+    "inline_steps": {AWA: (3_000, 0), DBOS: (60, 10), ABSURD: (200, 5)},
+    "child_steps": {AWA: (500, 0), DBOS: (20, 20), ABSURD: (40, 20)},
     "fan_out": {AWA: (1, 0), DBOS: (1, 1), ABSURD: (1, 20)},
-    "single_chain": {AWA: (50, 0), DBOS: (30, 1), ABSURD: (50, 1)},
+    "single_chain": {AWA: (50, 0), DBOS: (20, 1), ABSURD: (50, 1)},
 }
-IDLE_S = 8
+IDLE_S = 5
 SETTLE_S = 2
-DRAINS = 3
+DRAINS = 2
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

@@ -129,6 +129,29 @@ async def test_call_outside_a_workflow(echo):
         await awa.gather(identity(1), identity(2))
 
 
+async def test_arguments_are_compared_if_a_step_has_the_name_of_a_task(offline):
+    task = offline.task(identity)
+
+    @offline.workflow
+    async def flow():
+        await awa.step(identity, 1)
+        await task.run(random.random())
+
+    with pytest.raises(awa.WorkflowChanged, match="identity#2"):
+        await run_job(offline, flow, children={task: 1})
+
+
+@pytest.mark.parametrize("key", ["echo#1", "sleep#2"])
+async def test_call_without_await_is_logged(offline, echo, caplog, key):
+    @offline.workflow
+    async def flow():
+        await awa.sleep(1)
+        echo.run(1) if key == "echo#1" else awa.sleep(1)
+
+    await run_job(offline, flow)
+    assert f"without running step {key}; add the missing `await`" in caplog.text
+
+
 async def test_too_many_children(offline, echo, monkeypatch):
     monkeypatch.setattr("awa.workflows.children.CHILDREN_MAX_JOBS", 2)
     text = await error_of(offline, lambda: awa.gather(map(echo.run, "abc")))

@@ -13,6 +13,7 @@ from typing import Any, Final
 from awa.core import tracing
 from awa.core.errors import AwaError
 from awa.core.job import Job
+from awa.core.logs import Log
 from awa.core.outcome import DELAY_MAX_S, Snooze, TerminalError, decision_in
 from awa.core.prepare import WORKFLOW_KEY
 from awa.core.task import is_async
@@ -26,6 +27,8 @@ from awa.workflows.store import Owner, Store
 
 # A workflow that awaits children or signals replays after this time, even if nothing wakes it.
 WAIT_MAX_S: Final = 24 * 3600.0
+
+log = Log("awa.worker")
 
 
 async def run_workflow(workflow: Workflow, job: Job[Any]) -> object:
@@ -78,7 +81,7 @@ class _Attempt:
                 raise WorkflowChanged(min(missed), problem, hint=NOT_DETERMINISTIC)
             await self._record(replay)
             if not self._store.verifies or self._recorded == before:
-                return replay.result if replay.outcome == "returned" else self._wait(replay)
+                return self._result(replay) if replay.outcome == "returned" else self._wait(replay)
             # The next replay must find what a new attempt would.
             self._job.args.update(deepcopy(args))
             self._attempt.followers = followers
@@ -144,6 +147,12 @@ class _Attempt:
         if step.takes_transaction:
             replay.new.remove(entry)
         return value
+
+    def _result(self, replay: Replay) -> object:
+        if (call := next(iter(replay.unawaited), None)) is not None:
+            message = "job %d (%s) has completed without running step %s; add the missing `await`"
+            log.warning(message, self._job.id, self._job.kind, call.key)
+        return replay.result
 
     def _wait(self, replay: Replay) -> Snooze:
         awaits: dict[str, Any] = {}

@@ -51,6 +51,7 @@ class Call(Generic[T_co]):
 
     def __init__(self, replay: Replay, name: str) -> None:
         self.key = f"{replay.branch.path}{name}#{replay.branch.next_number(name)}"
+        replay.unawaited[self] = None
 
     def __repr__(self) -> str:
         return f"<step {self.key}>"
@@ -58,6 +59,7 @@ class Call(Generic[T_co]):
     def __await__(self) -> Generator[Any, None, T_co]:
         replay = current_replay(f"step {self.key}")
         replay.enter(self.key)
+        replay.unawaited.pop(self, None)
         return self._result(replay).__await__()
 
     async def _result(self, replay: Replay) -> T_co:

@@ -60,11 +60,12 @@ class Child(Generic[T_co]):
         for alias in () if self.is_named else task.aliases:
             self.place = self.place or replay.covering(path + alias, self.number)
         digests = replay.digests.setdefault(self.name, [])
-        digests.append(b"")
+        digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
             digests[-1] = digest_of(arguments())
             if self.place is None:  # now, because the arguments may change before the `await`
                 self.job = prepare()
+                replay.unawaited[self] = None
                 if "unique_opts" in self.job.options:
                     hint = "remove unique_opts, or enqueue the job in an awa.step"
                     raise invalid_field("unique_opts", "a child can't be unique", hint=hint)
@@ -127,6 +128,7 @@ def start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
         place = first.number, entry
         for call in series:
             call.place, call.job = place, None
+            replay.unawaited.pop(call, None)
 
 
 def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:

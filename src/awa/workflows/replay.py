@@ -73,6 +73,7 @@ class Replay:
         self.reached: set[str] = set()  # the keys of the entries that the function has used
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
         self.children: dict[str, Any] = {}  # how the children of entries ended, by key
+        self.unawaited: dict[Any, None] = {}  # calls that were made, but haven't started
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
