@@ -146,7 +146,8 @@ async def test_secrets_are_hidden_wherever_steps_are_shown(client, job, api, com
 async def test_lists_say_why_a_workflow_waits(job, api, command):
     page = (await api.get("/jobs")).text
     assert f"in workflow {job.id}" in page
-    for text in (page, (await command("job", "list")).out):
+    in_order = (await api.get("/jobs?q=state:scheduled&sort=due")).text
+    for text in (page, in_order, (await command("job", "list")).out):
         assert "Waiting for 6 of 10 children and the signal approved" in text
 
 

@@ -159,7 +159,7 @@ async def of_job(
 
 def parent_of(job: Mapping[str, Any]) -> int | None:
     """Return the id of the workflow that has started a job."""
-    parent = job["metadata"].get(PARENT_KEY)
+    parent = job.get("metadata", {}).get(PARENT_KEY)
     return parent if type(parent) is int and parent > 0 else None
 
 
