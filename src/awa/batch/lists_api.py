@@ -1,6 +1,6 @@
 """The HTTP API for the values of an operation's list that matched nothing."""
 
-from fastapi import APIRouter, Request, Response
+from fastapi import Request, Response
 from pydantic import BaseModel, Field
 
 from awa.batch import lists, service
@@ -9,15 +9,10 @@ from awa.core.tables import CSV
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
 from awa.toolkit.http.fleet import reading_all, with_gaps
-from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
-from awa.toolkit.http.route import GuardedRoute, OperationId
+from awa.toolkit.http.openapi import problems, shown
+from awa.toolkit.http.route import OperationId, api_router
 
-router = APIRouter(
-    prefix="/api/batch-ops",
-    route_class=GuardedRoute,
-    tags=["batch operations"],
-    responses=AUTHORIZED,
-)
+router = api_router("/api/batch-ops", "batch operations")
 
 _EXAMPLE = {"schema": {"type": "string"}, "example": "order_id,reason\r\n17,no_job\r\n"}
 

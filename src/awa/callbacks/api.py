@@ -6,7 +6,7 @@ or in the header X-Awa-Signature. The recorded actor is then `signed`.
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Body, Header, Path, Query, Request, Response
+from fastapi import Body, Header, Path, Query, Request, Response
 from pydantic import BaseModel, Field
 
 from awa.callbacks import service
@@ -17,16 +17,12 @@ from awa.toolkit.fleet import holder_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
 from awa.toolkit.http.fleet import select_database
-from awa.toolkit.http.openapi import AUTHORIZED, fields_of, problems, shown
-from awa.toolkit.http.route import GuardedRoute, mask_of
+from awa.toolkit.http.openapi import fields_of, problems, shown
+from awa.toolkit.http.route import api_router, mask_of
 
-router = APIRouter(
-    prefix="/api/callbacks", route_class=GuardedRoute, tags=["callbacks"], responses=AUTHORIZED
-)
+router = api_router("/api/callbacks", "callbacks")
 # The only routes of a server that serves callbacks only.
-response_router = APIRouter(
-    prefix="/api/callbacks", route_class=GuardedRoute, tags=["callbacks"], responses=AUTHORIZED
-)
+response_router = api_router("/api/callbacks", "callbacks")
 
 _ID = "0d8f2f8e-4a39-4a7c-9a53-0a4e7b1c9f10"
 CallbackId = Annotated[
@@ -126,7 +122,7 @@ async def show(request: Request, callback_id: CallbackId) -> Response:
     "/{callback_id}/{action}",
     summary="Respond",
     response_model=CallbackResult,
-    responses=problems(404, 409, 413, 415),
+    responses=problems(404, 409),
 )
 @needs(Right.RESPOND)
 async def respond(  # noqa: PLR0917 -- each is a parameter of the request

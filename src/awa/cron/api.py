@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Path, Query, Request, Response
+from fastapi import Path, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.db.reasons import because
@@ -10,12 +10,10 @@ from awa.cron import service
 from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
-from awa.toolkit.http.openapi import AUTHORIZED, JOB, NO_REASON, Reason, like, page_of
-from awa.toolkit.http.route import GuardedRoute, Limit, NameCursor, mask_of
+from awa.toolkit.http.openapi import JOB, NO_REASON, Reason, like, page_of
+from awa.toolkit.http.route import Limit, NameCursor, api_router, mask_of
 
-router = APIRouter(
-    prefix="/api/cron", route_class=GuardedRoute, tags=["schedules"], responses=AUTHORIZED
-)
+router = api_router("/api/cron", "schedules")
 
 ScheduleName = Annotated[str, Path(examples=["daily-report"])]
 _SCHEDULE: dict[str, Any] = {
@@ -84,7 +82,7 @@ async def get_schedule(request: Request, name: ScheduleName) -> Response:
         return with_etag(request, _masked(request, await service.get(conn, name)))
 
 
-@router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404, 413, 415))
+@router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404))
 @needs(Right.CHANGE)
 async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO_REASON) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
@@ -92,7 +90,7 @@ async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO
         return _masked(request, await service.pause(conn, name, actor_of(request).name))
 
 
-@router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404, 413, 415))
+@router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404))
 @needs(Right.CHANGE)
 async def resume_schedule(
     request: Request, name: ScheduleName, body: Reason = NO_REASON
@@ -109,8 +107,6 @@ async def resume_schedule(
         {"name": "daily-report", "job_id": JOB["id"], "queue": "reports", "insertion": "inserted"},
         404,
         409,
-        413,
-        415,
     ),
 )
 @needs(Right.CHANGE)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Body, Query, Request, Response
+from fastapi import Body, Query, Request, Response
 from pydantic import BaseModel, Field, StrictBool, StrictInt, StrictStr
 
 from awa import batch
@@ -21,20 +21,18 @@ from awa.toolkit.http.context import (
     reading,
     with_etag,
 )
-from awa.toolkit.http.openapi import AUTHORIZED, JOB, like, page_of, shown
+from awa.toolkit.http.openapi import JOB, like, page_of, shown
 from awa.toolkit.http.route import (
     Cursor,
-    GuardedRoute,
     JobId,
     Limit,
     QueueName,
+    api_router,
     job_number,
     mask_of,
 )
 
-router = APIRouter(
-    prefix="/api/dlq", route_class=GuardedRoute, tags=["dead letters"], responses=AUTHORIZED
-)
+router = api_router("/api/dlq", "dead letters")
 
 WORK_MAX_S = 10.0
 _LETTER: dict[str, Any] = {
@@ -153,9 +151,7 @@ async def keep_no_more(request: Request, queue: QueueName) -> service.DlqSetting
 
 
 @router.post(
-    "/retry",
-    summary="Retry all that match",
-    **like({"jobs": 46, "more": False, "kept": 1}, 413, 415),
+    "/retry", summary="Retry all that match", **like({"jobs": 46, "more": False, "kept": 1})
 )
 @needs(Right.CHANGE)
 async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
@@ -172,9 +168,7 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
     return remarks.added(result, done.warnings)
 
 
-@router.post(
-    "/purge", summary="Purge all that match", **like({"jobs": 47, "more": False}, 413, 415)
-)
+@router.post("/purge", summary="Purge all that match", **like({"jobs": 47, "more": False}))
 @needs(Right.ADMIN)
 async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
     """Delete matching dead letters permanently. If `more` is true, repeat the request."""
@@ -186,7 +180,7 @@ async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
 @router.post(
     "/{id}/retry",
     summary="Retry",
-    **like({"id": 41007, "state": "available", "queue": "email"}, 404, 409, 413, 415),
+    **like({"id": 41007, "state": "available", "queue": "email"}, 404, 409),
 )
 @needs(Right.CHANGE)
 async def retry(

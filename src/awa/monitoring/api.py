@@ -22,7 +22,7 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, problem_of, reading_each
 from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, like, page_of, problems, shown
-from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search
+from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search, api_router
 from awa.toolkit.http.shares import Use
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
 from awa.toolkit.http.watch import Topic
@@ -75,9 +75,7 @@ async def _fleet_ready(context: ServerContext) -> dict[str, Any]:
     return {"status": "ready", "checks": checks, "schema_version": catalog.migrations()[-1][0]}
 
 
-kinds_router = APIRouter(
-    prefix="/api/kinds", route_class=GuardedRoute, tags=["kinds"], responses=AUTHORIZED
-)
+kinds_router = api_router("/api/kinds", "kinds")
 
 _KIND: dict[str, Any] = {
     "kind": "send_email",
@@ -139,9 +137,7 @@ async def metrics(request: Request) -> Response:
     return Response(generate_latest(registry), media_type=CONTENT_TYPE_LATEST)
 
 
-runtime_router = APIRouter(
-    prefix="/api/runtime", route_class=GuardedRoute, tags=["runtimes"], responses=AUTHORIZED
-)
+runtime_router = api_router("/api/runtime", "runtimes")
 
 _ID = "6a1c7f5e-7a0e-4a35-8ad0-1c0b7a1f3f2b"
 _RUNTIME: dict[str, Any] = {
@@ -230,9 +226,7 @@ async def overview(context: ServerContext) -> dict[str, Any]:
     return await context.recent.get("overview", CACHE_MAX_AGE_S, read)
 
 
-stats_router = APIRouter(
-    prefix="/api/stats", route_class=GuardedRoute, tags=["statistics"], responses=AUTHORIZED
-)
+stats_router = api_router("/api/stats", "statistics")
 
 _STATS_EXAMPLE: dict[str, Any] = {
     "at": "2026-06-01T09:30:00Z",

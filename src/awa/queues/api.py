@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from fastapi import APIRouter, Request, Response
+from fastapi import Request, Response
 from pydantic import BaseModel, Field, StrictInt
 
 from awa import batch
@@ -15,7 +15,6 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, changing_in_steps, reading, with_etag
 from awa.toolkit.http.fleet import reading_all, with_gaps
 from awa.toolkit.http.openapi import (
-    AUTHORIZED,
     COUNT,
     NO_REASON,
     Reason,
@@ -25,7 +24,7 @@ from awa.toolkit.http.openapi import (
     problems,
     shown,
 )
-from awa.toolkit.http.route import GuardedRoute, Limit, NameCursor, QueueName, Search
+from awa.toolkit.http.route import Limit, NameCursor, QueueName, Search, api_router
 
 
 class QueueChange(BaseModel):
@@ -91,9 +90,7 @@ async def drain(request: Request, queue: str, reason: str | None) -> batch.Resul
         return await service.drain(batch.Bulk(*caller, DRAIN_MAX_S), queue, reason)
 
 
-router = APIRouter(
-    prefix="/api/queues", route_class=GuardedRoute, tags=["queues"], responses=AUTHORIZED
-)
+router = api_router("/api/queues", "queues")
 
 _LIST_HINT = "see: GET /api/queues"
 _QUEUE: dict[str, Any] = {
@@ -154,9 +151,7 @@ async def get_queue(request: Request, queue: QueueName) -> Response:
         return with_etag(request, await read.detail(conn, queue))
 
 
-@router.patch(
-    "/{queue:name}", summary="Limit", response_model=QueueState, responses=problems(413, 415)
-)
+@router.patch("/{queue:name}", summary="Limit", response_model=QueueState)
 @needs(Right.CHANGE)
 async def change_queue(request: Request, queue: QueueName, body: QueueChange) -> QueueSettings:
     """Set the limits of a queue for all workers together. Null removes a limit. Running jobs
@@ -174,9 +169,7 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
         return await service.set_limits(conn, queue, changes)
 
 
-@router.post(
-    "/{queue:name}/pause", summary="Pause", response_model=QueueState, responses=problems(413, 415)
-)
+@router.post("/{queue:name}/pause", summary="Pause", response_model=QueueState)
 @needs(Right.CHANGE)
 async def pause_queue(
     request: Request, queue: QueueName, body: Reason = NO_REASON
@@ -187,10 +180,7 @@ async def pause_queue(
 
 
 @router.post(
-    "/{queue:name}/resume",
-    summary="Resume",
-    response_model=QueueState,
-    responses=problems(404, 413, 415),
+    "/{queue:name}/resume", summary="Resume", response_model=QueueState, responses=problems(404)
 )
 @needs(Right.CHANGE)
 async def resume_queue(
@@ -202,10 +192,7 @@ async def resume_queue(
 
 
 @router.post(
-    "/{queue:name}/drain",
-    summary="Drain",
-    response_model=Drained,
-    responses=problems(404, 413, 415),
+    "/{queue:name}/drain", summary="Drain", response_model=Drained, responses=problems(404)
 )
 @needs(Right.CHANGE)
 async def drain_queue(request: Request, queue: QueueName, body: Reason = NO_REASON) -> Drained:

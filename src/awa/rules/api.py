@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Query, Request, Response
+from fastapi import Query, Request, Response
 from pydantic import AliasChoices, BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
@@ -14,12 +14,10 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served, with_etag
 from awa.toolkit.http.fleet import reading_each, stopping_each, with_gaps
 from awa.toolkit.http.forms import off_loop
-from awa.toolkit.http.openapi import AUTHORIZED, example, like, page_of, problems, shown
-from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
+from awa.toolkit.http.openapi import example, like, page_of, problems, shown
+from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 
-router = APIRouter(
-    prefix="/api/rules", route_class=GuardedRoute, tags=["rules"], responses=AUTHORIZED
-)
+router = api_router("/api/rules", "rules")
 
 FIELDS_MAX_COUNT = 100
 _REQUEST: dict[str, Any] = {"action": "hold", "spec": {}, "filter": {"kind": "send_invoice"}}
@@ -87,7 +85,7 @@ class RuleChange(BaseModel):
 @router.post(
     "/preview",
     summary="Preview a rule",
-    **like(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}, 413, 415),
+    **like(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}),
 )
 @needs(Right.PREVIEW)
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
@@ -101,7 +99,7 @@ async def preview_rule(request: Request, body: RulePreviewRequest) -> service.Ru
     summary="Create",
     status_code=201,
     response_model=dict[str, Any],
-    responses=problems(409, 413, 415) | {201: example(_RULE | {"unconfirmed": []})[200]},
+    responses=problems(409) | {201: example(_RULE | {"unconfirmed": []})[200]},
 )
 @needs(Right.CHANGE)
 async def create_rule(request: Request, body: RuleRequest) -> StoredRule:
@@ -156,7 +154,7 @@ async def list_rule_jobs(
     return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
 
 
-@router.patch("/{id}", summary="Change the expiry or a limit", **like(_RULE, 404, 409, 413, 415))
+@router.patch("/{id}", summary="Change the expiry or a limit", **like(_RULE, 404, 409))
 @needs(Right.CHANGE)
 async def change_rule(request: Request, id: OperationId, body: RuleChange) -> StoredRule:
     """Change an active rule. Returns 409 if it has ended."""

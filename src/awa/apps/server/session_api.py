@@ -7,7 +7,7 @@ API token as a bearer token.
 from datetime import datetime
 from typing import Any
 
-from fastapi import APIRouter, Request, Response
+from fastapi import Request, Response
 from pydantic import BaseModel, Field, StrictStr
 
 from awa.batch.kinds.base import KINDS
@@ -15,14 +15,12 @@ from awa.core.settings import VERSION
 from awa.toolkit.http import sessions
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, caller_of, served
-from awa.toolkit.http.openapi import AUTHORIZED, example, problems, shown
-from awa.toolkit.http.route import GuardedRoute
+from awa.toolkit.http.openapi import example, problems, shown
+from awa.toolkit.http.route import api_router
 
 # What the caller may do here, so that a console can show only that.
 
-capabilities_router = APIRouter(
-    prefix="/api", route_class=GuardedRoute, tags=["server"], responses=AUTHORIZED
-)
+capabilities_router = api_router("/api", "server")
 
 _EXAMPLE = {
     "version": VERSION,
@@ -51,9 +49,7 @@ async def capabilities(request: Request) -> dict[str, Any]:
     }
 
 
-router = APIRouter(
-    prefix="/api/session", route_class=GuardedRoute, tags=["session"], responses=AUTHORIZED
-)
+router = api_router("/api/session", "session")
 
 
 class LogIn(BaseModel):
@@ -104,11 +100,7 @@ async def show_session(request: Request) -> dict[str, Any]:
 
 
 @router.post(
-    "",
-    summary="Log in",
-    status_code=204,
-    response_class=Response,
-    responses=problems(413, 415, 429),
+    "", summary="Log in", status_code=204, response_class=Response, responses=problems(429)
 )
 @needs(Right.LOG_IN)
 async def log_in(request: Request, body: LogIn) -> Response:

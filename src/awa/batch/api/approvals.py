@@ -1,8 +1,8 @@
 """The HTTP API for answering requests for an approval."""
 
-from typing import Annotated, Any
+from typing import Any
 
-from fastapi import APIRouter, Body, Request
+from fastapi import Request
 
 from awa.batch import service
 from awa.batch.api.models import Operation
@@ -10,28 +10,18 @@ from awa.batch.api.operations import check_may_continue
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import changing_all
-from awa.toolkit.http.openapi import AUTHORIZED, ReasonBody, problems
-from awa.toolkit.http.route import GuardedRoute, OperationId
+from awa.toolkit.http.openapi import NO_REASON, Reason, problems
+from awa.toolkit.http.route import OperationId, api_router
 
-router = APIRouter(
-    prefix="/api/batch-ops",
-    route_class=GuardedRoute,
-    tags=["batch operations"],
-    responses=AUTHORIZED,
-)
-
-_NO_REASON = ReasonBody()
+router = api_router("/api/batch-ops", "batch operations")
 
 
 @router.post(
-    "/{id}/approve",
-    summary="Approve",
-    response_model=Operation,
-    responses=problems(404, 409, 413, 415),
+    "/{id}/approve", summary="Approve", response_model=Operation, responses=problems(404, 409)
 )
 @needs(Right.CHANGE)
 async def approve_operation(
-    request: Request, id: OperationId, body: Annotated[ReasonBody, Body()] = _NO_REASON
+    request: Request, id: OperationId, body: Reason = NO_REASON
 ) -> dict[str, Any]:
     """Approve an operation that somebody else has submitted. It needs the role of a submission.
 
@@ -43,14 +33,11 @@ async def approve_operation(
 
 
 @router.post(
-    "/{id}/reject",
-    summary="Reject",
-    response_model=Operation,
-    responses=problems(404, 409, 413, 415),
+    "/{id}/reject", summary="Reject", response_model=Operation, responses=problems(404, 409)
 )
 @needs(Right.CHANGE)
 async def reject_operation(
-    request: Request, id: OperationId, body: Annotated[ReasonBody, Body()] = _NO_REASON
+    request: Request, id: OperationId, body: Reason = NO_REASON
 ) -> dict[str, Any]:
     """Reject and cancel an operation. Returns 409 if it doesn't wait for an approval."""
     days = served(request).settings.batch_op_retention_days

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import Annotated, Any
 from uuid import UUID
 
-from fastapi import APIRouter, Header, Query, Request, Response
+from fastapi import Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, Field
 
@@ -18,17 +18,12 @@ from awa.core.db.run import Row
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
-from awa.toolkit.http.openapi import AUTHORIZED, problems, shown
-from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
+from awa.toolkit.http.openapi import problems, shown
+from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
 from awa.toolkit.http.watch import Topic
 
-router = APIRouter(
-    prefix="/api/batch-ops",
-    route_class=GuardedRoute,
-    tags=["batch operations"],
-    responses=AUTHORIZED,
-)
+router = api_router("/api/batch-ops", "batch operations")
 
 POLL_INTERVAL_S = 1.0
 _DONE = "-done"

@@ -3,7 +3,7 @@
 import time
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Body, Query, Request, Response
+from fastapi import Body, Query, Request, Response
 
 from awa.batch import kinds, service
 from awa.batch.api.models import (
@@ -32,17 +32,10 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, served, with_etag
 from awa.toolkit.http.fleet import changing_all, reading_all, with_gaps
 from awa.toolkit.http.forms import off_loop
-from awa.toolkit.http.openapi import AUTHORIZED, ReasonBody, problems
-from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, OperationId
+from awa.toolkit.http.openapi import NO_REASON, Reason, problems
+from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 
-router = APIRouter(
-    prefix="/api/batch-ops",
-    route_class=GuardedRoute,
-    tags=["batch operations"],
-    responses=AUTHORIZED,
-)
-
-_NO_REASON = ReasonBody()
+router = api_router("/api/batch-ops", "batch operations")
 
 
 @router.get(
@@ -57,16 +50,9 @@ async def get_hold(request: Request) -> Response:
         return with_etag(request, await service.present_hold(target))
 
 
-@router.post(
-    "/hold",
-    summary="Hold all",
-    response_model=Hold,
-    responses=problems(409, 413, 415),
-)
+@router.post("/hold", summary="Hold all", response_model=Hold, responses=problems(409))
 @needs(Right.CHANGE)
-async def hold_operations(
-    request: Request, body: Annotated[ReasonBody, Body()] = _NO_REASON
-) -> dict[str, Any]:
+async def hold_operations(request: Request, body: Reason = NO_REASON) -> dict[str, Any]:
     """Hold all operations after their current chunks. Jobs still run.
 
     Operations can be submitted, paused and cancelled meanwhile. Returns 409 if they are held
@@ -76,16 +62,9 @@ async def hold_operations(
         return await service.hold_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
-@router.post(
-    "/release",
-    summary="Release all",
-    response_model=Hold,
-    responses=problems(409, 413, 415),
-)
+@router.post("/release", summary="Release all", response_model=Hold, responses=problems(409))
 @needs(Right.CHANGE)
-async def release_operations(
-    request: Request, body: Annotated[ReasonBody, Body()] = _NO_REASON
-) -> dict[str, Any]:
+async def release_operations(request: Request, body: Reason = NO_REASON) -> dict[str, Any]:
     """Release all operations. Paused ones stay paused. Returns 409 if they aren't held."""
     async with changing_all(request, urgent=True) as target:
         return await service.release_all(target, actor=actor_of(request).name, reason=body.reason)
@@ -109,12 +88,7 @@ async def check_may_continue(request: Request, target: Target, operation_id: str
         check_may_submit(request, op_kind)
 
 
-@router.post(
-    "/preview",
-    summary="Preview an operation",
-    response_model=Preview,
-    responses=problems(413, 415),
-)
+@router.post("/preview", summary="Preview an operation", response_model=Preview)
 @needs(Right.PREVIEW)
 async def preview_operation(request: Request, body: PreviewRequest) -> dict[str, Any]:
     """Count and sample the jobs that an operation would change. Changes nothing."""
@@ -130,11 +104,7 @@ async def preview_operation(request: Request, body: PreviewRequest) -> dict[str,
 
 
 @router.post(
-    "",
-    summary="Submit",
-    status_code=201,
-    response_model=Operation,
-    responses=problems(409, 413, 415),
+    "", summary="Submit", status_code=201, response_model=Operation, responses=problems(409)
 )
 @needs(Right.CHANGE)
 async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, Any]:
@@ -199,7 +169,7 @@ async def get_operation(request: Request, id: OperationId) -> Response:
     "/{id}",
     summary="Pause, resume, cancel or throttle an operation",
     response_model=Operation,
-    responses=problems(404, 409, 413, 415),
+    responses=problems(404, 409),
 )
 @needs(Right.CHANGE)
 async def change_operation(
@@ -303,7 +273,7 @@ async def preview_of_undo(request: Request, id: OperationId) -> dict[str, Any]:
     summary="Undo",
     status_code=201,
     response_model=Operation,
-    responses=problems(404, 409, 413, 415),
+    responses=problems(404, 409),
 )
 @needs(Right.CHANGE)
 async def undo_operation(
@@ -347,7 +317,7 @@ async def preview_missing(request: Request, id: OperationId) -> dict[str, Any]:
     "/{id}/missing",
     summary="Submit missing parts",
     response_model=Operation,
-    responses=problems(404, 409, 413, 415),
+    responses=problems(404, 409),
 )
 @needs(Right.CHANGE)
 async def submit_missing(

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Query, Request, Response
+from fastapi import Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from awa.core.db.reading import clock
@@ -15,13 +15,10 @@ from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import reading_each
-from awa.toolkit.http.openapi import AUTHORIZED
-from awa.toolkit.http.route import GuardedRoute
+from awa.toolkit.http.route import api_router
 from awa.toolkit.http.tokens import Role
 
-router = APIRouter(
-    prefix="/api/jobs", route_class=GuardedRoute, tags=["jobs"], responses=AUTHORIZED
-)
+router = api_router("/api/jobs", "jobs")
 
 Reveal = Annotated[bool, Query(description="include hidden values; requires the role admin")]
 

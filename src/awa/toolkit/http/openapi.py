@@ -142,7 +142,8 @@ def problems(*statuses: int) -> dict[int | str, dict[str, Any]]:
     }
 
 
-# The errors of all routes that require authorization. Routes list only their other errors.
+# The errors of all routes that require authorization. Routes list only their other errors,
+# except 413 and 415, which every route with a body gets.
 AUTHORIZED = problems(401, 403, 422, 429, 503)
 
 
@@ -168,7 +169,7 @@ def describe(app: FastAPI) -> None:
                 "fields are rejected.",
                 routes=app.routes,
             )
-            _give_nulls_back(app, schema)
+            _complete(app, schema)
             schema["components"]["securitySchemes"] = {
                 "token": {"type": "http", "scheme": "bearer"},
                 "session": {"type": "apiKey", "in": "cookie", "name": COOKIE},
@@ -180,8 +181,8 @@ def describe(app: FastAPI) -> None:
     app.openapi = page  # type: ignore[method-assign]
 
 
-def _give_nulls_back(app: FastAPI, schema: dict[str, Any]) -> None:
-    """Restore nulls in examples, which FastAPI removes."""
+def _complete(app: FastAPI, schema: dict[str, Any]) -> None:
+    """Restore nulls in examples, which FastAPI removes, and add the errors about bodies."""
     for model in _models(BaseModel):
         extra = model.model_config.get("json_schema_extra")
         shown = schema["components"]["schemas"].get(model.__name__)
@@ -192,6 +193,8 @@ def _give_nulls_back(app: FastAPI, schema: dict[str, Any]) -> None:
             for method in route.methods or ():
                 described = schema["paths"][route.path_format][method.lower()]["responses"]
                 _put_examples(described, route.responses)
+                for status in (413, 415) if route.body_field else ():
+                    described[str(status)] = described["422"] | {"description": _MEANING[status]}
 
 
 def _put_examples(described: dict[str, Any], declared: dict[int | str, dict[str, Any]]) -> None:

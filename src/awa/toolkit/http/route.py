@@ -8,7 +8,7 @@ slashes.
 from collections.abc import Callable, Coroutine
 from typing import Annotated, Any
 
-from fastapi import Header, Path, Query, Request, Response
+from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.dependencies.models import Dependant
 from fastapi.routing import APIRoute
 from pydantic import AliasChoices, BaseModel
@@ -27,6 +27,7 @@ from awa.toolkit.http.admission import admit
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
+from awa.toolkit.http.openapi import AUTHORIZED
 
 BODY_MAX_BYTES = 4 * 1024 * 1024
 BODY_MAX_VALUES = 200_000
@@ -59,6 +60,11 @@ class GuardedRoute(APIRoute):
             return await handle(bounded)
 
         return guarded
+
+
+def api_router(prefix: str, tag: str) -> APIRouter:
+    """Return a router for endpoints that require authorization."""
+    return APIRouter(prefix=prefix, route_class=GuardedRoute, tags=[tag], responses=AUTHORIZED)
 
 
 class _BoundedRequest(Request):
