@@ -18,14 +18,12 @@ from psycopg.conninfo import conninfo_to_dict
 
 from awa.apps.commands.main import app as cli
 from awa.apps.commands.main import main
-from awa.batch.operation import OPERATION_MOVES
 from awa.batch.progress import operation_status
 from awa.batch.submit import submit
 from awa.core.errors import AwaError
 from awa.core.options import check_unique_opts
 from awa.core.query import search, search_text, search_words
 from awa.core.query.filter import JobFilter
-from awa.core.states import JOB_MOVES
 from tests.apps.commands.test_bad_input import JOBS as WRONG_JOBS
 from tests.batch import test_progress, test_submit
 from tests.core import test_limits, test_unique
@@ -92,9 +90,7 @@ def _refusal(what: str, check: Callable[[Any], object], given: object) -> str:
 
 
 def sentences() -> Iterator[str]:
-    """Yield the descriptions of state changes and searches."""
-    for moves in (JOB_MOVES, OPERATION_MOVES):
-        yield from (f"{before} → {after}: {text}" for (before, after), text in moves.items())
+    """Yield the descriptions of searches."""
     yield from search_text.phrases(test_search.FILTER)
     yield from (f"{word.example}: {word.about}" for word in search_words.WORDS)
     for given, led, ahead, _ in test_progress.WAITS:

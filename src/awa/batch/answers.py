@@ -4,11 +4,11 @@ from uuid import UUID
 
 from awa.batch import metrics, read
 from awa.batch.approval import is_requested, note_preview
+from awa.batch.control import checked_author
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.preview import PREVIEW_MAX_MS, candidates, count_of
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.undo import UndoTarget
-from awa.core.checks import check_actor, check_reason
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict
@@ -34,7 +34,7 @@ async def approve(
     Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, it has
     expired, or its jobs have outgrown its preview.
     """
-    params = {"id": operation_id, "jobs": None, **_who(actor, reason)}
+    params = {"id": operation_id, "jobs": None, **checked_author(actor, reason)}
     async with conn.transaction():
         await counted(conn, operation_id)
         await run.value(conn, "awa.approve_batch_operation", params)
@@ -61,16 +61,12 @@ async def reject(
     """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
     if retention_days is None:
         retention_days = Settings.from_env().batch_op_retention_days
-    params = {"id": operation_id, "retention_days": retention_days, **_who(actor, reason)}
+    params = {"id": operation_id, "retention_days": retention_days, **checked_author(actor, reason)}
     async with conn.transaction():
         row = await read.hold(conn, operation_id)
         await run.value(conn, "awa.reject_batch_operation", params)
     metrics.FINALIZED.add(1, row["op_kind"], "cancelled")
     return await read.get(conn, operation_id)
-
-
-def _who(actor: str | None, reason: str | None) -> Row:
-    return {"actor": None if actor is None else check_actor(actor), "reason": check_reason(reason)}
 
 
 async def _count(conn: Connection, operation: BatchOperation) -> list[Row]:

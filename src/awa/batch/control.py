@@ -46,7 +46,7 @@ async def cancel(
     If `actor` is None, the event contains the session_user. Raises `NotFound`, and `Conflict` if it
     has ended or is being cancelled.
     """
-    who = _who(actor, reason)
+    who = checked_author(actor, reason)
     wanted = as_uuid(operation_id)
     async with conn.transaction():
         operation = await _held(conn, wanted)
@@ -64,7 +64,7 @@ async def pause(
     reason: str | None = None,
 ) -> dict[str, Any]:
     """Pause an operation, and return it. Raises `NotFound`, `Conflict`."""
-    who = _who(actor, reason)
+    who = checked_author(actor, reason)
     wanted = as_uuid(operation_id)
     async with conn.transaction():
         operation = await _held(conn, wanted)
@@ -89,7 +89,7 @@ async def resume(
 
     Raises `NotFound`, `Conflict`.
     """
-    who = _who(actor, reason)
+    who = checked_author(actor, reason)
     wanted = as_uuid(operation_id)
     async with conn.transaction():
         operation = await _held(conn, wanted)
@@ -114,7 +114,7 @@ async def change(
     A higher rate applies at once, a lower one after the current chunk. Raises `NotFound`,
     `Conflict`.
     """
-    who = _who(actor, reason)
+    who = checked_author(actor, reason)
     wanted = as_uuid(operation_id)
     params = {
         "id": wanted,
@@ -135,7 +135,8 @@ async def _held(conn: Connection, operation_id: UUID) -> BatchOperation:
     return operation_from_row(await hold(conn, operation_id))
 
 
-def _who(actor: str | None, reason: str | None) -> dict[str, Any]:
+def checked_author(actor: str | None, reason: str | None) -> Row:
+    """Return the `actor` and the `reason` of a change. Raises ValidationError."""
     checked = None if actor is None else check_actor(actor)
     return {"actor": checked, "reason": check_reason(reason)}
 
@@ -153,7 +154,7 @@ async def hold_all(conn: Connection, *, actor: str | None = None, reason: str | 
     """Hold all operations. Returns the same as `present_hold`. Raises `Conflict` if they are held
     already.
     """
-    params = _switched_by(actor, reason)
+    params = checked_author(actor, reason)
     async with conn.transaction():
         try:
             async with conn.transaction():
@@ -175,7 +176,7 @@ async def release_all(
     """Release all operations. Returns the same as `present_hold`. Raises `Conflict` if they aren't
     held.
     """
-    params = _switched_by(actor, reason)
+    params = checked_author(actor, reason)
     async with conn.transaction():
         await run.row(conn, "batch/switch_alone")
         if await run.row(conn, "batch/release_all", params) is None:
@@ -194,11 +195,6 @@ async def _held_already(conn: Connection) -> Conflict:
         hint="release them with: awa batch-ops release",
         details={name: None if value is None else str(value) for name, value in seen.items()},
     )
-
-
-def _switched_by(actor: str | None, reason: str | None) -> Row:
-    checked = None if actor is None else check_actor(actor)
-    return {"actor": checked, "reason": check_reason(reason)}
 
 
 async def update_gauges(conn: Connection) -> int:

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Any, Final, Literal, TypeAlias, TypedDict, TypeVar
+from typing import Any, Final, Literal, TypeAlias, TypedDict
 from uuid import UUID
 
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import Conflict, ValidationError
 from awa.core.formatting import rate
 from awa.core.options import UNCHANGED, Unchanged
-from awa.core.states import JobState
 
 
 class OperationState(StrEnum):
@@ -38,60 +37,23 @@ class ItemState(StrEnum):
     ERRORED = "errored"
 
 
-OPERATION_MOVES: Final[dict[tuple[OperationState, OperationState], str]] = {
-    (OperationState.PENDING, OperationState.SCANNING): "The leader started the scan.",
-    (OperationState.PENDING, OperationState.CANCELLED): "The operation was cancelled before it "
-    "started.",
-    (OperationState.PENDING, OperationState.PAUSED): "The operation was paused before it started.",
-    (OperationState.PENDING, OperationState.FAILED): "The filter or the spec can't be applied.",
-    (OperationState.SCANNING, OperationState.RUNNING): "The scan is complete.",
-    (OperationState.SCANNING, OperationState.PAUSED): "The operation was paused during the scan.",
-    (OperationState.SCANNING, OperationState.CANCELLING): "Cancellation was requested.",
-    (OperationState.SCANNING, OperationState.FAILED): "The filter or the spec can't be applied.",
-    (OperationState.RUNNING, OperationState.PAUSED): "The operation was paused between two chunks.",
-    (OperationState.RUNNING, OperationState.CANCELLING): "Cancellation was requested.",
-    (OperationState.RUNNING, OperationState.COMPLETED): "All items are done.",
-    (OperationState.RUNNING, OperationState.FAILED): "An error stopped the operation, or too many "
-    "items errored.",
-    (
-        OperationState.PAUSED,
-        OperationState.PENDING,
-    ): "The operation was resumed and waits for its turn.",
-    (
-        OperationState.PAUSED,
-        OperationState.SCANNING,
-    ): "The operation was resumed and continues the scan.",
-    (
-        OperationState.PAUSED,
-        OperationState.RUNNING,
-    ): "The operation was resumed and continues to change jobs.",
-    (
-        OperationState.PAUSED,
-        OperationState.CANCELLED,
-    ): "The paused operation was cancelled.",
-    (OperationState.CANCELLING, OperationState.CANCELLED): "The operation stopped after its "
-    "current chunk.",
+_SUCCESSORS: Final = {
+    "pending": ("scanning", "paused", "cancelled", "failed"),
+    "scanning": ("running", "paused", "cancelling", "failed"),
+    "running": ("paused", "cancelling", "completed", "failed"),
+    "paused": ("pending", "scanning", "running", "cancelled"),
+    "cancelling": ("cancelled",),  # after the current chunk
 }
-
-ACTIVE_OPERATION_STATES: Final = frozenset(
-    {
-        OperationState.PENDING,
-        OperationState.SCANNING,
-        OperationState.RUNNING,
-        OperationState.PAUSED,
-        OperationState.CANCELLING,
-    }
+OPERATION_MOVES: Final = frozenset(
+    (OperationState(before), OperationState(after))
+    for before, successors in _SUCCESSORS.items()
+    for after in successors
 )
+
+ACTIVE_OPERATION_STATES: Final = frozenset(map(OperationState, _SUCCESSORS))
 FINAL_OPERATION_STATES: Final = frozenset(OperationState) - ACTIVE_OPERATION_STATES
 # The states in which the rate and priority can be changed.
 CHANGEABLE_OPERATION_STATES: Final = ACTIVE_OPERATION_STATES - {OperationState.CANCELLING}
-
-S = TypeVar("S", JobState, OperationState)
-
-
-def moves_from(moves: dict[tuple[S, S], str], state: S) -> frozenset[S]:
-    """Return the states that follow this one."""
-    return frozenset(after for before, after in moves if before == state)
 
 
 def check_operation_move(before: OperationState, after: OperationState) -> None:
@@ -140,7 +102,7 @@ _ENDED: Final = "it has ended; jobs that it changed stay changed"
 
 
 def _way_out(before: OperationState, after: OperationState) -> str:
-    possible = moves_from(OPERATION_MOVES, before)
+    possible = _SUCCESSORS.get(before)
     if not possible:
         return _ENDED
     if before is after is OperationState.PAUSED:
@@ -148,69 +110,6 @@ def _way_out(before: OperationState, after: OperationState) -> str:
     if before in _CANCELLED and after in _CANCELLED:
         return "it is already being cancelled and ends after its current chunk"
     return "from here it can become " + " or ".join(sorted(possible))
-
-
-OPERATION_COLUMNS: Final = (
-    "id",
-    "op_kind",
-    "filter",
-    "spec",
-    "state",
-    "submitted_by",
-    "submitted_at",
-    "started_at",
-    "finalized_at",
-    "cursor",
-    "total_matched",
-    "processed",
-    "skipped",
-    "errored",
-    "last_error",
-    "runner_instance",
-    "retention_until",
-    "updated_at",
-    "reason",
-    "priority",
-    "max_rows_per_second",
-    "scan_bound",
-    "idempotency_key",
-    "wait_until",
-    "paced_until",
-    "spread_from",
-    "not_before",
-    "max_jobs",
-    "paused_from",
-    "paused_by",
-    "paused_at",
-    "paused_reason",
-    "undo_of",
-    "keeps_places",
-    "purge_began_at",
-    "throttle",
-    "hold_jobs",
-    "trial",
-    "approval",
-)
-ITEM_COLUMNS: Final = (
-    "operation_id",
-    "job_id",
-    "state",
-    "error",
-    "processed_at",
-    "reason",
-    "before",
-)
-EVENT_COLUMNS: Final = (
-    "id",
-    "operation_id",
-    "at",
-    "actor",
-    "from_state",
-    "to_state",
-    "reason",
-    "changes",
-    "action",
-)
 
 
 class OperationOptions(TypedDict, total=False):
@@ -269,30 +168,13 @@ class BatchOperation:
 
 def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
     """Return a `BatchOperation` from a row of the table."""
-    return BatchOperation(
-        id=row["id"],
-        op_kind=row["op_kind"],
-        filter=row["filter"],
-        spec=row["spec"],
-        state=OperationState(row["state"]),
-        priority=row["priority"],
-        cursor=row["cursor"] or {},
-        scan_bound=row["scan_bound"],
-        total_matched=row["total_matched"],
-        processed=row["processed"],
-        skipped=row["skipped"],
-        errored=row["errored"],
-        last_error=row["last_error"],
-        max_rows_per_second=row["max_rows_per_second"],
-        max_jobs=row["max_jobs"],
-        paused_from=None if row["paused_from"] is None else OperationState(row["paused_from"]),
-        started_at=row["started_at"],
-        undo_of=row["undo_of"],
-        hold_jobs=bool(row.get("hold_jobs")),
-        updated_at=row["updated_at"],
-        trial=row["trial"] or {},
-        approval=row["approval"] or {},
-    )
+    converted = {name: row[name] or {} for name in ("cursor", "trial", "approval")} | {
+        "state": OperationState(row["state"]),
+        "paused_from": row["paused_from"] and OperationState(row["paused_from"]),
+        "hold_jobs": bool(row.get("hold_jobs")),
+    }
+    values = {**row, **converted}
+    return BatchOperation(**{one.name: values[one.name] for one in fields(BatchOperation)})
 
 
 def chunk_times(record: Sequence[int] | None) -> list[dict[str, float]]:

@@ -10,10 +10,13 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import answers, approval, control, fleet, lists, plan, read
+from awa.batch import answers, approval, control, lists, plan, read
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch import undo as undos
+from awa.batch.fleet import operations as fleet
+from awa.batch.fleet import previews as fleet_previews
+from awa.batch.fleet import submissions as fleet_submissions
 from awa.batch.fleet.previews import _packed, tokens_in
 from awa.batch.fleet.submissions import refuse_stopped
 from awa.batch.fleet.totals import grouped, jobs_left, total
@@ -32,11 +35,11 @@ from awa.core.settings import PlanLimits
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each, either
 
-plain_preview: Final = either(previews.preview, fleet.preview)
-submit: Final = either(submissions.submit, fleet.submit)
+plain_preview: Final = either(previews.preview, fleet_previews.preview)
+submit: Final = either(submissions.submit, fleet_submissions.submit)
 confirm_hold: Final = submissions.confirm_hold
-_preview_undo: Final = by_short_id(either(undos.preview_undo, fleet.preview_undo))
-undo: Final = by_short_id(either(undos.undo, fleet.undo))
+_preview_undo: Final = by_short_id(either(undos.preview_undo, fleet_previews.preview_undo))
+undo: Final = by_short_id(either(undos.undo, fleet_submissions.undo))
 get: Final = by_short_id(either(read.get, fleet.get))
 operations_page: Final = either(read.operations_page, fleet.operations_page)
 items_page: Final = by_short_id(either(read.items_page, fleet.items_page))
@@ -178,13 +181,13 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
     refuse_stopped(operation)
     if operation["undo_of"] is not None:
-        seen = await fleet.preview_undo(missing, operation["undo_of"], **limits)
+        seen = await fleet_previews.preview_undo(missing, operation["undo_of"], **limits)
         return with_limit(seen, jobs_left(operation))
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
         stored["filter"] = await lists.with_values(conn, stored["filter"])
-    seen = await fleet.preview(
+    seen = await fleet_previews.preview(
         missing, stored["op_kind"], stored["filter"], stored["spec"], **limits
     )
     for part in (seen, *seen["databases"].values()):
@@ -203,7 +206,7 @@ def with_limit(seen: Row, max_jobs: int | None) -> Row:
 
 async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Row:
     """Submit the parts of an operation for the databases that were unreachable."""
-    return await fleet.submit_missing(
+    return await fleet_submissions.submit_missing(
         _fleet(target), await resolve(target, operation_id), **options
     )
 

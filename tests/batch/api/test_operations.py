@@ -7,7 +7,6 @@ import httpx
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.operation import OPERATION_COLUMNS
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of, fields_of
 
 
@@ -45,10 +44,11 @@ async def test_preview_returns_count_and_sample_without_changes(
     assert await operations(conn) == 0
 
 
-async def test_submit_returns_the_operation(api: httpx.AsyncClient, jobs: list[int]) -> None:
+async def test_submit_returns_the_operation(api: httpx.AsyncClient, conn, jobs: list[int]) -> None:
     found = await submitted(api, reason="mail provider is down")
     assert str(UUID(found["id"])) == found["id"]
-    assert set(found) >= set(OPERATION_COLUMNS)
+    table = await conn.execute("SELECT * FROM awa.batch_operations")
+    assert {column.name for column in table.description} - set(found) == set()
     assert found["state"] == "pending"
     assert found["submitted_by"] == "local"
     assert found["reason"] == "mail provider is down"

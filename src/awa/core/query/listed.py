@@ -16,9 +16,7 @@ import orjson
 from pydantic_core import PydanticCustomError
 
 LIST_MAX_COUNT: Final = 100_000
-# Longer lists are stored. `awa.short_filter` has the same number.
-INLINE_MAX_COUNT: Final = 100
-# More ids are also stored as a list, and shown by its name. `awa.take_list` has the same number.
+# More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.
 SHOWN_IDS_MAX_COUNT: Final = 1_000
 VALUE_MAX_CHARS: Final = 500
 PATH_MAX_CHARS: Final = 200

@@ -231,7 +231,7 @@ async def _while_connected(request: Request, conn: Connection) -> AsyncIterator[
 CACHE_CONTROL = "private, no-cache"
 
 
-def with_etag(request: Request, payload: Any, *, status: int = 200, version: str = "") -> Response:
+def with_etag(request: Request, payload: Any, *, version: str = "") -> Response:
     """Return `payload` as JSON with an entity tag, or 304 if the client has it.
 
     The tag begins with `version`, which `check_version` compares.
@@ -245,7 +245,7 @@ def with_etag(request: Request, payload: Any, *, status: int = 200, version: str
     }
     if request.method == "GET" and _has(request, tag):
         return Response(status_code=304, headers=headers)
-    return Response(body, status, headers=headers, media_type="application/json")
+    return Response(body, headers=headers, media_type="application/json")
 
 
 def version_of(values: Any) -> str:
