@@ -10,24 +10,21 @@ from awa.batch import lists, service
 from awa.batch.client import BatchMethods
 from awa.core.files import written
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session
 from awa.toolkit.cli.values import wrong
 
 
-def unmatched(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def unmatched(
+    session: Session[BatchMethods],
     operation_id: Annotated[str, typer.Argument(metavar="ID", help="The operation's id.")],
 ) -> None:
     """Print the values or ids of an operation's list that matched nothing, as CSV."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        report = await session.call(service.unmatched, operation_id)
-        if session.out.as_json:
-            session.out.json(report)
-        else:
-            sys.stdout.write(lists.as_csv(report).decode())
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    report = await session.call(service.unmatched, operation_id)
+    if session.out.as_json:
+        session.out.json(report)
+    else:
+        sys.stdout.write(lists.as_csv(report).decode())
 
 
 def save_unmatched(context: typer.Context, out: Output, preview: Mapping[str, Any]) -> None:

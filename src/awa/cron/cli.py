@@ -9,7 +9,7 @@ from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.toolkit.cli.flags import Limit
 from awa.toolkit.cli.output import Column
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 
 app = typer.Typer(help="List, pause and trigger schedules.", no_args_is_help=True)
 
@@ -28,8 +28,9 @@ _COLUMNS: Final = (
 
 
 @app.command("list")
-def list_schedules(
-    context: typer.Context,
+@in_session(CronMethods)
+async def list_schedules(
+    session: Session[CronMethods],
     *,
     everything: Annotated[
         bool,
@@ -38,15 +39,11 @@ def list_schedules(
     limit: Limit = 100,
 ) -> None:
     """List schedules with their next run and the state of their last job."""
-
-    async def work(session: Session[CronMethods]) -> None:
-        rows = await session.client.list_cron_jobs(retired=everything, limit=limit)
-        shown = rows if session.out.as_json else [_line(row) for row in rows]
-        session.out.listing(
-            shown, _COLUMNS, empty="No schedules. Programs declare them with client.periodic(…)."
-        )
-
-    run(context, work, CronMethods)
+    rows = await session.client.list_cron_jobs(retired=everything, limit=limit)
+    shown = rows if session.out.as_json else [_line(row) for row in rows]
+    session.out.listing(
+        shown, _COLUMNS, empty="No schedules. Programs declare them with client.periodic(…)."
+    )
 
 
 @app.command("show")

@@ -20,7 +20,7 @@ from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import aware_time, time_or_date, wrong
 
 app = typer.Typer(help="List, retry and purge dead letters.", no_args_is_help=True)
@@ -102,25 +102,22 @@ def list_letters(
 
 
 @app.command("depth")
-def depth(context: typer.Context, queue: Queue = None) -> None:
+@in_session(DeadLetterMethods)
+async def depth(session: Session[DeadLetterMethods], queue: Queue = None) -> None:
     """Show the number of dead letters by queue and cause."""
-
-    async def work(session: Session[DeadLetterMethods]) -> None:
-        async with session.client.connection() as conn:
-            found = await service.summary(conn, queue)
-        queues, causes = found["queues"], found["causes"]
-        if session.out.as_json:
-            session.out.json(found)
-            return
-        nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
-        shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
-        session.out.listing(shown, _DEPTHS, empty=nothing)
-        session.out.warn(found.get("warnings", ()))
-        if causes:
-            session.out.say("")
-            session.out.listing(causes, _GROUPS, empty="")
-
-    run(context, work, DeadLetterMethods)
+    async with session.client.connection() as conn:
+        found = await service.summary(conn, queue)
+    queues, causes = found["queues"], found["causes"]
+    if session.out.as_json:
+        session.out.json(found)
+        return
+    nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
+    shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
+    session.out.listing(shown, _DEPTHS, empty=nothing)
+    session.out.warn(found.get("warnings", ()))
+    if causes:
+        session.out.say("")
+        session.out.listing(causes, _GROUPS, empty="")
 
 
 @app.command("keep")

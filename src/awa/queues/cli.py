@@ -14,6 +14,7 @@ from awa.core.query import remarks
 from awa.core.rates import read_rate
 from awa.queues import read, service
 from awa.queues.client import QueueMethods
+from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.search import complete_queue
 from awa.toolkit.cli.session import Session, run
@@ -189,7 +190,7 @@ def drain(
     context: typer.Context,
     queue: QueueName,
     *,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")] = False,
+    yes: Yes = False,
     reason: Annotated[str | None, typer.Option(help="The reason, stored with each job.")] = None,
 ) -> None:
     """Cancel all waiting jobs of a queue. Running jobs finish."""

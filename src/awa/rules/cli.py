@@ -24,7 +24,7 @@ from awa.toolkit.cli.flags import Cursor, Limit, with_flags
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import wrong
 from awa.toolkit.client import ClientBase
 
@@ -140,8 +140,9 @@ def cancel(context: typer.Context, text: Search = "", *, flags: NewRule) -> None
 
 
 @app.command("list")
-def list_rules(
-    context: typer.Context,
+@in_session(ClientBase, Scope.TOGETHER)
+async def list_rules(
+    session: Session[ClientBase],
     *,
     ended: Annotated[
         bool, typer.Option("--all", help="Include the rules that have ended.")
@@ -150,42 +151,32 @@ def list_rules(
     cursor: Cursor = None,
 ) -> None:
     """List the rules in force, newest first."""
-
-    async def work(session: Session[ClientBase]) -> None:
-        rows, more = await service.page(_of(session), ended=ended, limit=limit, cursor=cursor)
-        shown = rows if session.out.as_json else [{**row, "until": _until(row)} for row in rows]
-        empty = "No rules." if ended else "No rule is in force. To see ended ones, add --all."
-        session.out.page(shown, _COLUMNS, empty=empty, more=more)
-
-    run(context, work, ClientBase, Scope.TOGETHER)
+    rows, more = await service.page(_of(session), ended=ended, limit=limit, cursor=cursor)
+    shown = rows if session.out.as_json else [{**row, "until": _until(row)} for row in rows]
+    empty = "No rules." if ended else "No rule is in force. To see ended ones, add --all."
+    session.out.page(shown, _COLUMNS, empty=empty, more=more)
 
 
 @app.command("show")
-def show(context: typer.Context, rule_id: RuleId) -> None:
+@in_session(ClientBase, Scope.TOGETHER)
+async def show(session: Session[ClientBase], rule_id: RuleId) -> None:
     """Show a rule with the numbers of its jobs, and its history."""
-
-    async def work(session: Session[ClientBase]) -> None:
-        row = await service.get(_of(session), rule_id)
-        session.out.record(row, _facts(row))
-
-    run(context, work, ClientBase, Scope.TOGETHER)
+    row = await service.get(_of(session), rule_id)
+    session.out.record(row, _facts(row))
 
 
 @app.command("jobs")
-def jobs(
-    context: typer.Context,
+@in_session(ClientBase, Scope.TOGETHER)
+async def jobs(
+    session: Session[ClientBase],
     rule_id: RuleId,
     *,
     limit: Limit = PAGE_DEFAULT_ROWS,
     cursor: Cursor = None,
 ) -> None:
     """List the jobs that a rule has affected or couldn't evaluate."""
-
-    async def work(session: Session[ClientBase]) -> None:
-        rows, more = await service.jobs_page(_of(session), rule_id, limit=limit, cursor=cursor)
-        session.out.page(rows, _JOB_COLUMNS, empty="The rule hasn't affected any job.", more=more)
-
-    run(context, work, ClientBase, Scope.TOGETHER)
+    rows, more = await service.jobs_page(_of(session), rule_id, limit=limit, cursor=cursor)
+    session.out.page(rows, _JOB_COLUMNS, empty="The rule hasn't affected any job.", more=more)
 
 
 @app.command("change")

@@ -8,19 +8,21 @@ from rich.text import Text
 
 from awa.batch import approval, service, wording
 from awa.batch.cli.control import OperationId
-from awa.batch.cli.flags import Follow, Reason, Yes
+from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
 from awa.batch.client import BatchMethods
 from awa.core import times
 from awa.core.formatting import format_span
+from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import confirm, fields_table
 from awa.toolkit.cli.preview import breakdown_lines
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 
-def approve(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def approve(
+    session: Session[BatchMethods],
     operation_id: OperationId,
     *,
     reason: Reason = None,
@@ -28,39 +30,34 @@ def approve(
     follow: Follow = False,
 ) -> None:
     """Approve an operation that somebody else has submitted. At a terminal, it asks first."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row, out = await session.call(service.counted, operation_id), session.out
-        request = row["approval"]
-        if approval.is_requested(request) and not out.as_json:
-            facts = {
-                "jobs": wording.selection(row),
-                "requested by": request["requested_by"],
-                "reason": row["reason"],
-                "needs approval": f"because {request['why']}",
-            }
-            breakdown = breakdown_lines(request["breakdown"] or {})
-            out.show(Group(Text(approval.title(row), "bold"), fields_table(facts), *breakdown))
-            if out.can_ask and not yes:
-                confirm(out, "Approve?")
-        row = await session.call(service.approve, row["id"], reason=reason)
-        if follow:
-            await watch(session, row["id"])
-        else:
-            out.result(row, f"Approved. To watch it: awa batch-ops watch {operation_id}")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row, out = await session.call(service.counted, operation_id), session.out
+    request = row["approval"]
+    if approval.is_requested(request) and not out.as_json:
+        facts = {
+            "jobs": wording.selection(row),
+            "requested by": request["requested_by"],
+            "reason": row["reason"],
+            "needs approval": f"because {request['why']}",
+        }
+        breakdown = breakdown_lines(request["breakdown"] or {})
+        out.show(Group(Text(approval.title(row), "bold"), fields_table(facts), *breakdown))
+        if out.can_ask and not yes:
+            confirm(out, "Approve?")
+    row = await session.call(service.approve, row["id"], reason=reason)
+    if follow:
+        await watch(session, row["id"])
+    else:
+        out.result(row, f"Approved. To watch it: awa batch-ops watch {operation_id}")
 
 
-def reject(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def reject(
+    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
+) -> None:
     """Reject and cancel an operation that waits for an approval."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        days = session.client.settings.batch_op_retention_days
-        row = await session.call(service.reject, operation_id, reason=reason, retention_days=days)
-        session.out.result(row, f"Operation {operation_id} is rejected.")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    days = session.client.settings.batch_op_retention_days
+    row = await session.call(service.reject, operation_id, reason=reason, retention_days=days)
+    session.out.result(row, f"Operation {operation_id} is rejected.")
 
 
 def policy(

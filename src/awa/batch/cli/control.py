@@ -14,7 +14,7 @@ from awa.batch.cli.render import held_words
 from awa.batch.client import BatchMethods
 from awa.batch.operation import Rate, operation_changes
 from awa.core.options import UNCHANGED
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 
@@ -44,27 +44,23 @@ def add_to(app: typer.Typer) -> None:
     app.command("release")(release)
 
 
-def pause(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def pause(
+    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
+) -> None:
     """Pause an operation after its current chunk."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row = await session.call(service.pause, operation_id, reason=reason)
-        words = (
-            f"Operation {operation_id} is paused. To resume it: awa batch-ops resume {operation_id}"
-        )
-        session.out.result(row, words)
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row = await session.call(service.pause, operation_id, reason=reason)
+    words = f"Operation {operation_id} is paused. To resume it: awa batch-ops resume {operation_id}"
+    session.out.result(row, words)
 
 
-def resume(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def resume(
+    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
+) -> None:
     """Resume a paused operation where it stopped. After a failed trial, it changes all jobs."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row = await session.call(service.resume, operation_id, reason=reason)
-        session.out.result(row, f"Operation {operation_id} is {row['state']}.")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row = await session.call(service.resume, operation_id, reason=reason)
+    session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
 
 def change(
@@ -90,43 +86,36 @@ def change(
     run(context, work, BatchMethods, Scope.TOGETHER)
 
 
-def cancel(context: typer.Context, operation_id: OperationId, reason: Reason = None) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def cancel(
+    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
+) -> None:
     """Cancel an operation after its current chunk. Changed jobs stay changed."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        days = session.client.settings.batch_op_retention_days
-        row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
-        session.out.result(row, f"Operation {operation_id} is {row['state']}.")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    days = session.client.settings.batch_op_retention_days
+    row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
+    session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
 
-def hold(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def hold(
+    session: Session[BatchMethods],
     reason: Annotated[
         str | None, typer.Option(help="The reason, shown in the console and in awa doctor.")
     ] = None,
 ) -> None:
     """Hold all operations after their current chunks, until they are released. Jobs still run."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row = await session.call(service.hold_all, reason=reason)
-        session.out.result(row, f"{held_words(row)} To release them: awa batch-ops release")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row = await session.call(service.hold_all, reason=reason)
+    session.out.result(row, f"{held_words(row)} To release them: awa batch-ops release")
 
 
-def release(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def release(
+    session: Session[BatchMethods],
     reason: Annotated[str | None, typer.Option(help="The reason, stored in the history.")] = None,
 ) -> None:
     """Release all operations. Paused ones stay paused."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row = await session.call(service.release_all, reason=reason)
-        session.out.result(row, "Batch operations are released.")
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row = await session.call(service.release_all, reason=reason)
+    session.out.result(row, "Batch operations are released.")
 
 
 def _rate(text: str | None) -> Rate:

@@ -8,9 +8,9 @@ import typer
 from awa.batch.operation import SubmitOptions
 from awa.batch.trial import SAMPLE_MAX_JOBS, read_trial
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
+from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.values import aware_time, wrong
 
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
 Follow = Annotated[
     bool, typer.Option("--watch", help="Show the progress until the operation ends.")
 ]

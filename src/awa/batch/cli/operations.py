@@ -9,7 +9,7 @@ from awa.batch import service
 from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
-from awa.batch.cli.flags import Flags, Follow, Yes
+from awa.batch.cli.flags import Flags, Follow
 from awa.batch.cli.render import (
     ITEM_COLUMNS,
     held_words,
@@ -24,10 +24,10 @@ from awa.batch.lists_cli import unmatched
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
 from awa.core.formatting import quantity
-from awa.toolkit.cli.flags import with_flags
+from awa.toolkit.cli.flags import Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import time_or_date
 
 
@@ -68,50 +68,43 @@ Cursor = Annotated[str | None, typer.Option(metavar="CURSOR", help="The cursor o
 
 
 @app.command("list")
-def list_operations(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def list_operations(
+    session: Session[BatchMethods],
     *,
     state: Annotated[OperationState | None, typer.Option(help="Only in this state.")] = None,
     limit: Limit = 20,
     cursor: Cursor = None,
 ) -> None:
     """List operations, newest first."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        async with session.target() as conn:
-            rows, more = await service.operations_page(
-                conn, state=state, limit=limit, cursor=cursor
-            )
-            hold = await service.present_hold(conn)
-        out = session.out
-        if hold["held"]:
-            out.say(held_words(hold), style="yellow")
-        shown = rows if out.as_json else [operation_line(row) for row in rows]
-        columns = operation_columns(out.console.width)
-        out.page(shown, columns, empty="No batch operations found.", more=more)
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    async with session.target() as conn:
+        rows, more = await service.operations_page(conn, state=state, limit=limit, cursor=cursor)
+        hold = await service.present_hold(conn)
+    out = session.out
+    if hold["held"]:
+        out.say(held_words(hold), style="yellow")
+    shown = rows if out.as_json else [operation_line(row) for row in rows]
+    columns = operation_columns(out.console.width)
+    out.page(shown, columns, empty="No batch operations found.", more=more)
 
 
 @app.command("show")
-def show(context: typer.Context, operation_id: OperationId) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def show(session: Session[BatchMethods], operation_id: OperationId) -> None:
     """Show an operation with its progress, its totals by reason, and what became of its jobs."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        row = await session.call(service.get, operation_id)
-        events = await session.call(service.events, row["id"])
-        fates = await render.read_fates(session, row)
-        if session.out.as_json:
-            session.out.json({**row, "events": events, "since": fates and asdict(fates)})
-        else:
-            session.out.show(operation_page(row, events, fates))
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    row = await session.call(service.get, operation_id)
+    events = await session.call(service.events, row["id"])
+    fates = await render.read_fates(session, row)
+    if session.out.as_json:
+        session.out.json({**row, "events": events, "since": fates and asdict(fates)})
+    else:
+        session.out.show(operation_page(row, events, fates))
 
 
 @app.command("items")
-def items(
-    context: typer.Context,
+@in_session(BatchMethods, Scope.TOGETHER)
+async def items(
+    session: Session[BatchMethods],
     operation_id: OperationId,
     *,
     outcome: Annotated[ItemState | None, typer.Option(help="Only with this outcome.")] = None,
@@ -120,16 +113,12 @@ def items(
     cursor: Cursor = None,
 ) -> None:
     """List the jobs of an operation with their results."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        async with session.target() as conn:
-            rows, more = await service.items_page(
-                conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
-            )
-        columns = (DATABASE_COLUMN, *ITEM_COLUMNS) if session.databases else ITEM_COLUMNS
-        session.out.page(rows, columns, empty="No items found.", more=more)
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    async with session.target() as conn:
+        rows, more = await service.items_page(
+            conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
+        )
+    columns = (DATABASE_COLUMN, *ITEM_COLUMNS) if session.databases else ITEM_COLUMNS
+    session.out.page(rows, columns, empty="No items found.", more=more)
 
 
 @app.command("watch")
@@ -147,17 +136,18 @@ app.command("undo")(undo)
 
 
 @app.command("submit-missing")
-def submit_missing(
-    context: typer.Context, operation_id: OperationId, *, yes: Yes = False, follow: Follow = False
+@in_session(BatchMethods, Scope.TOGETHER)
+async def submit_missing(
+    session: Session[BatchMethods],
+    operation_id: OperationId,
+    *,
+    yes: Yes = False,
+    follow: Follow = False,
 ) -> None:
     """Preview and submit the parts of an operation for databases that were unreachable."""
-
-    async def work(session: Session[BatchMethods]) -> None:
-        preview = bound(session, service.preview_missing, operation_id)
-        submit = bound(session, service.submit_missing, operation_id)
-        await confirm_and_submit(session, preview, submit, Flags(yes=yes, follow=follow))
-
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    preview = bound(session, service.preview_missing, operation_id)
+    submit = bound(session, service.submit_missing, operation_id)
+    await confirm_and_submit(session, preview, submit, Flags(yes=yes, follow=follow))
 
 
 @app.command("purge")
@@ -170,7 +160,7 @@ def purge(
             help="Delete operations that ended before this date (midnight UTC) or time.",
         ),
     ],
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")] = False,
+    yes: Yes = False,
 ) -> None:
     """Delete the records of operations that ended before a date."""
     moment = time_or_date(before, "--before")

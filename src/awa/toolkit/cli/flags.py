@@ -30,6 +30,13 @@ def with_flags(command: Callable[..., None]) -> Callable[..., None]:
         for name, own in signature.parameters.items()
         for one in (shared.values() if name == "flags" else [own])
     ]
-    vars(spread)["__signature__"] = signature.replace(parameters=parameters)
-    spread.__annotations__ = {one.name: one.annotation for one in parameters}
-    return spread
+    return with_parameters(spread, parameters)
+
+
+def with_parameters(
+    command: Callable[..., Any], parameters: list[inspect.Parameter]
+) -> Callable[..., None]:
+    """Set the parameters from which typer derives the options of a command."""
+    vars(command)["__signature__"] = inspect.Signature(parameters)
+    command.__annotations__ = {one.name: one.annotation for one in parameters}
+    return command

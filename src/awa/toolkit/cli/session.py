@@ -6,6 +6,7 @@ commands are written for one database only.
 """
 
 import asyncio
+import inspect
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import (
@@ -18,7 +19,7 @@ from contextlib import (
 )
 from dataclasses import dataclass, field
 from enum import Enum
-from functools import partial
+from functools import partial, wraps
 from pathlib import Path
 from time import monotonic
 from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar
@@ -35,6 +36,7 @@ from awa.core.fleet.config import from_context_file
 from awa.core.fleet.gather import Borrow, Databases, gather
 from awa.core.fleet.nodes import locate
 from awa.toolkit.cli.errors import Interrupted
+from awa.toolkit.cli.flags import with_parameters
 from awa.toolkit.cli.fleet import FleetOutput, check_all_done
 from awa.toolkit.cli.options import (
     ALL_DATABASES,
@@ -131,6 +133,21 @@ def run(
     except KeyboardInterrupt:
         raise Interrupted(session.out.label + session.if_interrupted) from None
     check_all_done(list(urls), session.errors)
+
+
+def in_session(
+    methods: Callable[[str], C], scope: Scope = Scope.EACH
+) -> Callable[[Callable[Concatenate[Session[C], ...], Awaitable[None]]], Callable[..., None]]:
+    """Make a command of a coroutine function, if nothing must be checked before connecting."""
+
+    def decorate(work: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+        def command(context: typer.Context, **given: Any) -> None:
+            run(context, partial(work, **given), methods, scope)
+
+        own, of_work = (inspect.signature(one).parameters.values() for one in (command, work))
+        return with_parameters(wraps(work)(command), [next(iter(own)), *list(of_work)[1:]])
+
+    return decorate
 
 
 def _client(methods: Callable[[str], C], url: str) -> C:
