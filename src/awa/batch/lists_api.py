@@ -9,12 +9,12 @@ from awa.core.tables import CSV
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
 from awa.toolkit.http.fleet import reading_all, with_gaps
-from awa.toolkit.http.openapi import problems, shown
+from awa.toolkit.http.openapi import as_text, problems, shown
 from awa.toolkit.http.route import OperationId, api_router
 
 router = api_router("/api/batch-ops", "batch operations")
 
-_EXAMPLE = {"schema": {"type": "string"}, "example": "order_id,reason\r\n17,no_job\r\n"}
+_EXAMPLE = "order_id,reason\r\n17,no_job\r\n"
 
 
 class Unmatched(BaseModel):
@@ -48,8 +48,7 @@ async def unmatched(request: Request, id: OperationId) -> Response:
     "/{id}/unmatched.csv",
     summary="Unmatched values as CSV",
     response_class=Response,
-    responses=problems(404, 409)
-    | {200: {"content": {"text/csv": _EXAMPLE}, "description": "each value with its reason"}},
+    responses=problems(404, 409) | as_text("text/csv", _EXAMPLE, "each value with its reason"),
 )
 @needs(Right.READ)
 async def unmatched_csv(request: Request, id: OperationId) -> Response:

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import psycopg
-from psycopg import errors
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from psycopg import sql
-
+from psycopg import errors, sql
 
 Statement: TypeAlias = "str | sql.Composable"
 Params: TypeAlias = "Mapping[str, Any] | None"

@@ -21,7 +21,16 @@ from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, problem_of, reading_each
-from awa.toolkit.http.openapi import AUTHORIZED, COUNT, example, like, page_of, problems, shown
+from awa.toolkit.http.openapi import (
+    AUTHORIZED,
+    COUNT,
+    as_text,
+    example,
+    like,
+    page_of,
+    problems,
+    shown,
+)
 from awa.toolkit.http.route import Cursor, GuardedRoute, Limit, NameCursor, Search, api_router
 from awa.toolkit.http.shares import Use
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
@@ -116,13 +125,7 @@ awa_batch_operations_active{state="running"} 1.0
     "/metrics",
     summary="Prometheus metrics",
     response_class=Response,
-    responses=AUTHORIZED
-    | {
-        200: {
-            "content": {"text/plain": {"schema": {"type": "string"}, "example": _EXAMPLE}},
-            "description": "Prometheus's text format",
-        }
-    },
+    responses=AUTHORIZED | as_text("text/plain", _EXAMPLE, "Prometheus's text format"),
 )
 @needs(Right.READ)
 async def metrics(request: Request) -> Response:
@@ -273,12 +276,7 @@ data: {"at":"2026-06-01T09:30:00Z","throughput":{"started_per_s":812.0}}
     summary="Live overview",
     response_class=Response,
     responses=problems(429)
-    | {
-        200: {
-            "content": {MEDIA_TYPE: {"schema": {"type": "string"}, "example": _EVENTS_EXAMPLE}},
-            "description": "an endless stream of server-sent events",
-        }
-    },
+    | as_text(MEDIA_TYPE, _EVENTS_EXAMPLE, "an endless stream of server-sent events"),
 )
 @needs(Right.READ)
 async def watch_stats(request: Request) -> Response:

@@ -4,6 +4,8 @@ from typing import TYPE_CHECKING
 
 from awa.core import lazy
 
+__all__ = ["Backlog", "Flow", "QueueStatus", "backlog_query", "flow", "status", "whole_backlog"]
+
 if TYPE_CHECKING:
     from awa.queues.read import (
         Backlog,
@@ -15,19 +17,4 @@ if TYPE_CHECKING:
         whole_backlog,
     )
 else:
-    __getattr__, __dir__ = lazy.exports(
-        globals(),
-        {
-            "awa.queues.read": [
-                "Backlog",
-                "Flow",
-                "QueueStatus",
-                "backlog_query",
-                "flow",
-                "status",
-                "whole_backlog",
-            ]
-        },
-    )
-
-__all__ = ["Backlog", "Flow", "QueueStatus", "backlog_query", "flow", "status", "whole_backlog"]
+    __getattr__, __dir__ = lazy.exports(globals(), {"awa.queues.read": __all__})

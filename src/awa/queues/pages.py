@@ -44,20 +44,6 @@ async def drain_page(request: Request, name: str) -> Response:
     return await _drain_page(request, name)
 
 
-@router.get("/queue")
-@needs(Right.READ)
-async def queue_by_query(request: Request, name: str) -> Response:
-    """Show a queue whose name can't be part of a path."""
-    return await _queue_page(request, name)
-
-
-@router.get("/queues/{name}")
-@needs(Right.READ)
-async def queue_by_path(request: Request, name: str) -> Response:
-    """Show a queue."""
-    return await _queue_page(request, name)
-
-
 @router.post("/queue/pause")
 @needs(Right.CHANGE)
 async def pause(request: Request) -> Response:
@@ -108,7 +94,11 @@ async def drain(request: Request) -> Response:
     return _back(request, name, f"{jobs} cancelled. You can undo this under Operations.")
 
 
-async def _queue_page(request: Request, name: str) -> Response:
+@router.get("/queue")  # for a name that can't be part of a path
+@router.get("/queues/{name}")
+@needs(Right.READ)
+async def queue_page(request: Request, name: str) -> Response:
+    """Show a queue."""
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         in_force, shares = await rules.in_force(conn, queue=name), await makeup(conn, name)

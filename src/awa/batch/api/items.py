@@ -18,7 +18,7 @@ from awa.core.db.run import Row
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
-from awa.toolkit.http.openapi import problems, shown
+from awa.toolkit.http.openapi import as_text, problems, shown
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
 from awa.toolkit.http.watch import Topic
@@ -44,11 +44,8 @@ data: {"state":"running","total_matched":47000,"processed":12000,"pending":34969
     summary="Live events",
     response_class=Response,
     responses=problems(404, 429)
+    | as_text(MEDIA_TYPE, _EXAMPLE, "server-sent events until the operation ends")
     | {
-        200: {
-            "content": {MEDIA_TYPE: {"schema": {"type": "string"}, "example": _EXAMPLE}},
-            "description": "server-sent events until the operation ends",
-        },
         204: {
             "description": "the operation has ended and the client has received its last event; "
             "browsers stop reconnecting"
@@ -184,16 +181,14 @@ _CSV = (
 _NDJSON = '{"job_id":41007,"state":"skipped","reason":"claimed","error":null}\n'
 
 
-def _file(media_type: str, example: str) -> dict[int | str, dict[str, Any]]:
-    content = {media_type: {"schema": {"type": "string"}, "example": example}}
-    return {200: {"content": content, "description": "the report, streamed"}}
+_REPORT = "the report, streamed"
 
 
 @router.get(
     "/{id}/report.csv",
     summary="Report as CSV",
     response_class=Response,
-    responses=problems(404) | _file("text/csv", _CSV),
+    responses=problems(404) | as_text("text/csv", _CSV, _REPORT),
 )
 @needs(Right.READ)
 async def report_csv(
@@ -214,7 +209,7 @@ async def report_csv(
     "/{id}/report.ndjson",
     summary="Report as NDJSON",
     response_class=Response,
-    responses=problems(404) | _file("application/x-ndjson", _NDJSON),
+    responses=problems(404) | as_text("application/x-ndjson", _NDJSON, _REPORT),
 )
 @needs(Right.READ)
 async def report_ndjson(

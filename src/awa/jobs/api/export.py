@@ -1,6 +1,6 @@
 """The HTTP API that exports jobs."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 from fastapi import Query, Request, Response
 from fastapi.responses import StreamingResponse
@@ -15,6 +15,7 @@ from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import reading_each
+from awa.toolkit.http.openapi import as_text
 from awa.toolkit.http.route import api_router
 from awa.toolkit.http.tokens import Role
 
@@ -23,16 +24,16 @@ router = api_router("/api/jobs", "jobs")
 Reveal = Annotated[bool, Query(description="include hidden values; requires the role admin")]
 
 
-def _file(media_type: str, example: str) -> dict[int | str, dict[str, Any]]:
-    content = {media_type: {"schema": {"type": "string"}, "example": example}}
-    return {200: {"content": content, "description": "the jobs, streamed; an error aborts it"}}
+_JOBS = "the jobs, streamed; an error aborts it"
 
 
 @router.get(
     "/export.ndjson",
     summary="Export as NDJSON",
     response_class=Response,
-    responses=_file("application/x-ndjson", '{"id":41007,"kind":"send_email","args":{}}\n'),
+    responses=as_text(
+        "application/x-ndjson", '{"id":41007,"kind":"send_email","args":{}}\n', _JOBS
+    ),
 )
 @needs(Right.READ)
 async def export_ndjson(
@@ -47,7 +48,7 @@ async def export_ndjson(
     "/export.csv",
     summary="Export as CSV",
     response_class=Response,
-    responses=_file("text/csv", "id,kind,args\r\n41007,send_email,{}\r\n"),
+    responses=as_text("text/csv", "id,kind,args\r\n41007,send_email,{}\r\n", _JOBS),
 )
 @needs(Right.READ)
 async def export_csv(

@@ -152,6 +152,12 @@ def example(shown: Any) -> dict[int | str, dict[str, Any]]:
     return {200: {"content": {"application/json": {"example": shown}}}}
 
 
+def as_text(media_type: str, shown: str, what: str) -> dict[int | str, dict[str, Any]]:
+    """Return the description of a response that isn't JSON, with an example."""
+    content = {media_type: {"schema": {"type": "string"}, "example": shown}}
+    return {200: {"content": content, "description": what}}
+
+
 def like(row: dict[str, Any], *statuses: int) -> dict[str, Any]:
     """Return the arguments of a route that returns an object like this, or one of these errors."""
     return {"response_model": dict[str, Any], "responses": problems(*statuses) | example(row)}
