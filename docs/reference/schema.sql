@@ -82,6 +82,9 @@ CREATE TABLE awa.batch_operations (
     throttle jsonb,
     spread_from timestamp with time zone,
     hold_jobs boolean DEFAULT false NOT NULL,
+    to_erase boolean DEFAULT false NOT NULL,
+    trial jsonb,
+    approval jsonb,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -90,6 +93,19 @@ CREATE TABLE awa.batch_operations (
     CONSTRAINT batch_operations_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.approval_policies (
+    id bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    login text DEFAULT SESSION_USER NOT NULL,
+    reason text,
+    irreversible boolean DEFAULT false NOT NULL,
+    kinds text[] DEFAULT '{}'::text[] NOT NULL,
+    more_than bigint,
+    expiry_seconds double precision DEFAULT 86400 NOT NULL,
+    trusted_roles text[] DEFAULT '{}'::text[] NOT NULL,
+    CONSTRAINT approval_policies_expiry_seconds_check CHECK (((expiry_seconds >= (1)::double precision) AND (expiry_seconds <= (31622400)::double precision))),
+    CONSTRAINT approval_policies_more_than_check CHECK ((more_than >= 0))
+);
 CREATE VIEW awa.attempt_facts AS
  SELECT NULL::text AS state,
     NULL::timestamp with time zone AS claimed_at,
@@ -156,7 +172,8 @@ CREATE TABLE awa.ready_entries (
     unique_key bytea,
     route_key bytea,
     concurrency_key text,
-    concurrency_limit smallint
+    concurrency_limit smallint,
+    parent_step bigint
 )
 PARTITION BY LIST (slot);
 ALTER TABLE ONLY awa.ready_entries REPLICA IDENTITY FULL;
@@ -184,6 +201,7 @@ CREATE TABLE awa.deferred_jobs (
     unknown_until timestamp with time zone,
     first_deferred_at timestamp with time zone,
     held_by uuid,
+    parent_step bigint,
     CONSTRAINT deferred_jobs_callback_check CHECK (((state = 'waiting_external'::text) = (callback_id IS NOT NULL))),
     CONSTRAINT deferred_jobs_concurrency_check CHECK (((concurrency_key IS NULL) = (concurrency_limit IS NULL))),
     CONSTRAINT deferred_jobs_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
@@ -247,6 +265,30 @@ CREATE TABLE awa.cron_jobs (
     CONSTRAINT cron_jobs_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text]))),
     CONSTRAINT cron_jobs_name_check CHECK (((length(name) >= 1) AND (length(name) <= 200)))
 );
+CREATE TABLE awa.finished_jobs (
+    job_id bigint NOT NULL,
+    created_at timestamp with time zone NOT NULL,
+    run_at timestamp with time zone,
+    attempted_at timestamp with time zone,
+    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    priority smallint NOT NULL,
+    attempt smallint NOT NULL,
+    max_attempts smallint NOT NULL,
+    route_shard smallint,
+    state text NOT NULL,
+    queue text NOT NULL,
+    kind text NOT NULL,
+    args json NOT NULL,
+    tags text[],
+    metadata jsonb,
+    errors jsonb,
+    unique_key bytea,
+    route_key bytea,
+    concurrency_key text,
+    concurrency_limit smallint,
+    parent_step bigint,
+    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
+);
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
     claim_no bigint NOT NULL,
@@ -280,29 +322,6 @@ CREATE VIEW awa.deferred_places AS
     (COALESCE((route_shard)::integer, 0))::smallint AS enqueue_shard,
     (metadata -> '_awa_progress'::text) AS progress
    FROM awa.deferred_jobs d;
-CREATE TABLE awa.finished_jobs (
-    job_id bigint NOT NULL,
-    created_at timestamp with time zone NOT NULL,
-    run_at timestamp with time zone,
-    attempted_at timestamp with time zone,
-    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    priority smallint NOT NULL,
-    attempt smallint NOT NULL,
-    max_attempts smallint NOT NULL,
-    route_shard smallint,
-    state text NOT NULL,
-    queue text NOT NULL,
-    kind text NOT NULL,
-    args json NOT NULL,
-    tags text[],
-    metadata jsonb,
-    errors jsonb,
-    unique_key bytea,
-    route_key bytea,
-    concurrency_key text,
-    concurrency_limit smallint,
-    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
-);
 CREATE VIEW awa.finished_places AS
  SELECT job_id AS id,
     kind,
@@ -592,6 +611,33 @@ CREATE VIEW awa.lane_entries AS
     created_at,
     ready_at
    FROM awa.ready_entries r;
+CREATE SEQUENCE awa.workflow_step_ids
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+CREATE TABLE awa.workflow_signals (
+    workflow_id bigint NOT NULL,
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    sent_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    sent_by text NOT NULL,
+    name text NOT NULL,
+    payload json NOT NULL
+);
+CREATE TABLE awa.workflow_steps (
+    id bigint NOT NULL,
+    workflow_id bigint NOT NULL,
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    digest bigint,
+    wake_at timestamp with time zone,
+    signal_id bigint,
+    child_count integer,
+    type text NOT NULL,
+    key text NOT NULL COLLATE pg_catalog."C",
+    value json,
+    children int8multirange
+);
 CREATE TABLE awa.rules (
     id uuid DEFAULT gen_random_uuid() NOT NULL,
     action text NOT NULL,
@@ -611,7 +657,8 @@ CREATE TABLE awa.rules (
     closed_at timestamp with time zone,
     databases text[],
     guards_up_to bigint,
-    job_ids int8multirange
+    job_ids int8multirange,
+    to_erase boolean DEFAULT false NOT NULL
 )
 WITH (fillfactor='50');
 CREATE VIEW awa.active_rules AS
@@ -633,7 +680,8 @@ CREATE VIEW awa.active_rules AS
     closed_at,
     databases,
     guards_up_to,
-    job_ids
+    job_ids,
+    to_erase
    FROM awa.rules r
   WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())));
 CREATE TABLE awa.activity (
@@ -670,6 +718,14 @@ CREATE TABLE awa.activity_totals (
     CONSTRAINT activity_totals_scope_check CHECK ((scope = ANY (ARRAY['queue'::text, 'kind'::text])))
 )
 WITH (fillfactor='50');
+ALTER TABLE awa.approval_policies ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME awa.approval_policies_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
 CREATE TABLE awa.attempt_closures (
     claim_no bigint NOT NULL,
     closed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -690,7 +746,8 @@ CREATE TABLE awa.batch_operation_events (
     to_state text NOT NULL,
     reason text,
     changes jsonb,
-    login text DEFAULT SESSION_USER
+    login text DEFAULT SESSION_USER,
+    action text
 );
 ALTER TABLE awa.batch_operation_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME awa.batch_operation_events_id_seq
@@ -735,6 +792,44 @@ CREATE TABLE awa.bypassed_locks (
     key integer NOT NULL,
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+CREATE TABLE awa.celery_chords (
+    group_id text NOT NULL COLLATE pg_catalog."C",
+    size integer,
+    added integer DEFAULT 0 NOT NULL,
+    ended integer DEFAULT 0 NOT NULL,
+    error_job_id bigint,
+    is_joined boolean DEFAULT false NOT NULL,
+    changed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+CREATE TABLE awa.celery_jobs (
+    job_id bigint NOT NULL,
+    task_id text NOT NULL COLLATE pg_catalog."C",
+    check_at timestamp with time zone DEFAULT (clock_timestamp() + '2 days'::interval) NOT NULL
+);
+CREATE TABLE awa.celery_notes (
+    app text NOT NULL,
+    notes text[] NOT NULL
+);
+CREATE TABLE awa.celery_parts (
+    group_id text NOT NULL COLLATE pg_catalog."C",
+    task_id text NOT NULL COLLATE pg_catalog."C",
+    job_id bigint NOT NULL,
+    place integer,
+    state text NOT NULL,
+    value bytea
+);
+CREATE TABLE awa.celery_results (
+    task_id text NOT NULL COLLATE pg_catalog."C",
+    job_id bigint,
+    is_final boolean NOT NULL,
+    state text NOT NULL,
+    value bytea NOT NULL,
+    expires_at timestamp with time zone NOT NULL
+);
+CREATE TABLE awa.celery_revoked (
+    key text NOT NULL COLLATE pg_catalog."C",
+    revoked_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
 CREATE TABLE awa.checked_claims (
     lane_id integer NOT NULL,
     claim_no bigint NOT NULL,
@@ -771,6 +866,32 @@ CREATE TABLE awa.dlq_entries (
     kind text NOT NULL,
     fingerprint text NOT NULL,
     error text
+);
+CREATE TABLE awa.event_notices (
+    event_id bigint NOT NULL,
+    operation_id uuid NOT NULL,
+    attempts integer DEFAULT 1 NOT NULL,
+    retry_at timestamp with time zone,
+    error text
+);
+CREATE TABLE awa.events (
+    id bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    actor text NOT NULL,
+    login text DEFAULT SESSION_USER NOT NULL,
+    action text NOT NULL,
+    subject text NOT NULL,
+    queues text[],
+    reason text,
+    details jsonb NOT NULL
+);
+ALTER TABLE awa.events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME awa.events_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
 );
 CREATE TABLE awa.fleet_members (
     node integer NOT NULL,
@@ -930,7 +1051,7 @@ CREATE VIEW awa.lane_places AS
            FROM awa.attempt_closures k
           WHERE ((k.slot = r.slot) AND (k.lane_id = r.lane_id) AND (k.claim_no = c.claim_no) AND (k.seqs @> r.lane_seq))
          LIMIT 1) x ON (true))
-  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (r.lane_seq > h.last_dead) OR (COALESCE(( SELECT t.last_seq
+  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (COALESCE(( SELECT t.last_seq
            FROM awa.ready_tombstones t
           WHERE ((t.slot = r.slot) AND (t.lane_id = r.lane_id) AND (t.first_seq <= r.lane_seq))
           ORDER BY t.first_seq DESC
@@ -1076,7 +1197,8 @@ CREATE VIEW awa.lane_rows AS
     args,
     tags,
     errors,
-    true AS unclaimed
+    true AS unclaimed,
+    metadata
    FROM awa.ready_entries r;
 CREATE VIEW awa.lane_waiting AS
  WITH heads AS (
@@ -1141,6 +1263,7 @@ CREATE VIEW awa.lane_waiting AS
             e.route_key,
             e.concurrency_key,
             e.concurrency_limit,
+            e.parent_step,
             h.queue,
             h.priority,
             h.enqueue_shard,
@@ -1168,6 +1291,7 @@ CREATE VIEW awa.lane_waiting AS
             e.route_key,
             e.concurrency_key,
             e.concurrency_limit,
+            e.parent_step,
             h.queue,
             h.priority,
             h.enqueue_shard,
@@ -1193,7 +1317,8 @@ CREATE VIEW awa.lane_waiting AS
                     k.unique_key,
                     k.route_key,
                     k.concurrency_key,
-                    k.concurrency_limit
+                    k.concurrency_limit,
+                    k.parent_step
                    FROM awa.ready_entries k
                   WHERE ((k.lane_id = h.lane_id) AND (k.lane_seq >= lower(g.g)) AND (k.lane_seq < upper(g.g)))
                  OFFSET 0) e)
@@ -1218,6 +1343,7 @@ CREATE VIEW awa.lane_waiting AS
             e.route_key,
             e.concurrency_key,
             e.concurrency_limit,
+            e.parent_step,
             h.queue,
             h.priority,
             h.enqueue_shard,
@@ -1242,7 +1368,8 @@ CREATE VIEW awa.lane_waiting AS
                     k.unique_key,
                     k.route_key,
                     k.concurrency_key,
-                    k.concurrency_limit
+                    k.concurrency_limit,
+                    k.parent_step
                    FROM awa.ready_entries k
                   WHERE ((k.lane_id = h.lane_id) AND (k.txid >= pg_snapshot_xmin(h.seen)) AND (k.lane_seq < h.cursor) AND (NOT pg_visible_in_snapshot(k.txid, h.seen)))
                  OFFSET 0) e)
@@ -1268,6 +1395,15 @@ CREATE TABLE awa.leases (
     fence bigint DEFAULT 1 NOT NULL
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.list_values (
+    list text NOT NULL COLLATE pg_catalog."C",
+    value text NOT NULL COLLATE pg_catalog."C"
+);
+CREATE TABLE awa.lists (
+    name text NOT NULL COLLATE pg_catalog."C",
+    path text NOT NULL,
+    used_at timestamp with time zone DEFAULT now() NOT NULL
+);
 CREATE TABLE awa.maintenance_gate (
     unused boolean
 );
@@ -1490,7 +1626,8 @@ CREATE VIEW awa.running_jobs AS
             e.unique_key,
             e.route_key,
             e.concurrency_key,
-            e.concurrency_limit
+            e.concurrency_limit,
+            e.parent_step
            FROM awa.ready_entries e
           WHERE ((e.lane_id = o.lane_id) AND (e.lane_seq = o.lane_seq))
          OFFSET 0) r)
@@ -1508,17 +1645,32 @@ CREATE TABLE awa.schema_objects (
     digest text NOT NULL,
     server integer NOT NULL
 );
+CREATE TABLE awa.standby_waits (
+    duty text NOT NULL,
+    since timestamp with time zone NOT NULL,
+    checked_at timestamp with time zone NOT NULL
+);
 CREATE TABLE awa.stranded_attempts (
     lane_seq bigint NOT NULL,
     open_since timestamp with time zone,
     job_id bigint,
     rescued_at timestamp with time zone
 );
+CREATE TABLE awa.task_keys (
+    kind text NOT NULL,
+    unique_opts jsonb,
+    concurrency_key text
+);
 CREATE TABLE awa.unique_keys (
     key bytea NOT NULL,
     job_id bigint NOT NULL
 )
 WITH (fillfactor='90', autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.unmatched_values (
+    operation_id uuid NOT NULL,
+    value text NOT NULL COLLATE pg_catalog."C",
+    has_job boolean DEFAULT false NOT NULL
+);
 CREATE VIEW awa.waiting_backlog AS
  SELECT lane_backlog.id,
     lane_backlog.kind,
@@ -1672,12 +1824,31 @@ UNION ALL
     NULL::smallint AS slot
    FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
+CREATE TABLE awa.workflow_inbox (
+    workflow_id bigint NOT NULL,
+    step_id bigint DEFAULT 0 NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    delta integer DEFAULT 0 NOT NULL,
+    unread boolean DEFAULT true NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
+CREATE TABLE awa.workflow_values (
+    workflow_id bigint NOT NULL,
+    step_id bigint NOT NULL,
+    job_id bigint NOT NULL,
+    bytes integer DEFAULT 0 NOT NULL,
+    value json,
+    error jsonb
+);
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
 ALTER TABLE ONLY awa.activity_state
     ADD CONSTRAINT activity_state_pkey PRIMARY KEY (one);
 ALTER TABLE ONLY awa.activity_totals
     ADD CONSTRAINT activity_totals_pkey PRIMARY KEY (slot, scope, name, outcome);
+ALTER TABLE ONLY awa.approval_policies
+    ADD CONSTRAINT approval_policies_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.attempts
     ADD CONSTRAINT attempts_pkey PRIMARY KEY (lane_seq);
 ALTER TABLE ONLY awa.batch_operation_events
@@ -1696,6 +1867,18 @@ ALTER TABLE ONLY awa.bypassed_locks
     ADD CONSTRAINT bypassed_locks_pkey PRIMARY KEY (class, key);
 ALTER TABLE ONLY awa.callbacks
     ADD CONSTRAINT callbacks_pkey PRIMARY KEY (callback_id);
+ALTER TABLE ONLY awa.celery_chords
+    ADD CONSTRAINT celery_chords_pkey PRIMARY KEY (group_id);
+ALTER TABLE ONLY awa.celery_jobs
+    ADD CONSTRAINT celery_jobs_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.celery_notes
+    ADD CONSTRAINT celery_notes_pkey PRIMARY KEY (app);
+ALTER TABLE ONLY awa.celery_parts
+    ADD CONSTRAINT celery_parts_pkey PRIMARY KEY (group_id, task_id);
+ALTER TABLE ONLY awa.celery_results
+    ADD CONSTRAINT celery_results_pkey PRIMARY KEY (task_id);
+ALTER TABLE ONLY awa.celery_revoked
+    ADD CONSTRAINT celery_revoked_pkey PRIMARY KEY (key);
 ALTER TABLE ONLY awa.checked_claims
     ADD CONSTRAINT checked_claims_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.concurrency_admissions
@@ -1710,6 +1893,10 @@ ALTER TABLE ONLY awa.deferred_jobs
     ADD CONSTRAINT deferred_jobs_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.event_notices
+    ADD CONSTRAINT event_notices_pkey PRIMARY KEY (event_id);
+ALTER TABLE ONLY awa.events
+    ADD CONSTRAINT events_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.finished_jobs
     ADD CONSTRAINT finished_jobs_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.fleet_members
@@ -1734,6 +1921,10 @@ ALTER TABLE ONLY awa.lanes
     ADD CONSTRAINT lanes_queue_priority_enqueue_shard_copy_key UNIQUE (queue, priority, enqueue_shard, copy);
 ALTER TABLE ONLY awa.leases
     ADD CONSTRAINT leases_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY awa.list_values
+    ADD CONSTRAINT list_values_pkey PRIMARY KEY (list, value);
+ALTER TABLE ONLY awa.lists
+    ADD CONSTRAINT lists_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_pkey PRIMARY KEY (operation_id);
 ALTER TABLE ONLY awa.owed_follow_ups
@@ -1768,14 +1959,29 @@ ALTER TABLE ONLY awa.schema_migrations
     ADD CONSTRAINT schema_migrations_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.schema_objects
     ADD CONSTRAINT schema_objects_pkey PRIMARY KEY (kind, name);
+ALTER TABLE ONLY awa.standby_waits
+    ADD CONSTRAINT standby_waits_pkey PRIMARY KEY (duty);
 ALTER TABLE ONLY awa.stranded_attempts
     ADD CONSTRAINT stranded_attempts_pkey PRIMARY KEY (lane_seq);
+ALTER TABLE ONLY awa.task_keys
+    ADD CONSTRAINT task_keys_pkey PRIMARY KEY (kind);
 ALTER TABLE ONLY awa.unique_keys
     ADD CONSTRAINT unique_keys_pkey PRIMARY KEY (key);
+ALTER TABLE ONLY awa.unmatched_values
+    ADD CONSTRAINT unmatched_values_pkey PRIMARY KEY (operation_id, value);
+ALTER TABLE ONLY awa.workflow_signals
+    ADD CONSTRAINT workflow_signals_pkey PRIMARY KEY (workflow_id, id);
+ALTER TABLE ONLY awa.workflow_steps
+    ADD CONSTRAINT workflow_steps_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY awa.workflow_steps
+    ADD CONSTRAINT workflow_steps_workflow_id_key_key UNIQUE (workflow_id, key);
+ALTER TABLE ONLY awa.workflow_values
+    ADD CONSTRAINT workflow_values_pkey PRIMARY KEY (workflow_id, step_id, job_id);
 CREATE INDEX activity_at_idx ON awa.activity USING btree (at);
 CREATE INDEX attempt_closures_lane_id_claim_no_idx ON ONLY awa.attempt_closures USING btree (lane_id, claim_no);
 CREATE INDEX attempts_job_id_idx ON awa.attempts USING btree (job_id);
 CREATE INDEX attempts_runtime_id_idx ON awa.attempts USING btree (runtime_id);
+CREATE INDEX batch_operation_events_of_gates ON awa.batch_operation_events USING btree (at) WHERE (action IS NOT NULL);
 CREATE INDEX batch_operation_events_operation_id_id_idx ON awa.batch_operation_events USING btree (operation_id, id);
 CREATE UNIQUE INDEX batch_operation_holds_expr_idx ON awa.batch_operation_holds USING btree (((released_at IS NULL))) WHERE (released_at IS NULL);
 CREATE INDEX batch_operations_finalized_at_idx ON awa.batch_operations USING btree (finalized_at) WHERE (finalized_at IS NOT NULL);
@@ -1788,6 +1994,11 @@ CREATE INDEX callbacks_applied_at_idx ON awa.callbacks USING btree (applied_at) 
 CREATE INDEX callbacks_expires_at_idx ON awa.callbacks USING btree (expires_at) WHERE (resolved_at IS NULL);
 CREATE INDEX callbacks_job_id_idx ON awa.callbacks USING btree (job_id);
 CREATE INDEX callbacks_resolved_at_idx ON awa.callbacks USING btree (resolved_at) WHERE (resolved_at IS NOT NULL);
+CREATE INDEX celery_jobs_check_at_idx ON awa.celery_jobs USING btree (check_at);
+CREATE INDEX celery_jobs_task_id_idx ON awa.celery_jobs USING btree (task_id);
+CREATE INDEX celery_parts_job_id_idx ON awa.celery_parts USING btree (job_id);
+CREATE INDEX celery_results_expires_at_idx ON awa.celery_results USING btree (expires_at);
+CREATE INDEX celery_results_job_id_idx ON awa.celery_results USING btree (job_id);
 CREATE INDEX cron_jobs_next_fire_at_idx ON awa.cron_jobs USING btree (next_fire_at) WHERE ((paused_at IS NULL) AND (retired_at IS NULL));
 CREATE INDEX deferred_jobs_held ON awa.deferred_jobs USING btree (held_by, queue, priority, run_at, job_id) WHERE (held_by IS NOT NULL);
 CREATE INDEX deferred_jobs_parked ON awa.deferred_jobs USING btree (concurrency_key, priority, job_id) WHERE ((state = 'available'::text) AND (held_by IS NULL));
@@ -1799,7 +2010,11 @@ CREATE INDEX deferred_jobs_state_queue_idx ON awa.deferred_jobs USING btree (sta
 CREATE INDEX dlq_entries_by_time ON awa.dlq_entries USING btree (dlq_at);
 CREATE INDEX dlq_entries_kind_fingerprint_idx ON awa.dlq_entries USING btree (kind, fingerprint);
 CREATE INDEX dlq_entries_queue_dlq_at_idx ON awa.dlq_entries USING btree (queue, dlq_at);
+CREATE INDEX event_notices_operation_id_idx ON awa.event_notices USING btree (operation_id);
+CREATE INDEX events_at_id_idx ON awa.events USING btree (at, id);
+CREATE INDEX events_without_jobs ON awa.events USING btree (at, id) WHERE (NOT starts_with(action, 'job.'::text));
 CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
+CREATE INDEX finished_jobs_failed_children ON awa.finished_jobs USING btree (parent_step, job_id) WHERE ((parent_step IS NOT NULL) AND (state <> 'completed'::text));
 CREATE INDEX finished_jobs_finalized_at_idx ON awa.finished_jobs USING btree (finalized_at);
 CREATE INDEX finished_jobs_finalized_at_idx1 ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'completed'::text);
 CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WHERE (state = 'failed'::text);
@@ -1819,35 +2034,72 @@ CREATE INDEX rule_jobs_job_id_idx ON awa.rule_jobs USING btree (job_id);
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
+CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
+CREATE INDEX workflow_inbox_workflow_id_step_id_idx ON awa.workflow_inbox USING btree (workflow_id, step_id);
+CREATE INDEX workflow_values_step_id_idx ON awa.workflow_values USING btree (step_id) WHERE (error IS NOT NULL);
+CREATE TRIGGER add_to_timeline AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.state = 'pending'::text)) EXECUTE FUNCTION awa.add_submission_event();
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.rule_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OF id, action, filter, queues, reason, created_by, created_at, guards_up_to, job_ids ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER apply_policy BEFORE INSERT ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.apply_policy();
 CREATE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
+CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.rules FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
 CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules FOR EACH ROW WHEN ((old.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER enforce_approval BEFORE UPDATE ON awa.batch_operations FOR EACH ROW WHEN ((new.approval IS NOT NULL)) EXECUTE FUNCTION awa.enforce_approval();
+CREATE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations FOR EACH ROW WHEN ((((new.trial ->> 'state'::text) <> ALL (ARRAY['passed'::text, 'overridden'::text])) AND (new.processed > ((new.trial ->> 'jobs'::text))::integer))) EXECUTE FUNCTION awa.refuse_skipped_trial();
+CREATE TRIGGER erase_list AFTER UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND ((old.filter -> 'args_in'::text) <> (new.filter -> 'args_in'::text)))) EXECUTE FUNCTION awa.release_list();
+CREATE TRIGGER erase_values BEFORE UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND (new.to_erase OR (new.op_kind = 'erase'::text)))) EXECUTE FUNCTION awa.erase_own_values();
+CREATE TRIGGER erase_values BEFORE UPDATE OF ended_at, to_erase ON awa.rules FOR EACH ROW WHEN ((new.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.erase_own_values();
 CREATE TRIGGER forget_hold BEFORE UPDATE OF state, queue, priority, tags, args, run_at ON awa.deferred_jobs FOR EACH ROW WHEN ((old.held_by IS NOT NULL)) EXECUTE FUNCTION awa.forget_hold();
 CREATE TRIGGER forget_version BEFORE UPDATE OF app ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.forget_schedule_version();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER keep BEFORE DELETE ON awa.events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.rule_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
+CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.rules FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER note_approval AFTER UPDATE ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) IS DISTINCT FROM (old.approval ->> 'state'::text))) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
+CREATE TRIGGER note_request AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) = 'requested'::text)) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
+CREATE TRIGGER owner_only BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE ON awa.approval_policies FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER owner_only BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN (((new.action = ANY (ARRAY['approval_requested'::text, 'approved'::text, 'rejected'::text, 'approval_expired'::text])) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER owner_only BEFORE UPDATE OF approval ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER purge_events AFTER DELETE ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.purge_events();
+CREATE TRIGGER refuse_added AFTER INSERT ON awa.list_values REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_changed_list();
+CREATE TRIGGER refuse_changed AFTER UPDATE ON awa.list_values REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_changed_list();
+CREATE TRIGGER refuse_unapproved BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules FOR EACH ROW WHEN ((new.action <> ALL (ARRAY['hold'::text, 'limit'::text]))) EXECUTE FUNCTION awa.refuse_unapproved_rule();
+CREATE TRIGGER release_erased_list AFTER UPDATE OF filter ON awa.batch_operations FOR EACH ROW WHEN (((old.filter -> 'args_in'::text) IS DISTINCT FROM (new.filter -> 'args_in'::text))) EXECUTE FUNCTION awa.release_list();
+CREATE TRIGGER release_list AFTER DELETE ON awa.batch_operations FOR EACH ROW WHEN ((old.filter ?| '{args_in,ids_in,ids}'::text[])) EXECUTE FUNCTION awa.release_list();
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER report_failed_children AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.report_failed_children();
+CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
+CREATE TRIGGER stamp BEFORE INSERT ON awa.events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.http_sessions FOR EACH ROW EXECUTE FUNCTION awa.stamp_session();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.job_changes FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.rule_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
+CREATE TRIGGER take_list BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.filter ?| '{args_in,ids_in,ids}'::text[])) EXECUTE FUNCTION awa.take_list();
+CREATE TRIGGER timeline AFTER INSERT ON awa.approval_policies FOR EACH ROW EXECUTE FUNCTION awa.add_policy_event();
+CREATE TRIGGER timeline AFTER INSERT ON awa.batch_operation_events FOR EACH ROW EXECUTE FUNCTION awa.add_operation_event();
+CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.add_hold_event();
+CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF cron_expr, timezone, args, options, paused_at, retired_at ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.add_schedule_events();
+CREATE TRIGGER timeline AFTER INSERT ON awa.job_changes FOR EACH ROW EXECUTE FUNCTION awa.add_job_event();
+CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.add_queue_events();
+CREATE TRIGGER timeline AFTER INSERT ON awa.rule_events FOR EACH ROW EXECUTE FUNCTION awa.add_rule_event();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF expires_at ON awa.callbacks FOR EACH ROW WHEN ((new.expires_at < (clock_timestamp() + '00:01:00'::interval))) EXECUTE FUNCTION awa.wake_leader();
@@ -1855,6 +2107,7 @@ CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF next_fire_at, paused_at, re
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, run_at ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state <> 'waiting_external'::text) AND (new.run_at < (clock_timestamp() + '00:01:00'::interval)))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF ended_at, spec ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
+CREATE TRIGGER wake_leader AFTER INSERT ON awa.workflow_inbox FOR EACH ROW WHEN (new.unread) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
 ALTER TABLE ONLY awa.batch_operation_items
     ADD CONSTRAINT batch_operation_items_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
@@ -1862,6 +2115,8 @@ ALTER TABLE ONLY awa.batch_operation_totals
     ADD CONSTRAINT batch_operation_totals_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_job_id_fkey FOREIGN KEY (job_id) REFERENCES awa.finished_jobs(job_id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.event_notices
+    ADD CONSTRAINT event_notices_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.fleet_operations
     ADD CONSTRAINT fleet_operations_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.handler_stacks

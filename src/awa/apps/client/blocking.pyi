@@ -36,6 +36,7 @@ from awa.rules.actions import Expiry
 from awa.rules.read import StoredRule
 from awa.rules.service import RuleJob, RulePreview
 from awa.toolkit.portal import Portal
+from awa.workflows.read import WorkflowDetail
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]: ...
 
@@ -62,10 +63,14 @@ class Client:
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
+        max_attempts: int | None = None,
     ) -> None: ...
     def approve_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Row: ...
+    def autodiscover_tasks(
+        self, packages: Iterable[str] = (), related_name: str = "tasks"
+    ) -> None: ...
     def batch_operation_items_page(
         self,
         operation_id: UUID | str,
@@ -170,6 +175,9 @@ class Client:
     def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]: ...
     def get_rule(self, rule_id: UUID | str) -> StoredRule: ...
     def get_unmatched_values(self, operation_id: UUID | str) -> Row: ...
+    def get_workflow(
+        self, job_id: int, *, limit: int = 100, cursor: str | None = None
+    ) -> WorkflowDetail: ...
     def health_check(self) -> Health: ...
     def heartbeat_callback(
         self,
