@@ -10,7 +10,8 @@
 -- - moved, with its place and `before`: the text of the old arguments, a digest of the new ones,
 --   and the old keys if they have changed;
 -- - unique_conflict or locked, as awa.relocate does;
--- - noop, not_editable, waiting_external, finished, or the result of awa.why_edit_stays.
+-- - noop, not_editable, waiting_external, finished, workflow_started, or the result of
+--   awa.why_edit_stays.
 CREATE OR REPLACE FUNCTION awa.edit_jobs(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_spec jsonb,
     p_undo_of uuid)
@@ -22,6 +23,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
+    started constant bigint[] := awa.with_journal(p_ids);
     steps record;
     done record;
 BEGIN
@@ -57,6 +59,7 @@ BEGIN
                         e.concurrency_key) AS new_key,
                CASE WHEN e.state = 'waiting_external' THEN e.state
                     WHEN e.state = 'completed' THEN 'finished'
+                    WHEN e.job_id IN (SELECT unnest(started)) THEN 'workflow_started'
                     WHEN e.stays IS NOT NULL THEN e.stays
                     WHEN e.new_args IS NULL THEN 'not_editable'
                     WHEN e.new_args::text = e.args::text THEN 'noop' END AS why

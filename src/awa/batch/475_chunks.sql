@@ -20,6 +20,7 @@ DECLARE
     s record;
     k record;
 BEGIN
+    PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
     SELECT coalesce(array_agg(t.job_id), '{}') AS ids, array_agg(t.ctid) AS addresses,
            array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots,
            array_agg(t.job_id) FILTER (WHERE t.attempt IS NOT NULL) AS completed

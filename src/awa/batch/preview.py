@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from awa.batch import lists, plan
+from awa.batch import lists, plan, relatives
 from awa.batch.arguments import shown_sample
 from awa.batch.kinds.base import Read
 from awa.batch.plan import Count, PlanSubject
@@ -158,12 +158,14 @@ async def preview(
         {"field": cost.field, "cost": cost.cost, "note": cost.note} for cost in predicate.costs
     ]
     order = await _order_warnings(conn, found)
+    count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
+    family = await relatives.warnings(conn, operation.spec.name, count)
     return found | {
         **listed,
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
-        "warnings": unknown + operation.spec.warnings() + found["warnings"] + order,
+        "warnings": unknown + operation.spec.warnings() + found["warnings"] + order + family,
     }
 
 

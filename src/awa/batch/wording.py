@@ -33,6 +33,11 @@ _REASONS: Final = {
     "changed_since": "run or changed since",
     "waiting_external": "waiting for a callback",
     "not_editable": "arguments can't be edited this way",
+    "workflow_waiting": "a workflow that waits",
+    "workflow_started": "a workflow that has started",
+    "workflow_continued": "its workflow has gone on without it",
+    "workflow_cancelled": "its workflow is cancelled",
+    "workflow_gone": "its workflow was deleted",
     "forgotten": "previous values unknown",
 }
 _FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}

@@ -170,6 +170,13 @@ class Settings:
         36_500,
         about="how long ended operations are kept",
     )
+    workflow_undo_minutes: float = _setting(
+        "AWA_WORKFLOW_UNDO_MINUTES",
+        10.0,
+        0,
+        10_080,
+        about="how long a workflow waits for a child that an operation or a rule has cancelled",
+    )
     batch_chunk_ms: int = _setting(
         "AWA_BATCH_CHUNK_MS", 100, 5, 10_000, about="target duration of one chunk of an operation"
     )

@@ -212,6 +212,12 @@ def _relocated(outcomes: list[engine.Relocated]) -> bool:
                 hint="respond to the callback, or cancel the job",
                 details={"state": "waiting_external"},
             )
+        if outcome.outcome == "workflow_waiting":
+            raise Conflict(
+                f"job {outcome.job_id} is a workflow that waits, and can't be rescheduled",
+                hint="it continues when its children end, its signal arrives or its timer expires",
+                details={"reason": outcome.outcome},
+            )
         if outcome.outcome == "unique_conflict":
             raise UniqueConflict(
                 f"job {outcome.job_id} can't be moved: {outcome.detail}", job_id=outcome.holder

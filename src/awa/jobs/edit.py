@@ -58,5 +58,11 @@ def _refusal(job: Job[Any], edited: Row) -> Exception:
     if edited["outcome"] == "unique_conflict":
         message = f"job {job.id} can't be edited: {edited['detail']}"
         return UniqueConflict(message, job_id=edited["holder"])
+    if edited["outcome"] == "workflow_started":
+        return Conflict(
+            f"job {job.id} can't be edited: it is a workflow that has started",
+            hint="its journal belongs to the old arguments; cancel it, and enqueue a new one",
+            details={"reason": "workflow_started"},
+        )
     why = edited.get("detail") or f"it is {job.state}"
     return Conflict(f"job {job.id} can't be edited: {why}", details={"state": str(job.state)})

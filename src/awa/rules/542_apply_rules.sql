@@ -140,6 +140,7 @@ BEGIN
        FOR KEY SHARE SKIP LOCKED;
     IF FOUND THEN
         PERFORM awa.pause_point('rules.before_change');
+        PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
         WITH results AS (
             SELECT * FROM awa.cancel_many(p_ids, p_lanes, p_seqs, p_slots, coalesce(
                               rule.spec ->> 'reason', format('cancelled by rule %s', p_rule)))
@@ -160,6 +161,7 @@ BEGIN
             RETURNING job_id
         )
         SELECT array_agg(n.job_id) INTO changed FROM recorded n;
+        PERFORM set_config('awa.in_bulk', '', true);
         IF cardinality(changed) = cardinality(p_ids) THEN RETURN; END IF;
         problem := 'unique_conflict';
     END IF;

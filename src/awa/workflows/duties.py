@@ -1,11 +1,44 @@
 """The leader's work for workflows."""
 
-from awa.core.engine.leases import Duty
+from datetime import datetime
+from functools import partial
+from typing import Final
+
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.engine.leases import Duty, RunOnce
 from awa.core.settings import Settings
 from awa.workflows.service import ADVANCE_MAX_ROWS, advance_unread
+
+CHORES_MAX_ROWS: Final = 1_000
+ORPHANS_MAX_IDS: Final = 1_000
 
 
 def duties(settings: Settings) -> list[Duty]:
     """Return the duties of workflows."""
     # A workflow often has several unread rows, so a full batch has fewer workflows than rows.
-    return [Duty("workflows", 0.2, ADVANCE_MAX_ROWS // 10, advance_unread)]
+    return [
+        Duty("workflows", 0.2, ADVANCE_MAX_ROWS // 10, advance_unread),
+        Duty("workflow-chores", 0.2, CHORES_MAX_ROWS // 10, partial(do_chores, settings=settings)),
+        Duty("workflow-retention", 60.0, 1, _orphan_finder()),
+    ]
+
+
+async def do_chores(conn: Connection, now: datetime | None = None, *, settings: Settings) -> int:
+    """Pass changes of workflows on to a chunk of their children and journals. Returns its size."""
+    params = {"limit": CHORES_MAX_ROWS, "undo_s": settings.workflow_undo_minutes * 60.0, "now": now}
+    return int(await run.value(conn, "awa.do_workflow_chores", params))
+
+
+def _orphan_finder() -> RunOnce:
+    """Return a duty that examines the next journals each time, and then begins again."""
+    after = 0
+
+    async def run_once(conn: Connection, now: datetime | None = None) -> int:
+        nonlocal after
+        after = await run.value(
+            conn, "awa.find_orphans", {"after": after, "limit": ORPHANS_MAX_IDS}
+        )
+        return 0
+
+    return run_once

@@ -14,6 +14,7 @@ from tests.proofs.mutations import (
     claiming,
     controlling,
     ending,
+    families,
     keys,
     limiting,
     pruning,
@@ -41,5 +42,6 @@ MUTATIONS = (
     *controlling.MUTATIONS,
     *undoing.MUTATIONS,
     *ruling.MUTATIONS,
+    *families.MUTATIONS,
     *waking.MUTATIONS,
 )

@@ -3,9 +3,10 @@
 -- nothing is known).
 -- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
 --        (next_fire_at), the partial indexes of active operations and workflow_inbox;
---        runtimes is small
+--        workflow_chores (due_at); runtimes is small
 -- bound: the active operations, the runtimes, and those of awa.deadline_passed
--- params: stale_after_s (see awa.rescue), check_s (seconds until the next check), keep_rules_s
+-- params: stale_after_s (see awa.rescue), check_s (seconds until the next check), keep_rules_s,
+--         undo_s (see awa.workflow_undo_s)
 -- An ended runtime is examined until it is settled.
 SELECT extract(epoch FROM (
            SELECT d.run_at FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')
@@ -13,6 +14,10 @@ SELECT extract(epoch FROM (
        (SELECT 0::float8 FROM awa.parked_jobs LIMIT 1) AS admission,
        (SELECT -1::float8 FROM awa.workflow_inbox i WHERE i.unread
          ORDER BY i.added_at LIMIT 1) AS workflows,
+       CASE WHEN awa.workflow_undo_s() <> %(undo_s)s THEN -1::float8
+            ELSE extract(epoch FROM (SELECT min(c.due_at) FROM awa.workflow_chores c)
+                                    - k.now)::float8
+       END AS "workflow-chores",
        CASE WHEN EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL)
                  OR (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
                       ORDER BY d.held_by LIMIT 1) IS NOT NULL THEN -1::float8 END AS rules,

@@ -108,6 +108,7 @@ class Rounds:
             "stale_after_s": settings.runtime_stale_s,
             "check_s": ANNOUNCED_SLEEP_S,
             "keep_rules_s": settings.batch_op_retention_days * 86_400,
+            "undo_s": settings.workflow_undo_minutes * 60.0,
         }
 
     async def run(self) -> None:

@@ -44,7 +44,10 @@ class Relocated(NamedTuple):
 
 
 class Retried(NamedTuple):
-    """The result of retrying a job: moved, or unique_conflict or locked as in Relocated."""
+    """The result of retrying a job: moved, or unique_conflict or locked as in Relocated.
+
+    For a child, it can also be a result of `awa.closed_steps`, and `holder` is its workflow.
+    """
 
     job_id: int
     outcome: str
@@ -150,9 +153,27 @@ def no_job(job_id: int) -> NotFound:
     )
 
 
+# Why a child can't run again, and what to do instead.
+_OF_WORKFLOW: Final = {
+    "workflow_continued": ("workflow {} has handled the failure", "enqueue a new job instead"),
+    "workflow_cancelled": ("workflow {} is cancelled", "retry the workflow, which retries it"),
+    "workflow_gone": ("its workflow was deleted", "enqueue a new job instead"),
+    "locked": ("workflow {} is running or being changed", "try again in a moment"),
+}
+
+
 def check_retried(job_id: int, retried: Sequence[Retried]) -> None:
-    """Raise UniqueConflict if another job holds the key, or Conflict if that isn't known yet."""
+    """Raise UniqueConflict if another job holds the key, or Conflict if that isn't known yet or the
+    job's workflow forbids the retry.
+    """
     for one in retried:
+        if one.outcome in _OF_WORKFLOW and (one.outcome, one.holder) != ("locked", None):
+            why, hint = _OF_WORKFLOW[one.outcome]
+            raise Conflict(
+                f"job {job_id} can't be retried: {why.format(one.holder)}",
+                hint=hint,
+                details={"reason": one.outcome, "workflow_id": one.holder},
+            )
         if one.outcome == "unique_conflict":
             raise UniqueConflict(
                 f"job {job_id} can't be retried: job {one.holder} holds its unique key",

@@ -107,14 +107,19 @@ WITH recorded AS (
     DELETE FROM awa.finished_jobs f
      WHERE f.job_id IN (SELECT k.job_id FROM (SELECT r.job_id FROM recorded r UNION ALL
                                                      SELECT o.job_id FROM others o) k
-                         LIMIT %(max_rows)s) RETURNING f.job_id, f.unique_key, f.queue, f.state
+                         LIMIT %(max_rows)s)
+    RETURNING f.job_id, f.unique_key, f.queue, f.state, f.parent_step,
+              CASE WHEN f.parent_step IS NOT NULL THEN f.errors -> -1 END AS error
+), relatives AS MATERIALIZED (
+    SELECT awa.forget_deleted(array_agg(g.job_id), array_agg(g.parent_step), array_agg(g.state),
+                              array_agg(g.error)) FROM deleted g HAVING count(*) > 0
 ), keys AS MATERIALIZED (
     SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                            array_agg(g.state),
                            array_agg('gone'::text))
       FROM deleted g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
 )
-SELECT count(*) FROM deleted LEFT JOIN keys ON true
+SELECT count(*) FROM deleted LEFT JOIN keys ON true LEFT JOIN relatives ON true
 
 
 -- name: record_kinds

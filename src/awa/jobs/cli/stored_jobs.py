@@ -13,13 +13,22 @@ from awa.toolkit.cli.values import wrong
 _ENDED: Final = ("completed", "failed", "cancelled")
 _STARTED: Final = ("running", "waiting_external")
 # These belong to the attempts and moves of the original.
-_HISTORY: Final = (RESULT_KEY, "_awa_progress", "_awa_original_queue", "_awa_original_priority")
+_HISTORY: Final = (
+    RESULT_KEY,
+    "_awa_progress",
+    "_awa_original_queue",
+    "_awa_original_priority",
+    "_awa_awaits",
+    "_awa_parent",
+)
 _KEYS: Final = ("ordering_key", "unique_opts")
 _OMITTED: Final = "_awa_omitted"
 _SUSPECT: Final = [text.encode() for text in (MASKED, CUT, _OMITTED)]
 _REMARKS: Final = {
     "ended": "Copies of jobs that had ended run again: {}.",
     "started": "Copies of jobs that had started run from the beginning: {}.",
+    "workflow": "Journals aren't copied, so copies of workflows run all their steps again: {}.",
+    "child": "Copies of children belong to no workflow: {}.",
     "keyless": "Only awa job export writes unique, ordering and concurrency keys, so these copies "
     "have none: {}.",
     "page": "The list has more pages, so there are more jobs than these. Use awa job export.",
@@ -60,6 +69,8 @@ class StoredJobs:
             if job.get(name) and name not in hidden
         }
         if isinstance(metadata := job.get("metadata"), dict):
+            self._counts["workflow"] += "_awa_awaits" in metadata
+            self._counts["child"] += "_awa_parent" in metadata
             kept = {key: value for key, value in metadata.items() if key not in _HISTORY}
             new["metadata"] = kept or None
         return Copy(new, args=job["args"])

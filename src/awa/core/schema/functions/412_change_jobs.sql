@@ -15,7 +15,7 @@
 --   deferred; no lane: ended);
 -- - unique_conflict, if it has ended and another job holds the key that it needs to wait again;
 -- - locked, if an open transaction holds that key;
--- - the value of `skip`.
+-- - the value of `skip`, or of awa.closed_steps for an ended child, whose workflow is the holder.
 CREATE OR REPLACE FUNCTION awa.change_jobs(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_changes jsonb[])
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
@@ -28,19 +28,25 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     keep_errors constant int := 26;  -- one more than an attempt keeps, so that none is lost
     outside bigint[] := awa.outside_lanes(p_ids, p_lanes);
-    keyed constant bigint[] := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                                      WHERE f.job_id = ANY (outside) AND f.unique_key IS NOT NULL);
+    keyed bigint[];
+    had_ended bigint[];
+    has_children boolean;
     skipped record;
     taken record;
     refused record;
     result record;
 BEGIN
     PERFORM awa.require_read_committed();
-    SELECT array_agg(u.id) AS ids, array_agg(u.changes ->> 'skip') AS reasons INTO skipped
+    SELECT array_agg(f.job_id) FILTER (WHERE f.unique_key IS NOT NULL), array_agg(f.job_id),
+           bool_or(f.parent_step IS NOT NULL)
+      INTO keyed, had_ended, has_children FROM awa.finished_jobs f WHERE f.job_id = ANY (outside);
+    IF has_children THEN p_changes := awa.guard_children(p_ids, p_changes); END IF;
+    SELECT array_agg(u.id) AS ids, array_agg(u.changes ->> 'skip') AS reasons,
+           array_agg((u.changes ->> 'holder')::bigint) AS holders INTO skipped
       FROM (SELECT unnest(p_ids), unnest(p_changes)) u(id, changes) WHERE u.changes ? 'skip';
     RETURN QUERY
-    SELECT unnest(skipped.ids), unnest(skipped.reasons), NULL::text, NULL::jsonb, NULL::bigint,
-           NULL::int, NULL::bigint, NULL::smallint, NULL::smallint;
+    SELECT unnest(skipped.ids), unnest(skipped.reasons), NULL::text, NULL::jsonb,
+           unnest(skipped.holders), NULL::int, NULL::bigint, NULL::smallint, NULL::smallint;
     SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO refused
       FROM (SELECT array_agg(f.job_id) AS ids, array_agg(f.unique_key) AS recipes,
                    array_agg(coalesce(u.changes ->> 'queue', f.queue)) AS queues,
@@ -225,6 +231,7 @@ BEGIN
       FROM new n
       -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
       LEFT JOIN dead ON true LEFT JOIN keys ON true;
+    IF had_ended IS NOT NULL THEN PERFORM awa.resume_workflows(had_ended, p_ids, p_changes); END IF;
     IF result.letters IS NOT NULL THEN
         PERFORM awa.add_letters(result.letter_ids, result.letters);
     END IF;

@@ -85,7 +85,7 @@ END $$;
 
 DROP FUNCTION IF EXISTS awa.take_ended_keys, awa.drop_ended_keys;
 
--- Deletes ended jobs and releases their unique keys.
+-- Deletes ended jobs, releases their unique keys, and tells their workflows.
 -- moves: failed | cancelled -> gone
 -- index: finished_jobs primary key
 -- bound: the given rows
@@ -94,11 +94,16 @@ RETURNS TABLE (job_id bigint, kind text, queue text, state text)
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH deleted AS MATERIALIZED (
         DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (p_ids)
-        RETURNING f.job_id, f.unique_key, f.kind, f.queue, f.state
+        RETURNING f.job_id, f.unique_key, f.kind, f.queue, f.state, f.parent_step,
+                  CASE WHEN f.parent_step IS NOT NULL THEN f.errors -> -1 END AS error
+    ), relatives AS MATERIALIZED (
+        SELECT awa.forget_deleted(array_agg(g.job_id), array_agg(g.parent_step), array_agg(g.state),
+                                  array_agg(g.error)) FROM deleted g HAVING count(*) > 0
     ), keys AS MATERIALIZED (
         SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                                array_agg(g.state), array_agg('gone'::text))
           FROM deleted g WHERE g.unique_key IS NOT NULL HAVING count(*) > 0
     )
-    SELECT g.job_id, g.kind, g.queue, g.state FROM deleted g LEFT JOIN keys ON true;
+    SELECT g.job_id, g.kind, g.queue, g.state FROM deleted g LEFT JOIN keys ON true
+      LEFT JOIN relatives ON true;
 $$;

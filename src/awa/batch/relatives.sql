@@ -1,0 +1,34 @@
+-- name: any_workflows
+-- Returns whether any workflow has a journal, and the seconds for an undo.
+-- index: workflow_steps primary key
+SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found,
+       awa.workflow_undo_s() AS undo_s
+
+
+-- name: relatives
+-- Counts the workflows and children among the matching jobs, and their relatives.
+-- index: that of {jobs}; those of awa.open_steps; finished_jobs_failed_children
+-- bound: as batch/preview_counts; the caller sets a short statement timeout
+-- params: those of the filter
+WITH found AS MATERIALIZED (
+    SELECT j.id, j.metadata -> '_awa_parent' AS parent, j.metadata ? '_awa_workflow' AS is_workflow,
+           j.state = 'scheduled' AND jsonb_typeof(j.metadata -> '_awa_awaits') = 'object' AS waits
+      FROM {jobs} j WHERE j.metadata ?| ARRAY['_awa_workflow', '_awa_parent'] AND {filter}
+), started AS MATERIALIZED (
+    SELECT awa.with_journal(ARRAY(SELECT f.id FROM found f WHERE f.is_workflow)) AS ids
+), steps AS MATERIALIZED (
+    SELECT (SELECT sum(i.delta) FROM awa.workflow_inbox i
+             WHERE i.workflow_id = s.workflow_id AND i.step_id = s.step_id) AS open, e.*
+      FROM started w CROSS JOIN LATERAL awa.open_steps(w.ids) s
+     CROSS JOIN LATERAL (
+           SELECT count(*) AS ended,
+                  count((SELECT true FROM awa.dlq_entries q WHERE q.job_id = f.job_id)) AS letters
+             FROM awa.finished_jobs f WHERE f.parent_step = s.step_id AND f.state <> 'completed') e
+)
+SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
+       count(*) FILTER (WHERE f.waits) AS waiting,
+       count(f.parent) AS children, count(DISTINCT f.parent) AS parents,
+       (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
+       (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
+       (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters
+  FROM found f

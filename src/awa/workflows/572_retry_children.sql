@@ -1,0 +1,119 @@
+-- Returns those of these jobs that an operation still has to change.
+-- index: the partial index of active operations; batch_operation_items primary key
+-- bound: the given jobs, times the active operations
+-- params: job ids; the kinds of running operations to consider (null: all, also if they are paused)
+CREATE OR REPLACE FUNCTION awa.listed_jobs(p_ids bigint[], p_kinds text[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT i.job_id FROM awa.batch_operations o
+         CROSS JOIN LATERAL (SELECT x.job_id, x.state FROM awa.batch_operation_items x
+                              WHERE x.operation_id = o.id AND x.job_id = ANY (p_ids)
+                              ORDER BY x.job_id OFFSET 0) i
+         WHERE o.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+           AND (p_kinds IS NULL OR o.state = 'running' AND o.op_kind = ANY (p_kinds))
+           AND i.state = 'pending');
+END $$;
+
+-- Locks the workflows of these steps, and returns the steps whose children must not run again now:
+-- workflow_continued, workflow_cancelled, workflow_gone, or locked (try again).
+-- index: both of workflow_steps; those of awa.lock_jobs_set and awa.listed_jobs
+-- bound: the given steps, and the failed workflows above them
+-- A running workflow may have read the failure and be about to handle it. One that is locked here
+-- reads its journal only after this transaction.
+CREATE OR REPLACE FUNCTION awa.closed_steps(p_steps bigint[])
+RETURNS TABLE (step_id bigint, workflow_id bigint, why text)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+DECLARE
+    workflows constant bigint[] := ARRAY(
+        SELECT DISTINCT s.workflow_id FROM awa.workflow_steps s WHERE s.id = ANY (p_steps));
+    unlocked bigint[];
+    gone bigint[];
+    returning_ bigint[];
+BEGIN
+    PERFORM awa.pause_point('revive.before_locks');
+    SELECT k.rest INTO unlocked FROM awa.lock_jobs_set(workflows, NULL, NULL, NULL, true) k;
+    gone := awa.gone_jobs(unlocked);
+    returning_ := awa.listed_jobs(workflows, '{retry,retry_from_dlq,undo}');
+    -- A new statement, so that it sees what the workflows recorded before they were locked.
+    RETURN QUERY
+    WITH steps AS MATERIALIZED (
+        SELECT u.id, s.workflow_id, CASE WHEN f.state = 'failed' THEN f.parent_step END AS above,
+               CASE WHEN s.id IS NULL OR s.workflow_id IN (SELECT unnest(gone)) THEN 'workflow_gone'
+                    WHEN f.state = 'completed' OR EXISTS (
+                         SELECT FROM awa.workflow_steps h
+                          WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0)
+                         THEN 'workflow_continued'
+                    WHEN s.workflow_id IN (SELECT unnest(unlocked)) THEN 'locked'
+                    WHEN f.state = 'cancelled' AND s.workflow_id IN (SELECT unnest(returning_))
+                         THEN 'locked'
+                    WHEN f.state = 'cancelled' THEN 'workflow_cancelled' END AS why
+          FROM unnest(p_steps) u(id)
+          LEFT JOIN LATERAL (SELECT x.id, x.workflow_id, x.key FROM awa.workflow_steps x
+                              WHERE x.id = u.id OFFSET 0) s ON true
+          LEFT JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
+                              WHERE x.job_id = s.workflow_id OFFSET 0) f ON true
+    )
+    SELECT s.id, s.workflow_id, s.why FROM steps s WHERE s.why IS NOT NULL
+    UNION ALL
+    -- A failed workflow is a failed child itself, which its own workflow may have handled.
+    SELECT s.id, c.workflow_id, c.why
+      FROM (SELECT array_agg(DISTINCT k.above) AS steps FROM steps k
+             WHERE k.why IS NULL AND k.above IS NOT NULL HAVING count(*) > 0) a
+     CROSS JOIN LATERAL awa.closed_steps(a.steps) c
+      JOIN steps s ON s.above = c.step_id AND s.why IS NULL;
+END $$;
+
+-- Returns the changes of awa.change_jobs, with `skip` for ended children that must not run again.
+-- index: finished_jobs primary key; those of awa.closed_steps
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.guard_children(p_ids bigint[], p_changes jsonb[]) RETURNS jsonb[]
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        WITH jobs AS MATERIALIZED (
+            SELECT u.no, u.changes,
+                   CASE WHEN u.changes ->> 'state' NOT IN ('failed', 'cancelled')
+                        THEN (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = u.id)
+                   END AS step
+              FROM (SELECT k.id, k.no, coalesce(k.changes, p_changes[1]) AS changes
+                      FROM unnest(p_ids, p_changes) WITH ORDINALITY k(id, changes, no)) u
+        )
+        SELECT CASE WHEN c.why IS NULL THEN j.changes
+                    ELSE jsonb_build_object('skip', c.why, 'holder', c.workflow_id) END
+          -- A full join is never a nested loop. Each of these steps has a job.
+          FROM jobs j FULL JOIN awa.closed_steps(ARRAY(
+                   SELECT DISTINCT k.step FROM jobs k WHERE k.step IS NOT NULL)) c
+            ON c.step_id = j.step
+         ORDER BY j.no);
+END $$;
+
+-- Has the leader restore or retry the children of workflows that awa.change_jobs has revived.
+-- index: those of awa.with_journal and awa.open_steps; both of finished_jobs for children
+-- bound: the given rows
+-- params: the jobs that had ended; the ids and changes of awa.change_jobs
+-- The undo of a cancellation is the only change that removes an error.
+CREATE OR REPLACE FUNCTION awa.resume_workflows(p_ended bigint[], p_ids bigint[], p_changes jsonb[])
+RETURNS void
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    revived bigint[] := awa.with_journal(p_ended);
+BEGIN
+    IF revived = '{}' THEN RETURN; END IF;
+    revived := ARRAY(SELECT unnest(revived) EXCEPT
+                     SELECT f.job_id FROM awa.finished_jobs f WHERE f.job_id = ANY (revived));
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action)
+    SELECT s.workflow_id, s.step_id, s.children,
+           CASE WHEN s.workflow_id IN (SELECT u.id FROM unnest(p_ids, p_changes) u(id, changes)
+                                        WHERE coalesce(u.changes, p_changes[1]) -> 'error' = 'null')
+                THEN 'restore' ELSE 'retry' END
+      FROM awa.open_steps(revived) s
+     WHERE EXISTS (SELECT FROM awa.finished_jobs f
+                    WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);
+END $$;

@@ -1,0 +1,213 @@
+-- Does a part of the chores that are due. Returns how many chores and children it has dealt with.
+-- It waits for no lock.
+-- moves: those of awa.cancel_children and awa.revive_children
+-- index: both of workflow_chores
+-- bound: p_limit chores, p_limit children, and that of awa.delete_journals
+-- params: limit; the leader's AWA_WORKFLOW_UNDO_MINUTES in seconds; the time (null: now)
+CREATE OR REPLACE FUNCTION awa.do_workflow_chores(p_limit int, p_undo_s float8, p_now timestamptz)
+RETURNS int
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    now_ constant timestamptz := greatest(p_now, clock_timestamp());
+    undo constant interval := make_interval(secs => p_undo_s);
+    due record;
+    done int := 0;
+BEGIN
+    PERFORM awa.require_read_committed();
+    IF p_undo_s <> awa.workflow_undo_s() THEN
+        INSERT INTO awa.workflow_settings (undo_s) VALUES (p_undo_s)
+        ON CONFLICT (only_row) DO UPDATE SET undo_s = excluded.undo_s;
+        UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action = 'wake';
+    END IF;
+    SELECT array_agg(k.id) FILTER (WHERE k.action = 'wake') AS wake,
+           array_agg(k.id) FILTER (WHERE k.action = 'delete') AS deletions,
+           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete')) AS others INTO due
+      FROM (SELECT c.id, c.action FROM awa.workflow_chores c WHERE c.due_at <= now_
+             ORDER BY c.due_at LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
+    IF due.wake IS NOT NULL THEN
+        WITH over AS (
+            DELETE FROM awa.workflow_chores c WHERE c.id = ANY (due.wake)
+               AND c.added_at + undo <= now_ RETURNING c.workflow_id
+        )
+        INSERT INTO awa.workflow_inbox (workflow_id) SELECT DISTINCT o.workflow_id FROM over o;
+        UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.wake);
+        done := cardinality(due.wake);
+    END IF;
+    IF due.others IS NOT NULL THEN done := done + awa.follow_workflows(due.others, p_limit); END IF;
+    IF due.deletions IS NOT NULL THEN
+        done := done + awa.finish_deletions(due.deletions, p_limit);
+    END IF;
+    RETURN done;
+END $$;
+
+-- Cancels, restores or retries the next children of these locked chores. Returns how many children
+-- it has dealt with.
+-- index: workflow_chores primary key
+-- bound: p_limit children
+-- Children that are running or locked stay in their chore for another pass, after a wait.
+CREATE OR REPLACE FUNCTION awa.follow_workflows(p_chores bigint[], p_limit int) RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    chunk record;
+    to_cancel bigint[];
+    to_revive bigint[];
+    done int;
+BEGIN
+    SELECT array_agg(k.id) AS chores, array_agg(k.job_id) AS jobs,
+           array_agg(k.workflow_id) FILTER (WHERE k.action = 'cancel') AS workflows,
+           array_agg(k.job_id) FILTER (WHERE k.action = 'cancel') AS cancelled,
+           array_agg(k.id) FILTER (WHERE k.action <> 'cancel') AS revivals,
+           array_agg(k.job_id) FILTER (WHERE k.action <> 'cancel') AS revived INTO chunk
+      FROM (SELECT c.id, c.workflow_id, c.action, j.job_id
+              FROM unnest(p_chores) u(id)
+             CROSS JOIN LATERAL (SELECT x.* FROM awa.workflow_chores x WHERE x.id = u.id OFFSET 0) c
+             CROSS JOIN LATERAL (
+                   SELECT generate_series(lower(r), upper(r) - 1) AS job_id
+                     FROM unnest(c.children - int8multirange(int8range(0, c.after + 1))) r) j
+             LIMIT p_limit) k;
+    IF chunk.cancelled IS NOT NULL THEN
+        to_cancel := awa.cancel_children(chunk.workflows, chunk.cancelled);
+    END IF;
+    IF chunk.revived IS NOT NULL THEN
+        to_revive := awa.revive_children(chunk.revivals, chunk.revived);
+    END IF;
+    WITH parts AS MATERIALIZED (
+        SELECT u.id, max(u.job_id) AS last, count(*) FILTER (WHERE NOT u.stays) AS jobs,
+               coalesce(range_agg(int8range(u.job_id, u.job_id + 1)) FILTER (WHERE NOT u.stays),
+                        '{}') AS dealt_with
+          FROM (SELECT k.id, k.job_id,
+                       CASE WHEN k.id IN (SELECT unnest(chunk.revivals))
+                            THEN k.job_id IN (SELECT unnest(to_revive))
+                            ELSE k.job_id IN (SELECT unnest(to_cancel)) END AS stays
+                  FROM unnest(chunk.chores, chunk.jobs) k(id, job_id)) u
+         GROUP BY u.id
+    ), rest AS MATERIALIZED (
+        SELECT p.id, p.last, c.children - p.dealt_with AS children,
+               p.last + 1 = upper(c.children) AS ends_pass
+          FROM parts p CROSS JOIN LATERAL (SELECT x.children FROM awa.workflow_chores x
+                                            WHERE x.id = p.id OFFSET 0) c
+    ), continued AS (
+        UPDATE awa.workflow_chores c
+           SET children = r.children, after = CASE WHEN r.ends_pass THEN 0 ELSE r.last END,
+               due_at = clock_timestamp() + CASE WHEN NOT r.ends_pass THEN '0 s'
+                   ELSE least(interval '0.1 s' + (now() - c.added_at) / 10, '2 s') END
+          FROM rest r WHERE c.id = r.id AND NOT isempty(r.children)
+    ), ended AS (
+        DELETE FROM awa.workflow_chores c
+         WHERE c.id = ANY (ARRAY(SELECT r.id FROM rest r WHERE isempty(r.children)))
+        RETURNING c.workflow_id, c.action
+    ), woken AS (  -- the failures that remain count from now on
+        INSERT INTO awa.workflow_inbox (workflow_id)
+        SELECT DISTINCT e.workflow_id FROM ended e WHERE e.action <> 'cancel'
+    )
+    SELECT coalesce(sum(p.jobs), 0) INTO done FROM parts p;
+    RETURN done;
+END $$;
+
+-- Cancels the waiting children of workflows that are cancelled or gone. Returns the children to
+-- examine again: a running one may snooze or fail, and so begin to wait.
+-- moves: available | scheduled | retryable | waiting_external -> cancelled
+-- index: finished_jobs primary key; those of awa.lock_waiting_set and awa.change_jobs
+-- bound: the given rows
+-- params: arrays of equal length: workflow, child
+-- The lock on a workflow delays its undo, which has to see the children that are cancelled here.
+CREATE OR REPLACE FUNCTION awa.cancel_children(p_workflows bigint[], p_ids bigint[])
+RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ended bigint[];
+    busy bigint[];
+    later bigint[];
+    locked record;
+    changed record;
+BEGIN
+    ended := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                    WHERE f.job_id = ANY (p_workflows) AND nullif(f.state, 'cancelled') IS NULL
+                      FOR SHARE SKIP LOCKED);
+    PERFORM awa.pause_point('cascade.after_workflows');
+    busy := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                   WHERE f.job_id = ANY (p_workflows) AND nullif(f.state, 'cancelled') IS NULL
+                  EXCEPT SELECT unnest(ended));
+    ended := ended || awa.gone_jobs(ARRAY(SELECT unnest(p_workflows) EXCEPT SELECT unnest(ended)));
+    -- An operation that has listed a child cancels it itself, so that its totals are as previewed.
+    later := awa.listed_jobs(p_ids, '{cancel}') || ARRAY(
+        SELECT u.id FROM unnest(p_workflows, p_ids) u(workflow_id, id)
+         WHERE (u.workflow_id IN (SELECT unnest(busy))) IS TRUE);
+    SELECT * INTO locked FROM awa.lock_waiting_set(ARRAY(
+        SELECT u.id FROM unnest(p_workflows, p_ids) u(workflow_id, id)
+         WHERE (u.workflow_id IN (SELECT unnest(ended))) IS TRUE
+        EXCEPT SELECT unnest(later)), NULL, NULL, NULL);
+    IF cardinality(locked.ids) > 0 THEN
+        SELECT array_agg(c.job_id) AS ids, array_agg(c.before) AS befores INTO changed
+          FROM awa.change_jobs(locked.ids, locked.lanes, locked.seqs, locked.slots,
+                               ARRAY[awa.cancellation('its workflow was cancelled')]) c;
+        INSERT INTO awa.cancelled_children (workflow_id, job_id, finalized_at, before)
+        SELECT s.workflow_id, u.id, f.finalized_at, u.before
+          FROM unnest(changed.ids, changed.befores) u(id, before)
+         CROSS JOIN LATERAL (SELECT x.finalized_at, x.parent_step FROM awa.finished_jobs x
+                              WHERE x.job_id = u.id OFFSET 0) f
+         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
+                              WHERE x.id = f.parent_step OFFSET 0) s
+        ON CONFLICT (workflow_id, job_id) DO UPDATE
+           SET finalized_at = excluded.finalized_at, before = excluded.before;
+    END IF;
+    RETURN later || ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
+                           WHERE e.reason IN ('claimed', 'locked'));
+END $$;
+
+-- Restores the children that were cancelled with their workflow. For a retry, the other failed and
+-- cancelled children run again, except dead letters. Returns the children to examine again.
+-- moves: failed | cancelled -> available | scheduled | retryable | waiting_external
+-- index: primary keys; those of awa.listed_jobs and awa.change_jobs
+-- bound: the given rows
+-- params: arrays of equal length: chore, child
+-- A child that an operation has listed is left to it, and still counts as waiting until then.
+CREATE OR REPLACE FUNCTION awa.revive_children(p_chores bigint[], p_ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ended bigint[] := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                             WHERE f.job_id = ANY (p_ids) AND nullif(f.state, 'completed') > '');
+    locked bigint[];
+    chosen record;
+BEGIN
+    locked := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                     WHERE f.job_id = ANY (ARRAY(SELECT unnest(ended) EXCEPT
+                                                 SELECT unnest(awa.listed_jobs(ended, NULL))))
+                     ORDER BY f.job_id FOR UPDATE SKIP LOCKED);
+    SELECT array_agg(k.id) AS ids, array_agg(k.changes) AS changes INTO chosen
+      FROM (SELECT DISTINCT ON (u.id) u.id,
+                   -- Keeping the error makes a child that is a workflow retry its own children.
+                   CASE WHEN c.action = 'restore' THEN b.before
+                        ELSE coalesce(b.before - 'error', jsonb_build_object(
+                                 'state', 'available', 'run_at', clock_timestamp())) END AS changes
+              FROM unnest(p_chores, p_ids) u(chore, id)
+             CROSS JOIN LATERAL (SELECT x.workflow_id, x.action, x.added_at
+                                   FROM awa.workflow_chores x WHERE x.id = u.chore OFFSET 0) c
+             CROSS JOIN LATERAL (SELECT x.finalized_at FROM awa.finished_jobs x
+                                  WHERE x.job_id = u.id AND x.state <> 'completed' OFFSET 0) f
+              LEFT JOIN LATERAL (
+                   SELECT x.before FROM awa.cancelled_children x
+                    WHERE x.workflow_id = c.workflow_id AND x.job_id = u.id
+                      AND x.finalized_at = f.finalized_at
+                      -- It can only wait for a callback that is still open.
+                      AND (x.before ->> 'callback_id' IS NULL OR EXISTS (
+                           SELECT FROM awa.callbacks k WHERE k.resolution IS NULL
+                              AND k.callback_id = (x.before ->> 'callback_id')::uuid))
+                   OFFSET 0) b ON true
+             WHERE (u.id IN (SELECT unnest(locked))) IS TRUE
+               AND (b.before IS NOT NULL
+                    OR c.action = 'retry' AND f.finalized_at <= c.added_at
+                       AND NOT EXISTS (SELECT FROM awa.dlq_entries q
+                                        WHERE q.job_id = u.id OFFSET 0))
+             ORDER BY u.id, c.action DESC) k;
+    ended := ARRAY(SELECT unnest(ended) EXCEPT SELECT unnest(locked));
+    IF chosen.ids IS NULL THEN RETURN ended; END IF;
+    RETURN ended || ARRAY(SELECT c.job_id
+                            FROM awa.change_jobs(chosen.ids, NULL, NULL, NULL, chosen.changes) c
+                           WHERE c.outcome = 'locked');
+END $$;
+
+CREATE OR REPLACE TRIGGER wake_leader AFTER INSERT ON awa.workflow_chores
+    FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();

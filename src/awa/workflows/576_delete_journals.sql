@@ -1,0 +1,156 @@
+-- Makes the failure of children final that are being deleted and haven't completed.
+-- index: workflow_steps primary key
+-- bound: the given rows
+-- params: arrays of equal length: job, its parent_step, its state, its last error
+CREATE OR REPLACE FUNCTION awa.forget_children(
+    p_ids bigint[], p_steps bigint[], p_states text[], p_errors jsonb[]) RETURNS void
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    WITH kept AS (
+        INSERT INTO awa.workflow_values AS v (workflow_id, step_id, job_id, error)
+        SELECT s.workflow_id, u.step, u.id,
+               jsonb_build_object('state', u.state, 'kind', u.error ->> 'kind',
+                                  'error', left(u.error ->> 'error', 1000))
+          FROM unnest(p_ids, p_steps, p_states, p_errors) u(id, step, state, error)
+         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = u.step
+                             OFFSET 0) s
+         WHERE u.state <> 'completed'
+        RETURNING v.workflow_id, v.step_id
+    )
+    INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta)
+    SELECT k.workflow_id, k.step_id, -count(*) FROM kept k GROUP BY k.workflow_id, k.step_id;
+END $$;
+
+-- Has the leader delete the journals of jobs that are being deleted. Signals of jobs without a
+-- journal are left to awa.find_orphans.
+-- index: those of awa.with_journal
+CREATE OR REPLACE FUNCTION awa.forget_workflows(p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    workflows constant bigint[] := awa.with_journal(p_ids);
+BEGIN
+    IF workflows = '{}' THEN RETURN; END IF;
+    INSERT INTO awa.workflow_chores (workflow_id, action) SELECT unnest(workflows), 'delete';
+END $$;
+
+-- Deals with the workflows and children among ended jobs that are being deleted.
+-- params: as awa.forget_children, with nulls for other jobs
+CREATE OR REPLACE FUNCTION awa.forget_deleted(
+    p_ids bigint[], p_steps bigint[], p_states text[], p_errors jsonb[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF 0 < ANY (p_steps) THEN
+        PERFORM awa.forget_children(p_ids, p_steps, p_states, p_errors);
+    END IF;
+    PERFORM awa.forget_workflows(p_ids);
+END $$;
+
+-- Deletes what is stored for workflows. Returns the number of rows.
+-- index: each table's index on workflow_id
+-- bound: p_limit rows of each table (null: all)
+CREATE OR REPLACE FUNCTION awa.delete_journals(p_workflows bigint[], p_limit int) RETURNS int
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+    name text;
+    deleted int;
+    total int := 0;
+BEGIN
+    FOREACH name IN ARRAY '{workflow_steps,workflow_values,workflow_signals,workflow_inbox,'
+                          'cancelled_children}'::text[] LOOP
+        EXECUTE format('DELETE FROM awa.%1$I WHERE ctid = ANY (ARRAY(SELECT ctid FROM awa.%1$I '
+                       'WHERE workflow_id = ANY ($1) LIMIT $2))', name) USING p_workflows, p_limit;
+        GET DIAGNOSTICS deleted = ROW_COUNT;
+        total := total + deleted;
+    END LOOP;
+    RETURN total;
+END $$;
+
+-- Deletes a part of the journals of these locked chores. Returns the number of rows.
+-- index: both of workflow_chores; those of awa.delete_journals
+-- bound: p_limit rows of each table
+-- It waits until the children are cancelled or have ended, so that none adds its result later.
+CREATE OR REPLACE FUNCTION awa.finish_deletions(p_chores bigint[], p_limit int) RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ready record;
+    deleted int;
+BEGIN
+    SELECT array_agg(c.id) AS chores, array_agg(c.workflow_id) AS workflows INTO ready
+      FROM awa.workflow_chores c
+     WHERE c.id = ANY (p_chores)
+       AND NOT EXISTS (SELECT FROM awa.workflow_chores o
+                        WHERE o.workflow_id = c.workflow_id AND o.action = 'cancel' OFFSET 0);
+    UPDATE awa.workflow_chores c SET due_at = clock_timestamp() + interval '1 s'
+     WHERE c.id = ANY (ARRAY(SELECT unnest(p_chores) EXCEPT SELECT unnest(ready.chores)));
+    deleted := awa.delete_journals(ready.workflows, p_limit);
+    IF deleted < p_limit THEN
+        DELETE FROM awa.workflow_chores c WHERE c.id = ANY (ready.chores);
+    ELSE  -- the other chores have their turn first
+        UPDATE awa.workflow_chores c SET due_at = clock_timestamp() WHERE c.id = ANY (ready.chores);
+    END IF;
+    RETURN deleted;
+END $$;
+
+-- Has the leader delete what is stored for jobs that are gone: a signal that wasn't for a workflow,
+-- or the journal of a job that the previous release has deleted. Returns the last id that it has
+-- examined, or 0 at the end.
+-- index: each table's index on workflow_id; those of awa.gone_jobs
+-- bound: p_limit ids after p_after
+CREATE OR REPLACE FUNCTION awa.find_orphans(p_after bigint, p_limit int) RETURNS bigint
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    ids constant bigint[] := ARRAY(
+        WITH RECURSIVE walk(id) AS (
+            SELECT p_after
+            UNION ALL
+            SELECT least(
+                (SELECT min(x.workflow_id) FROM awa.workflow_steps x WHERE x.workflow_id > w.id),
+                (SELECT min(x.workflow_id) FROM awa.workflow_signals x WHERE x.workflow_id > w.id),
+                (SELECT min(x.workflow_id) FROM awa.workflow_values x WHERE x.workflow_id > w.id),
+                (SELECT min(x.workflow_id) FROM awa.workflow_inbox x WHERE x.workflow_id > w.id))
+              FROM walk w WHERE w.id IS NOT NULL
+        )
+        SELECT w.id FROM walk w WHERE w.id > p_after LIMIT p_limit);
+BEGIN
+    IF ids = '{}' THEN RETURN 0; END IF;
+    INSERT INTO awa.workflow_chores (workflow_id, action)
+    SELECT u.id, 'delete' FROM unnest(awa.gone_jobs(ids)) u(id)
+     WHERE NOT EXISTS (SELECT FROM awa.workflow_chores c
+                        WHERE c.workflow_id = u.id AND c.action = 'delete' OFFSET 0);
+    RETURN coalesce(ids[p_limit], 0);
+END $$;
+
+-- Erases the journals of these jobs, and the results and errors that their own workflows keep.
+-- index: workflow_values (job_id); those of awa.delete_journals
+-- bound: the journals of the given jobs
+-- A result without a value stops the replay that needs it.
+CREATE OR REPLACE FUNCTION awa.erase_journals(p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    no_error constant jsonb := '{"kind": "Erased", "error": "(erased)"}';
+    workflows constant bigint[] := awa.with_journal(p_ids) || ARRAY(
+        SELECT DISTINCT g.workflow_id FROM awa.workflow_signals g
+         WHERE g.workflow_id = ANY (p_ids));
+    failed_steps bigint[];
+BEGIN
+    IF workflows <> '{}' THEN
+        PERFORM awa.abandon_children(workflows);
+        PERFORM awa.forget_workflows(workflows);  -- again, after children that are ending now
+        PERFORM awa.delete_journals(workflows, NULL);
+    END IF;
+    IF (SELECT min(v.job_id) FROM awa.workflow_values v) IS NULL THEN RETURN; END IF;
+    WITH erased AS (
+        UPDATE awa.workflow_values v SET value = NULL, bytes = 0, error = v.error || no_error
+         WHERE v.job_id = ANY (p_ids) RETURNING v.step_id, v.error
+    )
+    SELECT array_agg(DISTINCT e.step_id) INTO failed_steps FROM erased e WHERE e.error IS NOT NULL;
+    UPDATE awa.workflow_steps h
+       SET value = (SELECT json_agg(CASE WHEN (f ->> 'job_id')::bigint IN (SELECT unnest(p_ids))
+                                         THEN f || no_error ELSE f END)
+                      FROM jsonb_array_elements(h.value::jsonb) f)
+      FROM awa.workflow_steps s
+     WHERE s.id = ANY (failed_steps) AND h.workflow_id = s.workflow_id AND h.key = s.key || '!';
+END $$;

@@ -1,0 +1,90 @@
+"""Guards of operations on workflows and their children."""
+
+from tests.proofs import test_family_races as proofs
+from tests.proofs.mutations.base import Mutation
+from tests.proofs.stage import Rewrite
+
+FAILED, RETRY, CHORES = "564_failed_children", "572_retry_children", "574_chores"
+LOCK = "SELECT k.rest INTO unlocked FROM awa.lock_jobs_set(workflows, NULL, NULL, NULL, true) k;"
+
+MUTATIONS = (
+    Mutation(
+        "the retry of a child locks its workflow",
+        (Rewrite(RETRY, LOCK, "unlocked := '{}';"),),
+        proofs.test_workflow_is_not_claimed_while_its_child_is_retried,
+    ),
+    Mutation(
+        "a child isn't retried while its workflow runs",
+        (Rewrite(RETRY, "IN (SELECT unnest(unlocked))", "IS NULL"),),
+        proofs.test_child_is_not_retried_while_its_workflow_runs,
+    ),
+    Mutation(
+        "a child whose failure was handled isn't retried",
+        (Rewrite(RETRY, "h.key = s.key || '!'", "false"),),
+        proofs.test_retry_sees_that_the_failure_was_handled_meanwhile,
+    ),
+    Mutation(
+        "the retry of a child checks the workflows above a failed one",
+        (Rewrite(RETRY, "THEN f.parent_step END", "THEN NULL::bigint END"),),
+        proofs.test_retry_sees_that_a_workflow_further_up_has_handled_it,
+    ),
+    Mutation(
+        "the child of a cancelled workflow isn't retried",
+        (Rewrite(RETRY, "THEN 'workflow_cancelled'", "THEN NULL"),),
+        proofs.test_child_is_not_retried_if_its_workflow_is_cancelled_first,
+    ),
+    Mutation(
+        "a child waits for the operation that revives its workflow",
+        (Rewrite(RETRY, "IN (SELECT unnest(returning_))", "IS NULL"),),
+        proofs.test_children_wait_for_the_undo_of_their_workflow_in_the_same_chunk,
+    ),
+    Mutation(
+        "cancelling children locks their workflow",
+        (Rewrite(CHORES, "FOR SHARE SKIP LOCKED", ""),),
+        proofs.test_undo_waits_while_the_children_are_being_cancelled,
+    ),
+    Mutation(
+        "children are only cancelled while their workflow is",
+        (Rewrite(CHORES, "WHERE (u.workflow_id IN (SELECT unnest(ended))) IS TRUE", ""),),
+        proofs.test_children_stay_if_their_workflow_returns_first,
+    ),
+    Mutation(
+        "the children of a locked workflow are examined again",
+        (Rewrite(CHORES, "(u.workflow_id IN (SELECT unnest(busy))) IS TRUE", "false"),),
+        proofs.test_children_are_cancelled_after_a_retry_that_is_rolled_back,
+    ),
+    *(
+        Mutation(
+            f"a {left_out} child of a cancelled workflow is examined again",
+            (Rewrite(CHORES, "IN ('claimed', 'locked')", f"= '{kept}'"),),
+            proofs.test_child_that_is_claimed_first_is_cancelled_when_it_waits_again,
+        )
+        for left_out, kept in (("claimed", "locked"), ("locked", "claimed"))
+    ),
+    Mutation(
+        "a cancelled workflow is recognised by its journal",
+        (
+            Rewrite(
+                FAILED,
+                "FILTER (WHERE e.state = 'cancelled')",
+                "FILTER (WHERE e.state = 'cancelled' AND e.metadata ? '_awa_awaits')",
+            ),
+        ),
+        proofs.test_cancelling_finds_children_that_are_being_recorded,
+    ),
+    Mutation(
+        "children that are about to be retried count as waiting",
+        (Rewrite(FAILED, "c.action IN ('restore', 'retry')", "false"),),
+        proofs.test_retried_workflow_that_replays_before_the_leader_waits,
+    ),
+    Mutation(
+        "a workflow is checked when its children have been examined",
+        (Rewrite(CHORES, "WHERE e.action <> 'cancel'", "WHERE false"),),
+        proofs.test_workflow_wakes_if_the_leader_retries_none_of_its_children,
+    ),
+    Mutation(
+        "a journal is deleted after its running children have ended",
+        (Rewrite("576_delete_journals", "o.action = 'cancel'", "false"),),
+        proofs.test_result_that_arrives_during_an_erasure_is_deleted,
+    ),
+)
