@@ -24,6 +24,7 @@ SECTIONS = {
     "Rules": ("rules",),
     "Queries and the console": ("pages", "lived"),
     "Cost of features": ("results", "tasks", "unique", "fleet"),
+    "Celery": ("celery",),
     "Canonical storage": ("canonical",),
 }
 CELL = re.compile(r"(?P<operation>.+) of (?P<state>[\w ]+) jobs, (?:small|real)")

@@ -8,6 +8,8 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+import psycopg
+from psycopg.conninfo import make_conninfo
 from psycopg.types.datetime import TimestamptzLoader
 from psycopg.types.json import JsonbLoader, JsonLoader
 
@@ -56,6 +58,20 @@ def find(given: Any) -> DriverAdapter | None:
             hint='pass a PostgreSQL connection: django.db.connections["…"]',
         )
     return Django(given)
+
+
+def conninfo_of(connection: Any) -> str:
+    """Return a connection string with the settings of a Django connection to PostgreSQL."""
+    known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
+    given = {
+        name: value
+        for name, value in connection.get_connection_params().items()
+        if name in known and value not in (None, "")
+    }
+    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
+        escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
+        given["options"] = f"{given.get('options', '')} -c role={escaped}".strip()
+    return make_conninfo(**given)
 
 
 def _read_plainly(cursor: Any) -> None:

@@ -7,7 +7,7 @@ from awa.core.db.run import Row
 from awa.monitoring.findings import Finding, Severity
 
 DIFFERENCES: Final = (
-    "Celery's remote control, inspect and events, and so Flower, don't work on Awa; revoke does. "
+    "Of Celery's remote control, only revoke and ping work on Awa, and Flower gets no events. "
     "Use the console (`awa serve`), `awa queue`, `awa rule` and `awa worker check`."
 )
 

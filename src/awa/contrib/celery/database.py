@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final, TypeVar, cast
 
 from awa.bridge import at_once
+from awa.bridge.django import conninfo_of
 from awa.bridge.facade import Facade
 from awa.bridge.recognise import adapter_for
 from awa.contrib.celery import effects
@@ -53,9 +54,7 @@ def database_url(url: str | None) -> Url:
     if configured := Settings.from_env().database_url:
         return configured
     if (django := _django()) is not None and django.connection.vendor == "postgresql":
-        from awa.contrib.django.clients import connection_string
-
-        return partial(connection_string, django.DEFAULT_DB_ALIAS)
+        return lambda: conninfo_of(django.connection)
     raise no_database()
 
 

@@ -59,7 +59,7 @@ class Effects:
     jobs: list[NewJob] = field(default_factory=list)
     results: dict[str, Result] = field(default_factory=dict)
     parts: dict[tuple[str, str], Part] = field(default_factory=dict)  # by group id and task id
-    bodies: dict[str, list[str]] = field(default_factory=dict)  # of these chords, encoded
+    bodies: dict[str, list[Any]] = field(default_factory=dict)  # of these chords, encoded
     sizes: dict[str, tuple[int | None, int]] = field(default_factory=dict)  # set and added
     joined: str | None = None  # the chord whose body is among the jobs
     retry: RetryChange | None = None

@@ -81,6 +81,13 @@ SELECT n.app, n.notes FROM awa.celery_notes n
  ORDER BY n.app LIMIT 20
 
 
+-- name: workers
+-- Returns Celery's names for the hosts whose workers respond.
+-- params: stale_s
+SELECT DISTINCT 'celery@' || r.host FROM awa.runtimes r JOIN awa.celery_notes n ON n.app = r.app
+ WHERE r.state = 'alive' AND r.heartbeat_at > now() - make_interval(secs => %(stale_s)s)
+
+
 -- name: expire
 -- Deletes expired results, chords and revocations. Returns a row for each.
 -- params: limit, now

@@ -6,8 +6,8 @@ import atexit
 import logging
 import os
 from collections.abc import Iterator
+from dataclasses import dataclass
 from datetime import timedelta
-from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from celery import Celery, _state, schedules, signals
@@ -77,6 +77,16 @@ class Periodic(NamedTuple):
     expires_s: float | None
 
 
+@dataclass(eq=False)
+class _Worker:
+    """Stands in for Celery's worker as the sender of signals."""
+
+    app: Any
+    hostname: str
+    concurrency: int
+    pool_cls: str = "prefork"
+
+
 def is_application(found: object) -> bool:
     """Return whether this is a Celery application."""
     return isinstance(found, Celery)
@@ -90,10 +100,7 @@ class Application(Tracer):
             raise invalid_field("app", f"expected a Celery application, got {type(app).__name__}")
         super().__init__(app)
         self.notes: list[str] = []
-        # Stands in for Celery's worker as the sender of signals.
-        self._worker = SimpleNamespace(
-            app=app, hostname=self.hostname, pool_cls="prefork", concurrency=self.concurrency
-        )
+        self._worker = _Worker(app, self.hostname, self.concurrency)
 
     @property
     def name(self) -> str:

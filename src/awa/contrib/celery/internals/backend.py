@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import time
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 from celery import states
@@ -15,6 +16,7 @@ from celery.exceptions import TimeoutError as CeleryTimeout
 from celery.result import GroupResult, allow_join_result, result_from_tuple
 from celery.utils.functional import _regen
 from kombu import serialization
+from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
 from awa.contrib.celery import effects
@@ -27,9 +29,47 @@ from awa.core.errors import DatabaseError
 PAUSE_SHARE: Final = 0.05
 PAUSE_MIN_S: Final = 0.002
 PAUSE_MAX_S: Final = 0.5
+# Celery reads the tasks of a group one by one. If it does, the next ones are read in advance.
+READ_AHEAD_TASKS: Final = 250
+READ_AHEAD_MAX_AGE_S: Final = 0.05
+REMEMBERED_MAX_TASKS: Final = 20_000
 _GROUP: Final = "GROUP"
 
 Meta = dict[str, Any]
+
+
+class _ReadAhead:
+    """Reads states in sets while tasks are asked for in the order in which they were published."""
+
+    def __init__(self, read: Callable[[Collection[str]], dict[str, Meta]]) -> None:
+        self._read = read
+        self._next: dict[str, str] = {}
+        self._last_published = self._last_read = ""
+        self._unused: dict[str, Meta | None] = {}
+        self._read_s = 0.0
+
+    def published(self, task_id: str) -> None:
+        if len(self._next) >= REMEMBERED_MAX_TASKS:
+            self._next.clear()
+        self._next[self._last_published] = self._last_published = task_id
+
+    def drop(self, task_id: str) -> None:
+        self._unused.pop(task_id, None)
+
+    def read(self, task_id: str) -> Meta | None:
+        is_recent = time.monotonic() - self._read_s < READ_AHEAD_MAX_AGE_S
+        is_in_order = is_recent and self._next.get(self._last_read) == task_id
+        self._last_read = task_id
+        if is_in_order:
+            with suppress(KeyError):
+                return self._unused.pop(task_id)
+        keys = [task_id]
+        while is_in_order and len(keys) < READ_AHEAD_TASKS and (key := self._next.get(keys[-1])):
+            keys.append(key)
+        metas = self._read(set(keys))
+        self._unused = {key: metas.get(key) for key in keys if key != task_id}
+        self._read_s = time.monotonic()
+        return metas.get(task_id)
 
 
 class Backend(BaseBackend):
@@ -38,6 +78,13 @@ class Backend(BaseBackend):
     supports_native_join = True
     supports_autoexpire = True
     supports_result_compression = True
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._ahead = _ReadAhead(self._read)
+
+    def on_task_call(self, producer: Any, task_id: str) -> None:
+        self._ahead.published(str(task_id))
 
     @property
     def _database(self) -> Database:
@@ -64,6 +111,7 @@ class Backend(BaseBackend):
         return result
 
     def _store(self, key: str, state: str, value: Meta) -> None:
+        self._ahead.drop(key)
         result = Result(state, ensure_bytes(self.encode(value)), float(self.expires or 0) or None)
         if (recorded := effects.recording()) is not None:
             if key not in recorded.results or recorded.results[key].state != states.SUCCESS:
@@ -91,10 +139,11 @@ class Backend(BaseBackend):
         return {"task_id": task_id, "status": state, "date_done": None, **meta}
 
     def _get_task_meta_for(self, task_id: str) -> Any:
-        meta = self._read([str(task_id)]).get(str(task_id))
+        meta = self._ahead.read(str(task_id))
         return self.meta_from_decoded(meta) if meta else {"status": states.PENDING, "result": None}
 
     def _forget(self, task_id: str) -> None:
+        self._ahead.drop(str(task_id))
         if (recorded := effects.recording()) is not None:
             recorded.results.pop(str(task_id), None)
         self._database.rows("awa.celery_forget", task_id=str(task_id))
@@ -115,6 +164,9 @@ class Backend(BaseBackend):
     ) -> Any:
         self._ensure_not_eager()
         for _, meta in self.get_many([result.id], **options):
+            # An earlier task of the canvas raises its own error, instead of a ChordError.
+            if meta["status"] in states.PROPAGATE_STATES and options.get("on_interval"):
+                options["on_interval"]()
             result._maybe_set_cache(meta)
         return result.maybe_throw(propagate=propagate, callback=callback)
 
@@ -130,7 +182,7 @@ class Backend(BaseBackend):
     ) -> Iterator[tuple[str, Meta]]:
         """Yield the states of tasks as they end."""
         waiting, seen = {str(one): one for one in task_ids}, dict[str, Meta]()
-        began_s = time.monotonic()
+        began_s, called_s = time.monotonic(), 0.0
         while waiting:
             for key, meta in self._ensure_retryable(self._read, list(waiting)).items():
                 if on_message is not None and seen.get(key) != meta:
@@ -140,9 +192,10 @@ class Backend(BaseBackend):
                     yield waiting.pop(key), self.meta_from_decoded(meta)
             if not waiting:
                 return
-            if on_interval:
-                on_interval()
             waited_s = time.monotonic() - began_s
+            if on_interval and waited_s - called_s >= (interval or PAUSE_MAX_S):
+                on_interval()  # reads the states of all earlier tasks of a canvas
+                called_s = time.monotonic() - began_s
             if timeout is not None and waited_s >= timeout:
                 raise CeleryTimeout("The operation timed out.")
             # A read of many tasks costs more, so it is repeated less often.
@@ -179,19 +232,21 @@ class Backend(BaseBackend):
         attempt.effects.parts[request.group, request.id] = Part(request.group_index, state, value)
         try:
             *content, body = serialization.dumps(request.chord, self.app.conf.task_serializer)
-        except serialization.EncodeError:  # the task was published with another serializer
+        except EncodeError:  # the task was published with another serializer
             *content, body = serialization.dumps(request.chord, "pickle")
-        attempt.effects.bodies[request.group] = [
-            base64.b64encode(ensure_bytes(body)).decode(),
-            *content,
-        ]
+        inherited = {"parent_id": request.id, "root_id": request.root_id}
+        if self.app.conf.task_inherit_parent_priority:
+            inherited["priority"] = (request.delivery_info or {}).get("priority")
+        data = base64.b64encode(ensure_bytes(body)).decode()
+        attempt.effects.bodies[request.group] = [data, content, inherited]
 
-    def join_chord(self, group_id: str, failed_id: str | None, encoded: list[str]) -> bool:
+    def join_chord(self, group_id: str, failed_id: str | None, encoded: list[Any]) -> bool:
         """Publish the body of a complete chord, or report its failure. Returns True for the
         former.
         """
         accept = serialization.prepare_accept_content(self.app.conf.accept_content)
-        signature = serialization.loads(base64.b64decode(encoded[0]), *encoded[1:], accept=accept)
+        data, content, inherited = encoded
+        signature = serialization.loads(base64.b64decode(data), *content, accept=accept)
         body = maybe_signature(signature, app=self.app)
         parts = database_of(self.app.conf.broker_url).rows("celery/parts", group_id=group_id)
         if not parts or (failed_id is not None and all(p[1] == states.SUCCESS for p in parts)):
@@ -203,7 +258,8 @@ class Backend(BaseBackend):
             ):
                 with allow_join_result():
                     values = nested.join_native(timeout=self.app.conf.result_chord_join_timeout)
-            body.delay(values)
+            options = {k: v for k, v in inherited.items() if body.options.get(k) is None}
+            body.apply_async((values,), **options)
         except DatabaseError:
             raise
         except ChordError as problem:

@@ -18,7 +18,7 @@ from kombu.transport import base
 from kombu.utils import json as kombu_json
 
 from awa.contrib.celery.database import database_of, is_ours
-from awa.contrib.celery.messages import Message, Parameters, job_priority, stamp_keys, to_job
+from awa.contrib.celery.messages import JSON, Message, Parameters, job_priority, stamp_keys, to_job
 from awa.core.errors import DatabaseError, ValidationError
 from awa.core.logs import Log
 
@@ -28,15 +28,18 @@ _NOT_KEPT: Final = frozenset({"delivery_mode", "expiration", "reply_to", "correl
 _NOT_STARTED: Final = frozenset({states.PENDING, states.RECEIVED, states.RETRY})
 _PLAIN: Final = (str, int, bool, type(None))
 
-_has_priority: Final = ContextVar("awa_celery_has_priority", default=True)
+# Whether the task that is being published has a priority, and the queues that kombu would declare.
+_publishing: Final[ContextVar[tuple[bool, list[Any] | None]]] = ContextVar("awa_celery_publishing")
+# Celery reads the replies to a command through another connection than it has sent it with.
+_replies: Final[ContextVar[list[Any]]] = ContextVar("awa_celery_replies")
 
 log = Log("awa.celery")
 
 
 @signals.before_task_publish.connect
-def _note_priority(properties: Mapping[str, Any], **_: Any) -> None:
-    """Keep what kombu loses: it passes 0 for a task without a priority."""
-    _has_priority.set(properties.get("priority") is not None)
+def _note_publish(properties: Any = None, declare: list[Any] | None = None, **_: Any) -> None:
+    """Keep what kombu doesn't pass on. It sends 0 for a task without a priority."""
+    _publishing.set(((properties or {}).get("priority") is not None, declare))
 
 
 class Channel(base.StdChannel):
@@ -46,6 +49,7 @@ class Channel(base.StdChannel):
         self.connection: Transport | None = transport
         self.events: dict[str, set[Any]] = defaultdict(set)
         self._url = transport.client.hostname
+        self._transport = transport
 
     def prepare_message(  # noqa: PLR0917 - kombu's signature
         self,
@@ -59,7 +63,10 @@ class Channel(base.StdChannel):
         if codec := headers.get("compression"):
             body = compression.decompress(body, codec)
         kept = {k: v for k, v in properties.items() if v is not None and k not in _NOT_KEPT}
-        if priority is not None and _has_priority.get():
+        has_priority, declare = _publishing.get((True, None))
+        if isinstance(declare, list):
+            declare.clear()  # declaring a queue would take a fifth of the time
+        if priority is not None and has_priority:
             kept["priority"] = priority
         return Message(headers, kept, body, content_type, content_encoding)
 
@@ -68,7 +75,7 @@ class Channel(base.StdChannel):
             if "task" in message.headers:
                 self._publish_task(message, exchange, routing_key)
             elif exchange.endswith(".pidbox"):
-                self._control(serialization.loads(*message[2:]))
+                self._answer(serialization.loads(*message[2:]))
             elif "hostname" not in message.headers:  # events have that header, and are dropped
                 raise ValidationError(
                     "awa:// only carries Celery's tasks of protocol 2",
@@ -96,7 +103,21 @@ class Channel(base.StdChannel):
             )
             database_of(self._url).publish(job, message.headers.get("group"))
 
-    def _control(self, command: Mapping[str, Any]) -> None:
+    def _answer(self, command: Mapping[str, Any]) -> None:
+        """Carry out a remote control command, and reply for each worker that is alive."""
+        answer = "pong" if command["method"] == "ping" else self._control(command)
+        replies: list[Any] = []
+        _replies.set(replies)
+        if answer is None or "ticket" not in command:
+            return
+        stale_s = database_of(self._url).connector.settings.runtime_stale_s
+        for (name,) in database_of(self._url).rows("celery/workers", stale_s=stale_s):
+            if name in (command["destination"] or [name]):
+                body = kombu_json.dumps({name: {"ok": answer}})
+                headers = {"ticket": command["ticket"]}
+                replies.append(base.Message(body, content_type=JSON, headers=headers, channel=self))
+
+    def _control(self, command: Mapping[str, Any]) -> str | None:
         arguments, task_ids = command["arguments"], []
         if command["method"] == "revoke":
             given = arguments["task_id"]
@@ -109,7 +130,7 @@ class Channel(base.StdChannel):
                 "`awa queue` or `awa rule`",
                 command["method"],
             )
-            return
+            return None
         database_of(self._url).rows(
             "awa.celery_revoke",
             keys=keys,
@@ -123,9 +144,11 @@ class Channel(base.StdChannel):
                 is_stopped = arguments.get("terminate") and state not in states.READY_STATES
                 if is_stopped or state in _NOT_STARTED:
                     app.backend.mark_as_revoked(task_id, "revoked")
+        return "revoked"
 
-    def basic_consume(self, queue: str, *_: Any, **__: Any) -> None:
-        if not queue.endswith(".pidbox") or ".reply." not in queue:  # replies never come
+    def basic_consume(self, queue: str, callback: Any = None, **_: Any) -> None:
+        self._transport.on_reply = callback
+        if not queue.endswith(".pidbox") or ".reply." not in queue:
             raise SystemExit(
                 "Celery's own worker can't consume from awa://. Start the worker with: "
                 "awa worker run MODULE:APP"
@@ -153,6 +176,10 @@ class Transport(base.Transport):
     can_parse_url = True
     driver_type = driver_name = "awa"
 
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        self.on_reply: Any = None
+
     def establish_connection(self) -> Transport:
         return self
 
@@ -162,8 +189,10 @@ class Transport(base.Transport):
     def close_connection(self, connection: Transport) -> None:
         """Do nothing, because all connections share a pool."""
 
-    def drain_events(self, connection: Transport, **_: Any) -> NoReturn:
-        raise TimeoutError("Awa's workers don't answer Celery's remote control")
+    def drain_events(self, connection: Transport, **_: Any) -> None:
+        if not (replies := _replies.get(None)):
+            raise TimeoutError("there are no more replies")
+        self.on_reply(replies.pop())
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         if is_ours(uri):

@@ -1,0 +1,105 @@
+"""The Celery application `shop` on a database, with or without a worker."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager, suppress
+from time import monotonic
+
+import psycopg
+import pytest
+
+from awa.contrib.celery import database
+from tests.conftest import _database, _url_of
+from tests.contrib.celery import shop
+from tests.house.walk import ROOT
+
+WAIT_S = 12
+POLL_S = 0.02
+
+
+class Shop:
+    """The database of the application."""
+
+    def __init__(self, url):
+        self.url = url
+        self.rows("CREATE TABLE notes (text text)")
+
+    def rows(self, statement, *params):
+        with psycopg.connect(self.url, autocommit=True) as conn:
+            cursor = conn.execute(statement, params)
+            return cursor.fetchall() if cursor.description is not None else []
+
+    def notes(self, start):
+        rows = self.rows("SELECT text FROM notes WHERE starts_with(text, %s)", start)
+        return sorted(text.removeprefix(start).strip() for (text,) in rows)
+
+    def job(self, result, columns="state"):
+        """Return columns of the only job of a task."""
+        (row,) = self.rows(
+            f"SELECT {columns} FROM awa.jobs WHERE metadata #>> '{{celery,id}}' = %s", result.id
+        )
+        return row if len(row) > 1 else row[0]
+
+    def until(self, query):
+        """Repeat a query until its result is true."""
+        until_s = monotonic() + WAIT_S
+        while not (result := query()):
+            assert monotonic() < until_s, "no result in time"
+            threading.Event().wait(POLL_S)
+        return result
+
+    @contextmanager
+    def worker(self, queues=(), **environment):
+        """Run a worker, and kill it with its processes at the end."""
+        command = ["worker", "run", "tests.contrib.celery.shop_worker:app"]
+        command += [f"--queue={queue}" for queue in ("celery=2", *queues)]
+        with subprocess.Popen(
+            [sys.executable, "-m", "awa", *command],
+            cwd=ROOT,
+            env={**os.environ, "AWA_DATABASE_URL": self.url, **environment},
+            stdout=subprocess.PIPE,
+            start_new_session=True,
+        ) as process:
+            try:
+                assert b"Working on celery" in process.stdout.readline()
+                yield process
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+
+
+@contextmanager
+def _published_to(url, monkeypatch):
+    monkeypatch.setenv("AWA_DATABASE_URL", url)
+    shop.app.set_current()
+    try:
+        yield
+    finally:
+        while database._databases:
+            asyncio.run(database._databases.popitem()[1].connector.close())
+
+
+@pytest.fixture
+def idle(database_url, monkeypatch):
+    """A database of this test, without a worker."""
+    with _published_to(database_url, monkeypatch):
+        yield Shop(database_url)
+
+
+@pytest.fixture(scope="module")
+def shared(server_url, template):
+    with _database(server_url, template) as name:
+        made = Shop(_url_of(server_url, name))
+        with made.worker(SHOP_SIGNALS="1"):
+            yield made
+
+
+@pytest.fixture
+def working(shared, monkeypatch):
+    """A database with a worker for the queue `celery`, which the tests of a module share."""
+    with _published_to(shared.url, monkeypatch):
+        yield shared

@@ -1,0 +1,151 @@
+"""A Celery application that knows nothing about Awa. Its tasks note what they do in a table."""
+
+import os
+import signal
+import threading
+from contextlib import suppress
+
+import psycopg
+from celery import Celery, Task, shared_task, signals
+from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.schedules import crontab
+from kombu import Exchange, Queue
+
+app = Celery("shop", broker="awa://", backend="awa://", set_as_current=False)
+app.conf.update(
+    timezone="Europe/Berlin",
+    worker_prefetch_multiplier=1,
+    task_queues=[Queue("celery"), Queue("mail", Exchange("topics", "topic"), "mail.#")],
+    task_routes={"routed": {"queue": "mail"}},
+    beat_schedule={
+        "first monday": {
+            "task": "add",
+            "schedule": crontab(0, 9, day_of_week="mon", day_of_month="2-8"),
+            "args": (1, 2),
+            "options": {"expires": 60},
+        },
+        "too often": {"task": "add", "schedule": 0.5},
+    },
+)
+
+
+def note(*words):
+    with psycopg.connect(os.environ["AWA_DATABASE_URL"], autocommit=True) as conn:
+        conn.execute("INSERT INTO notes VALUES (%s)", [" ".join(map(str, words))])
+
+
+def hang():
+    threading.Event().wait()
+
+
+def _note_signal(signal, **_):
+    note("signal", signal.name)
+
+
+if os.environ.get("SHOP_SIGNALS"):
+    for name in ("worker_init", "worker_ready", "worker_process_init", "task_revoked"):
+        getattr(signals, name).connect(_note_signal)
+
+
+class Noting(Task):
+    def on_success(self, value, task_id, args, kwargs):
+        note(task_id, "success", self.AsyncResult(task_id).state)
+
+    def on_failure(self, problem, task_id, args, kwargs, info):
+        note(task_id, "failure", type(problem).__name__)
+
+
+@shared_task(name="add")
+def add(a, b):
+    return a + b
+
+
+@app.task(name="routed")
+def routed(user, password, *more):
+    return [user, password, *more]
+
+
+@app.task(name="divide", base=Noting)
+def divide(a, b):
+    return a / b
+
+
+@app.task(name="total")
+def total(numbers, label="total"):
+    note(label, sum(numbers))
+    return sum(numbers)
+
+
+@app.task(name="errback")
+def errback(request, problem, traceback):
+    note(request.id, "errback", type(problem).__name__)
+
+
+@app.task(name="flaky", bind=True, autoretry_for=(OSError,), default_retry_delay=0)
+def flaky(self, failures):
+    if self.request.retries < failures:
+        raise OSError("not yet")
+    return self.request.retries
+
+
+@app.task(name="count_down", bind=True, max_retries=None)
+def count_down(self, n):
+    if n:
+        raise self.retry(args=[n - 1], countdown=0)
+    return self.request.retries
+
+
+@app.task(name="about", bind=True)
+def about(self):
+    return [self.request.id, self.request.headers, os.getpid()]
+
+
+@app.task(name="stuck", bind=True, base=Noting)
+def stuck(self):
+    with suppress(SoftTimeLimitExceeded):
+        if not self.request.soft_time_limit:
+            self.update_state(state="PROGRESS", meta={"pid": os.getpid()})
+        hang()
+    return "interrupted"
+
+
+@app.task(name="limited", rate_limit="1/h")
+def limited():
+    return "ran"
+
+
+def _crash_once(task):
+    if not task.request.delivery_info["redelivered"]:
+        os.kill(os.getpid(), signal.SIGKILL)
+    return "survived"
+
+
+crash_early = app.task(name="crash_early", bind=True, base=Noting)(_crash_once)
+crash_late = app.task(name="crash_late", bind=True, acks_late=True, reject_on_worker_lost=True)(
+    _crash_once
+)
+
+
+@app.task(name="reject", bind=True, acks_late=True)
+def reject(self):
+    if not self.request.delivery_info["redelivered"]:
+        raise Reject("later", requeue=True)
+    return "accepted"
+
+
+@app.task(name="hang_late", bind=True, acks_late=True)
+def hang_late(self):
+    if self.AsyncResult(self.request.id).state == "PENDING":
+        self.update_state(state="PROGRESS")
+        hang()
+    return "again"
+
+
+@app.task(name="part", acks_late=True)
+def part(n):
+    return n
+
+
+@app.task(name="body", acks_late=True)
+def body(numbers, chord_no):
+    note("body", chord_no, sum(numbers))

@@ -1,0 +1,215 @@
+"""Celery's behaviour with a real worker, which these tests share."""
+
+import math
+import os
+from datetime import UTC, datetime
+from decimal import Decimal
+from uuid import uuid4
+
+import pytest
+from celery import chord, group
+from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, WorkerLostError
+from kombu.exceptions import ContentDisallowed
+
+import awa
+from tests.contrib.celery import shop
+from tests.contrib.celery.conftest import WAIT_S
+from tests.contrib.celery.shop import add, app, divide, errback, total
+
+pytestmark = pytest.mark.storage
+
+
+def get(result):
+    return app.AsyncResult(result.id).get(timeout=WAIT_S)
+
+
+def operate(working, kind, job_id):
+    with awa.Client(working.url) as client:
+        operation = client.submit_batch_operation(kind, {}, {"ids": [job_id]})
+    done = "SELECT FROM awa.batch_operations WHERE id = %s AND state = 'completed'"
+    working.until(lambda: working.rows(done, operation["id"]))
+
+
+def test_a_task_runs_in_a_process_with_its_request(working):
+    task_id, headers, pid = get(shop.about.apply_async(task_id="mine", headers={"tenant": 7}))
+    assert (task_id, headers) == ("mine", {"tenant": 7})
+    assert pid != os.getpid()
+    assert {"worker_init", "worker_ready", "worker_process_init"} <= set(working.notes("signal"))
+
+
+@pytest.mark.parametrize(
+    "value", [datetime(2026, 1, 1, tzinfo=UTC), Decimal("1.10"), "\0é\ud800", math.inf, 2**70]
+)
+def test_values_arrive_unchanged(working, value):
+    assert get(add.delay([value], [])) == [value]
+
+
+def test_hooks_of_a_base_class_see_the_result(working):
+    result = divide.delay(6, 3)
+    assert get(result) == 2
+    assert working.notes(result.id) == ["success SUCCESS"]
+    with awa.Client(working.url) as client:
+        assert client.get_job(working.job(result, "id")).result == 2
+
+
+def test_retries_are_attempts_of_one_job(working):
+    passes, fails = shop.flaky.delay(2), shop.flaky.delay(9)
+    assert get(passes) == 2
+    assert working.job(passes, "state, attempt") == ("completed", 3)
+    with pytest.raises(OSError, match="not yet"):
+        get(fails)
+    assert working.job(fails, "state, attempt, errors -> -1 ->> 'kind'") == ("failed", 4, "OSError")
+
+
+def test_a_retry_changes_the_arguments_of_its_job(working):
+    result = shop.count_down.delay(2)
+    assert get(result) == 2
+    assert working.job(result, "args, attempt") == ({"n": 0}, 3)
+
+
+def test_a_failed_job_can_be_edited_and_retried_and_its_chain_continues(working):
+    last = (divide.s(6, 0).on_error(errback.s()) | add.s(1)).delay()
+    with pytest.raises(ZeroDivisionError):
+        get(last)
+    job_id, state, attempt, errors = working.job(last.parent, "id, state, attempt, errors")
+    assert (state, attempt, errors[0]["kind"]) == ("failed", 1, "ZeroDivisionError")
+    assert "a / b" in errors[0]["traceback"]
+    assert working.notes(last.parent.id) == [
+        "errback ZeroDivisionError",
+        "failure ZeroDivisionError",
+    ]
+    with awa.Client(working.url) as client:
+        client.edit_job_args(job_id, set={"b": 2})
+    operate(working, "retry", job_id)
+    assert get(last) == 4
+
+
+def test_groups_chords_and_links(working):
+    assert group(add.s(n, n) for n in range(3)).delay().get(timeout=WAIT_S) == [0, 2, 4]
+    assert get(chord([add.s([n], []) for n in range(450)])(add.s([]))) == [[n] for n in range(450)]
+    add.apply_async(([1], [2]), link=total.s("linked"))
+    assert working.until(lambda: working.notes("linked")) == ["3"]
+
+
+def test_a_chord_fails_with_a_part_and_continues_after_its_retry(working):
+    result = chord([add.s(1, 2), divide.s(6, 0)])(total.s("repaired"))
+    with pytest.raises(ChordError):
+        get(result)
+    with pytest.raises(ZeroDivisionError):
+        result.get(timeout=WAIT_S)
+    job_id = working.job(result.parent[1], "id")
+    with awa.Client(working.url) as client:
+        client.edit_job_args(job_id, set={"b": 2})
+    operate(working, "retry", job_id)
+    assert get(result) == 6
+    assert working.notes("repaired") == ["6.0"]
+
+
+def test_a_revoked_part_fails_its_chord(working):
+    result = chord([add.s(1, 2), add.s(3, 4).set(countdown=600)])(total.s())
+    result.parent[1].revoke()
+    with pytest.raises(ChordError):
+        get(result)
+
+
+def test_a_task_that_was_revoked_before_it_was_published_does_not_run(working):
+    task_id = str(uuid4())
+    app.control.revoke(task_id)
+    result = divide.apply_async((1, 1), task_id=task_id)
+    working.until(lambda: working.job(result) == "cancelled")
+    assert working.notes(task_id) == []
+    assert "task_revoked" in working.notes("signal")
+
+
+def test_only_terminate_stops_a_running_task(working):
+    result = shop.stuck.delay()
+    working.until(lambda: result.state == "PROGRESS")
+    pid = result.info["pid"]
+    result.revoke()
+    assert (working.job(result), result.state) == ("running", "PROGRESS")
+    result.revoke(terminate=True)
+    assert (working.job(result), result.state) == ("cancelled", "REVOKED")
+    working.until(lambda: not os.path.exists(f"/proc/{pid}"))  # noqa: PTH110
+
+
+def test_an_expired_task_is_cancelled_and_can_be_retried(working):
+    result = add.apply_async((1, 2), expires=datetime(2020, 1, 1, tzinfo=UTC))
+    with pytest.raises(TaskRevokedError):
+        get(result)
+    assert working.job(result, "state, errors -> -1 ->> 'kind'") == ("cancelled", "Expired")
+    operate(working, "retry", working.job(result, "id"))
+    assert get(result) == 3
+
+
+def test_time_limits(working):
+    assert get(shop.stuck.apply_async(soft_time_limit=0.3)) == "interrupted"
+    result = shop.stuck.apply_async(time_limit=0.1)
+    with pytest.raises(TimeLimitExceeded):
+        get(result)
+    assert working.job(result, "state, attempt") == ("failed", 1)
+    assert working.notes(result.id) == ["failure TimeLimitExceeded"]
+
+
+def test_a_task_over_its_rate_limit_frees_its_slot(working):
+    assert get(shop.limited.delay()) == "ran"
+    second = shop.limited.delay()
+    working.until(lambda: working.job(second, "state, attempt") == ("scheduled", 0))
+
+
+def test_a_task_whose_process_dies_runs_again_only_if_celery_would(working):
+    early, late = shop.crash_early.delay(), shop.crash_late.delay()
+    with pytest.raises(WorkerLostError):
+        get(early)
+    assert working.job(early, "state, attempt") == ("failed", 1)
+    assert get(late) == "survived"
+    assert get(shop.reject.delay()) == "accepted"
+
+
+class Bomb:
+    def __reduce__(self):
+        return shop.note, ("unpickled",)
+
+
+def test_pickle_is_refused_unless_the_application_accepts_it(working):
+    result = add.apply_async((Bomb(), 1), serializer="pickle")
+    with pytest.raises(ContentDisallowed):
+        get(result)
+    assert working.job(result) == "failed"
+    assert working.notes("unpickled") == []
+
+
+def test_erase_removes_results(working):
+    result = add.delay("ada", "@example.org")
+    assert get(result) == "ada@example.org"
+    operate(working, "erase", working.job(result, "id"))
+    for table in ("jobs", "results"):
+        assert working.rows(f"SELECT FROM awa.celery_{table} WHERE task_id = %s", result.id) == []
+
+
+def test_workers_answer_ping_and_nothing_else(working):
+    assert list(app.control.inspect().ping().values()) == [{"ok": "pong"}]
+    assert app.control.inspect().active() is None
+
+
+def test_native_tasks_run_in_the_same_worker(working):
+    working.rows("""SELECT awa.enqueue('native', '{"n": 1}', 'celery')""")
+    working.until(
+        lambda: working.rows("SELECT FROM awa.jobs WHERE kind = 'native' AND state = 'completed'")
+    )
+
+
+def test_beat_schedule_runs_on_the_scheduler(working):
+    with awa.Client(working.url) as client:
+        (schedule,) = client.list_cron_jobs()
+        assert (schedule["cron_expr"], schedule["timezone"]) == ("0 9 2-8 * +1", "Europe/Berlin")
+        job = client.trigger_cron_job("first monday")
+        assert working.until(lambda: client.get_job(job.id).result) == 3
+
+
+def test_doctor_names_what_has_no_effect(working, bare):
+    findings = bare("--database-url", working.url, "--json", "doctor").document["findings"]
+    details = {finding["code"]: finding["detail"] for finding in findings}
+    assert "Flower" in details["celery"]
+    assert details["celery_settings"].count("no effect") == 1
+    assert "worker_prefetch_multiplier" in details["celery_settings"]
+    assert "too often" in details["celery_settings"]
