@@ -87,27 +87,30 @@ BEGIN
         DELETE FROM awa.deferred_jobs d
          WHERE d.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.deferred_jobs x
                                     WHERE x.job_id = ANY (outside) ORDER BY x.job_id))
-        RETURNING d.job_id, d.queue, d.unique_key, NULL::text AS concurrency_key
+        RETURNING d.job_id, d.queue, d.unique_key, NULL::text AS concurrency_key, d.parent_step,
+                  'cancelled' AS state
     ), ended AS (
         DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside)
-        RETURNING f.job_id, f.queue, f.unique_key, NULL::text AS concurrency_key
+        RETURNING f.job_id, f.queue, f.unique_key, NULL::text, f.parent_step, f.state
     )
     SELECT array_agg(j.job_id) AS ids, array_agg(j.queue) AS queues,
-           array_agg(j.unique_key) AS recipes, array_agg(j.concurrency_key) AS keys INTO keyed
+           array_agg(j.unique_key) AS recipes, array_agg(j.concurrency_key) AS keys,
+           array_agg(j.parent_step) AS steps, array_agg(j.state) AS states INTO keyed
       FROM (SELECT * FROM deferred UNION ALL SELECT * FROM ended
             UNION ALL
-            SELECT r.job_id, g.queue, r.unique_key, r.concurrency_key
+            SELECT r.job_id, g.queue, r.unique_key, r.concurrency_key, r.parent_step, 'cancelled'
               FROM (SELECT k.*, l.queue FROM awa.ranges_of(p_lanes, p_seqs, p_slots) k
                       JOIN awa.lanes l USING (lane_id) OFFSET 0) g
              CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                                   WHERE e.slot = g.slot AND e.lane_id = g.lane_id
                                     AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
                                   ORDER BY e.lane_seq OFFSET 0) r) j
-     WHERE j.unique_key IS NOT NULL OR j.concurrency_key IS NOT NULL;
+     WHERE num_nonnulls(j.unique_key, j.concurrency_key, j.parent_step) > 0;
     PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'cancelled');
     IF keyed.ids IS NOT NULL THEN
         PERFORM awa.release_keys(keyed.ids, keyed.recipes, keyed.queues);
         PERFORM awa.release_places(p_txid, keyed.ids, keyed.keys);
+        PERFORM awa.forget_children(keyed.ids, keyed.steps, keyed.states, NULL);
     END IF;
 END $$;
 
@@ -137,6 +140,7 @@ BEGIN
     IF p_ids = '{}' THEN RETURN; END IF;
     p_ids := ARRAY(SELECT unnest(p_ids) ORDER BY 1);
     PERFORM awa.erase_copies(p_ids, NULL);
+    PERFORM awa.erase_journals(p_ids);
     DELETE FROM awa.job_results r WHERE r.job_id = ANY (p_ids);
     PERFORM awa.celery_erase(p_ids);
     DELETE FROM awa.callbacks c WHERE c.job_id = ANY (p_ids);
