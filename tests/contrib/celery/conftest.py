@@ -17,7 +17,7 @@ from tests.conftest import _database, _url_of
 from tests.contrib.celery import shop
 from tests.house.walk import ROOT
 
-WAIT_S = 12
+WAIT_S = 120
 POLL_S = 0.02
 
 

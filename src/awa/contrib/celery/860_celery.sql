@@ -59,10 +59,11 @@ BEGIN
      WHERE r.state <> 'SUCCESS' OR excluded.state = 'SUCCESS';
 END $$;
 
--- Returns the states of tasks that have one. A failure doesn't count while its job is retried. If
--- a job has ended without its task, the value is null and the error is that of the job.
--- index: celery_results and finished_jobs primary keys, celery_jobs (task_id); awa.find_job
--- bound: the given rows
+-- Returns the states of tasks that have one. A failure doesn't count while a job that caused it is
+-- retried. If a job has ended without its task, the value is null and the error is that of the job.
+-- index: celery_results, celery_parts and finished_jobs primary keys, celery_jobs (task_id),
+--        celery_chords (error_job_id); awa.find_job
+-- bound: the given rows, and the parts of their failed chords
 CREATE OR REPLACE FUNCTION awa.celery_read(p_task_ids text[])
 RETURNS TABLE (task_id text, state text, value bytea, error text)
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -76,8 +77,15 @@ BEGIN
            SELECT s.state, s.value FROM awa.celery_results s
             WHERE s.task_id = u.id AND s.expires_at > clock_timestamp()
               AND CASE WHEN s.is_final AND s.state IN ('FAILURE', 'REVOKED')
-                       THEN NOT EXISTS (SELECT FROM awa.find_job(s.job_id) j WHERE j.state IN
-                                        ('scheduled', 'available', 'running', 'retryable'))
+                       THEN NOT EXISTS (
+                            SELECT FROM (SELECT s.job_id
+                                         UNION ALL
+                                         SELECT p.job_id FROM awa.celery_chords c
+                                           JOIN awa.celery_parts p ON p.group_id = c.group_id
+                                          WHERE c.error_job_id = s.job_id
+                                            AND p.state <> 'SUCCESS') k
+                             CROSS JOIN LATERAL awa.find_job(k.job_id) j
+                             WHERE j.state IN ('scheduled', 'available', 'running', 'retryable'))
                        ELSE true END OFFSET 0) r ON true
       LEFT JOIN LATERAL (
            SELECT CASE f.state WHEN 'cancelled' THEN 'REVOKED' ELSE 'FAILURE' END AS state,

@@ -36,6 +36,7 @@ CREATE TABLE awa.celery_chords (
     is_joined    boolean NOT NULL DEFAULT false,
     changed_at   timestamptz NOT NULL DEFAULT clock_timestamp()
 );
+CREATE INDEX ON awa.celery_chords (error_job_id) WHERE error_job_id IS NOT NULL;
 
 -- How the tasks of a chord's header have ended. value: null if the job was erased.
 CREATE TABLE awa.celery_parts (
