@@ -25,6 +25,7 @@ from awa.core.engine.claim import claim
 from awa.core.engine.duties import promote
 from awa.core.options import check_run_at
 from awa.testing.running import Ran, attempted, build_result
+from awa.workflows.duties import do_chores
 from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000
@@ -84,6 +85,8 @@ class _Drainer:
     async def next(self, queues: list[str], now: datetime | None) -> Attempt | None:
         """Claim a job from the first queue that has one."""
         async with self._client.connection() as conn:
+            while await do_chores(conn, now, settings=self._client.settings):
+                pass
             await advance_unread(conn, now)
             await promote(conn, now=now)
             for queue in queues:

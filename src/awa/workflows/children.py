@@ -17,7 +17,7 @@ from awa.core.prepare import NewJob
 from awa.core.signature import Signature
 from awa.core.task import Task
 from awa.workflows.definition import CHILDREN_MAX_JOBS, PARENT_KEY
-from awa.workflows.errors import ChildFailed, ChildFailure
+from awa.workflows.errors import ChildFailed, ChildFailure, WorkflowError
 from awa.workflows.journal import OUTCOME, Entry
 from awa.workflows.replay import Replay, current_replay
 from awa.workflows.values import Reader, combined, digest_of, result_reader
@@ -240,6 +240,9 @@ async def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
 
 
 def _read(replay: Replay, call: Child[Any], text: str | bytes) -> Any:
+    if not text:
+        problem = f"the result of step {call.key} was erased"
+        replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
     try:
         return _reader(replay, call).read(text)
     except ValueError as problem:

@@ -78,8 +78,8 @@ async def load_journals(
     for workflow_id, kind, row_id, key, number, time_s, value, count, children in rows:
         journal = journals[workflow_id]
         if kind == "result":
-            journal.results[number] = value
-            journal.size += len(value)
+            journal.results[number] = value or ""  # empty if it was erased
+            journal.size += len(value or "")
         elif kind == "open":
             journal.open_steps.add(row_id)
         elif kind == "failure":
