@@ -1,5 +1,5 @@
 -- What operations on workflows and their children leave for the leader.
--- See docs/adr/0059-operations-on-workflows.md.
+-- See docs/adr/0060-operations-on-workflows.md.
 
 -- A chore is added in the transaction that changes the workflow, and deleted when it is done.
 --   cancel   the workflow was cancelled or erased: cancel the step's waiting children
