@@ -358,6 +358,14 @@ LINES: tuple[Line, ...] = (
         for feature in ("validation", "tracing")
         for step in ("bulk insert", "single insert", "worker")
     ),
+    *(
+        Line(f"celery-{key}", "celery", what, (limit(bound, of="Celery on Redis"),))
+        for key, what, limit, bound in (
+            ("drain", "drain of Celery tasks with results", at_least, 2),
+            ("chord", "chord of 1,000 Celery tasks", at_most, 0.5),
+            ("delay", "delay() of a Celery task", at_most, 2),
+        )
+    ),
     Line(
         "unique-cpu",
         "unique",

@@ -6,6 +6,7 @@ from bench.arena import Arena
 from bench.rows import (
     backlog,
     canonical,
+    celery,
     dead_rows,
     defaults,
     drain,
@@ -66,6 +67,7 @@ ROWS: dict[str, Row] = {
     "profile": profile.measure,
     "startup": startup.measure,
     "tasks": tasks.measure,
+    "celery": celery.measure,
     "unique": unique.measure,
     "results": results.measure,
     "workflows": workflows.measure,
