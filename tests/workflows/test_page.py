@@ -1,11 +1,13 @@
 """An operator approves a workflow and repairs its failure, in a browser."""
 
 import pytest
+from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import expect
 
 import awa
 from awa.testing import drain
-from tests.fixtures.watched import WAIT_MS, shoot, visit
+from tests.fixtures.watched import WAIT_MS, visit
+from tests.toolkit.console.browser.test_pages import look_at
 
 pytestmark = [pytest.mark.server]
 
@@ -28,9 +30,10 @@ async def test_a_workflow_is_approved_and_retried_from_its_page(site, open_page)
     watched = await open_page(site)
     watched.expect_status(422)
     page = watched.page
+    await page.add_init_script(Axe().axe_script)
     await visit(page, f"jobs/{job.id}")
     await expect(page.get_by_text("Waiting for the signal approved")).to_be_visible()
-    await shoot(page, "workflow-waiting")
+    assert await look_at(page, "workflow-waiting") == []
     await page.get_by_label("Payload").fill('{"by": ada}')
     await page.keyboard.press("Enter")
     await expect(page.get_by_role("alert")).to_contain_text("not JSON", timeout=WAIT_MS)
@@ -43,7 +46,8 @@ async def test_a_workflow_is_approved_and_retried_from_its_page(site, open_page)
 
     await page.get_by_role("link", name="1 failed").click()  # it appears without a reload
     await page.get_by_role("link", name=f"in workflow {job.id}").click()
-    await shoot(page, "workflow-failed")
+    await page.get_by_text("Failed permanently", exact=True).wait_for()
+    assert await look_at(page, "workflow-failed") == []
     missing.clear()
     await page.get_by_role("button", name="Retry from the failed step").click()
     await page.get_by_text(f"Job {job.id} is back").wait_for()
