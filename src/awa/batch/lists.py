@@ -7,6 +7,7 @@ A report has the `path` of the argument (None for ids), and the values by reason
 - `unchecked`: the operation changes none, and the other jobs couldn't all be searched.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from uuid import UUID
@@ -30,11 +31,13 @@ REASONS: Final = {
     "not_eligible": "Only jobs that this operation doesn't change",
     "unchecked": "No job to change, and the search for other jobs is incomplete",
 }
+ERASED: Final = "An erasure has removed its own values from this report, and those with a job."
 PRESENT_MAX_MS: Final = 10_000
 # If no more jobs match, the rest of the preview looks them up instead of reading the backlog.
 BY_ID_MAX_JOBS: Final = 20_000
 SHOWN_MAX_VALUES: Final = 10
 SHOWN_MAX_CHARS: Final = 40
+_GROUPED: Final = re.compile(r"\d{1,3}([,.'\s])\d{3}(\1\d{3})*")
 
 
 def key_of(given: JobFilter) -> sql.SQL:
@@ -128,10 +131,21 @@ def merged(parts: Sequence[Row], *, is_complete: bool) -> Row:
             report["unchecked"].append(value)
         else:
             report["not_eligible" if "not_eligible" in found else "no_job"].append(value)
-    return report
+    erased = any("warnings" in part for part in parts)
+    return report | ({"warnings": [ERASED]} if erased else {})
 
 
 def warnings(given: JobFilter, report: Row | None) -> list[str]:
+    """Return the `summary` of a report, and a hint if its values look like formatted numbers."""
+    grouped = next(filter(_GROUPED.fullmatch, report["no_job"]), None) if report else None
+    hint = (
+        f"“{grouped}” is compared as text, with its separator. If it is a number, save the column "
+        "without thousands separators."
+    )
+    return summary(given, report) + ([hint] if grouped else [])
+
+
+def summary(given: JobFilter, report: Row | None) -> list[str]:
     """Return a sentence for each reason. Unknown `ids` already have a remark."""
     if report is None or (given.args_in is None and given.ids is not None):
         return []
@@ -145,6 +159,7 @@ def warnings(given: JobFilter, report: Row | None) -> list[str]:
 
 def _some(values: Sequence[str]) -> str:
     shown = [value[:SHOWN_MAX_CHARS] for value in values[:SHOWN_MAX_VALUES]]
+    shown = [f"“{value}”" if "," in value or " " in value else value for value in shown]
     more = len(values) - len(shown)
     return ", ".join(shown) + (f" and {more:,} more" if more else "")
 
@@ -159,7 +174,7 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
         raise no_such_operation(operation_id)
     if not found.pop("has_list"):
         raise Conflict(f"operation {operation_id} doesn't select its jobs by a list")
-    if found.pop("is_erased"):
+    if (is_erased := found.pop("is_erased")) and not found["no_job"]:
         raise Conflict(f"the list of operation {operation_id} was erased, and its report with it")
     if not found.pop("is_scanned"):
         raise Conflict(
@@ -168,7 +183,7 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
         )
     if found["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": found["path"]}))
-    return found | {"unchecked": []}
+    return found | {"unchecked": []} | ({"warnings": [ERASED]} if is_erased else {})
 
 
 def as_csv(report: Mapping[str, Any]) -> bytes:

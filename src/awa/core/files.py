@@ -9,6 +9,7 @@ import codecs
 import gzip
 import io
 import os
+import re
 import sys
 import tempfile
 import zlib
@@ -26,6 +27,7 @@ BLOCK_BYTES: Final = 256 * 1024
 MARK: Final = "\N{ZERO WIDTH NO-BREAK SPACE}"
 
 _HEAD_BYTES: Final = 6
+_UNDECODED: Final = re.compile(r"[\udc80-\udcff]")
 _GZIP: Final = b"\x1f\x8b"
 # The mark of UTF-32-LE starts with that of UTF-16-LE.
 _MARKED: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be", "utf-8")
@@ -50,6 +52,8 @@ class File:
     ) -> None:
         self.path, self.field, self._data = str(path), field, data
         self.name = name or ("standard input" if self.path == STDIN else self.path)
+        self.is_windows_1252 = False
+        self._errors = "strict"
 
     def text(self, max_chars: int) -> str:
         """Return the whole text. Raises ValidationError, and reads no further than the limit."""
@@ -61,6 +65,19 @@ class File:
                     raise self.error(f"it is longer than the limit of {max_chars:,} characters")
         # Files that were joined with `cat` have a mark at the start of each.
         return "".join(parts).replace(f"\n{MARK}", "\n")
+
+    def table_text(self, max_chars: int) -> str:
+        """Return the text as `text` does, or else as Windows-1252, in which Excel saves CSV."""
+        self._errors = "surrogateescape"
+        text = self.text(max_chars)
+        if not (undecoded := _UNDECODED.search(text)):
+            return text
+        self.is_windows_1252 = True
+        try:
+            return text.encode(errors=self._errors).decode("cp1252")
+        except UnicodeDecodeError:
+            line, hint = text.count("\n", 0, undecoded.start()) + 1, "save the file as UTF-8"
+            raise self.error("it is not UTF-8 text", line=line, hint=hint) from None
 
     def blocks(self) -> Generator[str, None, None]:
         """Yield the text in parts, with "\\n" as the end of each line. Raises ValidationError."""
@@ -108,7 +125,8 @@ class File:
             if head.startswith(start):
                 raise self.error(f"it is {what}", hint="save it as plain text, or use gzip")
         encoding = _encoding(head)
-        decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(), True)
+        errors = self._errors if encoding == "utf-8" else "strict"
+        decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), True)
         rest = iter(partial(data.read, BLOCK_BYTES), b"")
         line, hint = 1, "save the file as UTF-8"
         for block in chain([head.removeprefix(MARK.encode(encoding))], rest, [None]):

@@ -58,6 +58,13 @@ def read_values(file: File, path: str, column: str | None = None) -> list[str]:
     return list(_distinct(file, _Reader(file, column, names).cells()))
 
 
+def encoding_remark(file: File, values: Iterable[str]) -> str:
+    """Return a remark if the values of a file depend on a guess at its encoding."""
+    if not file.is_windows_1252 or all(map(str.isascii, values)):
+        return ""
+    return f"{file.name} isn't UTF-8, so it was read as Windows-1252. Check the accented values."
+
+
 def read_ids(file: File, column: str | None = None) -> list[int]:
     """Return distinct job ids, as `read_values` does."""
     cells = _Reader(file, column, _ID_COLUMNS, only_named=True).cells()
@@ -108,7 +115,7 @@ class _Reader:
         return self.defaults if self.column is None else (self.column,)
 
     def cells(self) -> Iterator[Cell]:
-        text = self.file.text(FILE_MAX_CHARS).rstrip("\x1a")
+        text = self.file.table_text(FILE_MAX_CHARS).rstrip("\x1a")
         if _JSON.match(text):
             return self._of_json(text)
         if text.lstrip().startswith("-[ RECORD"):

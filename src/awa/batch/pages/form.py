@@ -1,8 +1,8 @@
 """The form of a new operation: which jobs, and what to do with them.
 
-Everything is in the URL, so that the page can be shared and works without JavaScript. Invalid input
-is kept and shown with its problem. The fields of a kind are derived from its class and are named
-after it, as in `move_queue.queue`.
+Everything but the new values of arguments is in the URL, so that the page can be shared and works
+without JavaScript. Invalid input is kept and shown with its problem. The fields of a kind are
+derived from its class and are named after it, as in `move_queue.queue`.
 """
 
 from collections.abc import Mapping
@@ -22,6 +22,8 @@ from awa.toolkit.http.forms import Form
 
 RATE_FIELD: Final = "max_rows_per_second"
 PRIORITY_FIELD: Final = "priority"
+PRIVATE_FIELD: Final = "edit_args.set"
+"""May contain secrets, so it is never part of a URL."""
 _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
 
 
@@ -88,14 +90,17 @@ class OperationForm:
 
     @property
     def spec_texts(self) -> dict[str, str]:
-        """The fields of the selected kind as they were entered, for links and forms that keep
-        them.
-        """
+        """The fields of the selected kind as they were entered, for forms that keep them."""
         return {
             name: text
             for name, text in self.texts.items()
             if text and name.startswith(f"{self.op_kind}.")
         }
+
+    @property
+    def url_texts(self) -> dict[str, str]:
+        """Those of `spec_texts` that may be part of a URL."""
+        return {name: text for name, text in self.spec_texts.items() if name != PRIVATE_FIELD}
 
     @property
     def kinds(self) -> list[dict[str, Any]]:

@@ -12,16 +12,16 @@ from awa.batch.fleet.previews import refuse_old_ids
 from awa.batch.lists_api import download
 from awa.batch.pages import check
 from awa.batch.pages.form import OperationForm, read_operation
-from awa.batch.pages.new import show_form
+from awa.batch.pages.new import go_on, show_form
 from awa.core.db import run
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.files import File
-from awa.core.list_files import read_ids, read_values
+from awa.core.list_files import encoding_remark, read_ids, read_values
 from awa.core.masking import Mask
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.secrets import refuse_hidden_fields
-from awa.toolkit.console.pages import PageRoute, go
+from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
@@ -44,18 +44,15 @@ async def use_list(request: Request) -> Response:
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     try:
-        term = await _term(request, await asyncio.to_thread(_read, form))
+        given, remark = await asyncio.to_thread(_read, form)
+        term = await _term(request, given)
     except ValidationError as error:
         hint = (error.hint or "").replace(" with --column", "")
         problem = "; ".join(filter(None, [error.message, hint]))
         return await show_form(request, operation, list_form=form, list_problem=problem)
-    return go(
-        request,
-        "/operations/new",
-        q=" ".join([*_other_terms(operation), term]),
-        op_kind=operation.op_kind,
-        **operation.spec_texts,
-    )
+    fields = {"q": " ".join([*_other_terms(operation), term]), "op_kind": operation.op_kind or ""}
+    operation = read_operation(fields | operation.spec_texts, datetime.now(UTC))
+    return await go_on(request, operation, wanted=False, notice=remark)
 
 
 def _other_terms(operation: OperationForm) -> list[str]:
@@ -64,7 +61,7 @@ def _other_terms(operation: OperationForm) -> list[str]:
     return [chip.text for chip in operation.search.chips if chip.name not in _LIST_WORDS]
 
 
-def _read(form: Form) -> JobFilter:
+def _read(form: Form) -> tuple[JobFilter, str]:
     pasted, uploaded = form.get("values").strip(), form.files.get("file")
     if bool(pasted) == bool(uploaded):
         raise ValidationError("choose a file or paste a list" + (", not both" if pasted else ""))
@@ -72,8 +69,10 @@ def _read(form: Form) -> JobFilter:
     file = File("", "file", name=name, data=data)
     path, column = form.get("arg").strip(), form.get("column").strip() or None
     if not path:
-        return JobFilter.parse({"ids": read_ids(file, column)})
-    return JobFilter.parse({"args_in": {"path": path, "values": read_values(file, path, column)}})
+        return JobFilter.parse({"ids": read_ids(file, column)}), ""
+    values = read_values(file, path, column)
+    given = JobFilter.parse({"args_in": {"path": path, "values": values}})
+    return given, encoding_remark(file, values)
 
 
 async def _term(request: Request, given: JobFilter) -> str:

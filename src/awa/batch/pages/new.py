@@ -26,7 +26,7 @@ from awa.core.query import search_text, search_words
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.toolkit.console.failures import example_error
-from awa.toolkit.console.pages import PageRoute
+from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.access import Right, needs
@@ -54,6 +54,25 @@ async def new_operation(request: Request) -> Response:
         async with reading_all(request, search=True) as target:
             return render(request, "batch/operation/which.html", **await _which(target, operation))
     return await _page(request, operation, wanted="check" in request.query_params)
+
+
+@router.post("/operations/new/check")
+@needs(Right.PREVIEW)
+async def check_operation(request: Request) -> Response:
+    """Receive the first two steps."""
+    form = await read_form(request)
+    operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
+    return await go_on(request, operation, wanted="check" in form)
+
+
+async def go_on(
+    request: Request, operation: OperationForm, *, wanted: bool, notice: str = ""
+) -> Response:
+    """Open the page at an address that can be shared, unless the form may contain a secret."""
+    if operation.url_texts != operation.spec_texts:
+        return await _page(request, operation, wanted=wanted, list_notice=notice)
+    fields: dict[str, Any] = {"q": operation.q, "op_kind": operation.op_kind, **operation.url_texts}
+    return go(request, "/operations/new", notice=notice, **fields, check=1 if wanted else None)
 
 
 @router.post("/operations/new")
@@ -99,6 +118,7 @@ async def _page(
     refusal: Refusal = _NOT_SUBMITTED,
     list_form: Form | None = None,
     list_problem: str = "",
+    list_notice: str = "",
 ) -> Response:
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
     check, slow = None, refusal.slow
@@ -124,6 +144,7 @@ async def _page(
         slow=slow,
         list_form=list_form,
         list_problem=list_problem,
+        list_notice=list_notice,
         wanted=wanted,
         no_newer=form is None or _NO_NEWER_FIELD in form,
         hold_jobs=operation.op_kind in _HELD_BY_DEFAULT if form is None else "hold_jobs" in form,
@@ -154,7 +175,7 @@ async def _check(request: Request, target: Target, spec: Kind, given: JobFilter)
             )
 
     found = await pages.check(target, spec, count)
-    shown_apart = lists.warnings(given, found.preview.get("unmatched"))
+    shown_apart = lists.summary(given, found.preview.get("unmatched"))
     return replace(found, warnings=[text for text in found.warnings if text not in shown_apart])
 
 

@@ -6,7 +6,7 @@ import orjson
 import typer
 
 from awa.core.files import File
-from awa.core.list_files import read_ids, read_values
+from awa.core.list_files import encoding_remark, read_ids, read_values
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.values import wrong
@@ -82,7 +82,10 @@ def with_list(
         if given.args_in is not None:
             raise wrong("--values-from", "--values-from can't be combined with another list")
         path = JobFilter.parse({"args_in": {"path": arg, "values": []}}).given()["args_in"]["path"]
-        values = read_values(File(values_from, "values_from"), path, column)
+        file = File(values_from, "values_from")
+        values = read_values(file, path, column)
+        if remark := encoding_remark(file, values):
+            typer.echo(remark, err=True)
         return JobFilter.parse(given.given() | {"args_in": {"path": path, "values": values}})
     if column is not None:
         raise wrong("--column", "--column needs --ids-from or --values-from")

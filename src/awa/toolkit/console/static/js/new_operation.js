@@ -5,6 +5,8 @@ import { lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
 const SEARCH_PASTE_MAX_CHARS = 200;
+// The new values of arguments may be secrets, and must stay out of URLs.
+const COUNTED_FIELDS = /^(q$|op_kind$|(?!edit_args\.set$)\w+\.)/;
 
 const form = $("#operation");
 const search = $("#q");
@@ -16,7 +18,9 @@ let asking;
 
 const addressOf = () => {
   const asked = new URL(form.dataset.which, location.href);
-  for (const [name, value] of new FormData(form)) if (value) asked.searchParams.set(name, value);
+  for (const [name, value] of new FormData(form)) {
+    if (value && COUNTED_FIELDS.test(name)) asked.searchParams.set(name, value);
+  }
   asked.searchParams.set("part", "which");
   return asked;
 };
@@ -132,7 +136,8 @@ onAny("click", "[data-search]", (event, link) => {
 });
 
 // Scroll to the result of the check, or to its errors.
-if (new URLSearchParams(location.search).has("check") || $("#check .notice")) {
+const isChecked = new URLSearchParams(location.search).has("check");
+if (isChecked || location.pathname.endsWith("/check") || $("#check .notice")) {
   const wrong = $('[aria-invalid="true"]');
   if (wrong) wrong.focus();
   else check?.scrollIntoView({ block: "start" });
