@@ -56,9 +56,11 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.mark_to_erase(p_ids uuid[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    -- An erasure needs no mark, and its runner may hold its lock.
-    UPDATE awa.batch_operations o SET to_erase = true
-     WHERE o.id = ANY (p_ids) AND NOT o.to_erase AND o.op_kind <> 'erase';
+    -- An erasure needs no mark, and its runner may hold its lock. A spec that was spared is
+    -- examined again.
+    UPDATE awa.batch_operations o SET to_erase = true, trial = o.trial - 'errors'
+     WHERE o.id = ANY (p_ids) AND o.op_kind <> 'erase'
+       AND (NOT o.to_erase OR o.trial IS NOT NULL OR o.spec <> awa.erased_values(o.spec));
     UPDATE awa.rules r SET to_erase = true WHERE r.id = ANY (p_ids) AND NOT r.to_erase;
     IF EXISTS (SELECT FROM awa.batch_operation_events e
                 WHERE e.operation_id = ANY (p_ids) AND e.to_state = 'purged') THEN
@@ -114,12 +116,15 @@ BEGIN
     )
     SELECT array_agg(k.id) INTO touched
       FROM (SELECT i.id FROM items i UNION SELECT r.rule_id FROM ruled r) k;
-    IF touched IS NOT NULL THEN PERFORM awa.mark_to_erase(touched); END IF;
+    IF touched IS NULL THEN RETURN; END IF;
+    PERFORM set_config('awa.sparing_specs', 'on', true);  -- see awa.erase_own_values
+    PERFORM awa.mark_to_erase(touched);
+    PERFORM set_config('awa.sparing_specs', '', true);
 END $$;
 
 -- Marks the operations and rules that contain a value of an erasure's filter, even if their jobs
--- are gone, and deletes uploaded lists of values that no operation uses.
--- bound: the operations, their events, the rules and the stored lists
+-- are gone. Deletes these values from reports, and uploaded lists that no operation uses.
+-- bound: the operations, their events and reports, the rules and the stored lists
 CREATE OR REPLACE FUNCTION awa.erase_mentions(p_operation uuid) RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = on SET jit = off AS $$
 DECLARE
@@ -136,9 +141,16 @@ DECLARE
                                       AND cardinality(wanted) <= parts_max);
 BEGIN
     IF wanted = '{}' THEN RETURN; END IF;
+    DELETE FROM awa.unmatched_values u USING awa.batch_operations o
+     WHERE o.id = u.operation_id AND o.filter ? 'args_in' AND o.id <> p_operation
+       AND (u.value IN (SELECT unnest(wanted)) OR EXISTS (
+            SELECT FROM unnest(parts) p WHERE strpos(lower(u.value COLLATE "default"), p) > 0));
     PERFORM awa.mark_to_erase(ARRAY(
         WITH records AS MATERIALIZED (
-            SELECT o.id, o.filter, o.spec FROM awa.batch_operations o WHERE NOT o.to_erase
+            SELECT o.id, o.filter, o.spec FROM awa.batch_operations o
+            UNION ALL
+            SELECT o.id, jsonb_build_object('text', e -> 'error'), NULL
+              FROM awa.batch_operations o, jsonb_path_query(o.trial, '$.errors[*]') e
             UNION ALL
             SELECT r.id, r.filter, r.spec FROM awa.rules r WHERE NOT r.to_erase
             UNION ALL
@@ -159,6 +171,23 @@ BEGIN
     PERFORM awa.drop_unused_lists(ARRAY(SELECT l.name FROM awa.lists l WHERE l.path <> ''));
 END $$;
 
+-- Returns whether a job that an operation changed still has all values of its spec. Erasing them
+-- from the spec would then remove nothing from the database.
+-- index: batch_operation_items primary key, then one look-up per job (views/120_find_job.sql)
+-- bound: the last 200 items
+CREATE OR REPLACE FUNCTION awa.is_spec_in_use(p_operation uuid, p_spec jsonb) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    given constant text[] := ARRAY(SELECT awa.erasable_values(p_spec));
+BEGIN
+    RETURN given <> '{}' AND EXISTS (
+        SELECT FROM (SELECT x.job_id, x.state FROM awa.batch_operation_items x
+                      WHERE x.operation_id = p_operation ORDER BY x.job_id DESC LIMIT 200) i
+         CROSS JOIN LATERAL awa.find_job(i.job_id) j
+         WHERE i.state = 'processed' AND j.id IS NOT NULL AND NOT EXISTS (
+               SELECT FROM unnest(given) v WHERE strpos(concat(j.args, j.tags), v) = 0));
+END $$;
+
 -- Replaces the values of an operation or a rule that has ended. Until then, they are still needed.
 CREATE OR REPLACE FUNCTION awa.erase_own_values() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
@@ -173,6 +202,10 @@ BEGIN
         new.last_error := '(erased)';
     END IF;
     new.filter := awa.erased_values(new.filter);
+    IF current_setting('awa.sparing_specs', true) = 'on'
+       AND awa.is_spec_in_use(new.id, new.spec) THEN
+        RETURN new;
+    END IF;
     new.spec := awa.erased_values(new.spec);
     RETURN new;
 END $$;

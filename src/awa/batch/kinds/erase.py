@@ -2,8 +2,9 @@
 
 from typing import Any
 
-from awa.batch.kinds.base import Kind, register
+from awa.batch.kinds.base import Kind, Read, register
 from awa.batch.sources import EVERYTHING
+from awa.core.formatting import quantity
 from awa.core.states import JobState
 
 
@@ -31,10 +32,17 @@ class Erase(Kind):
     def warnings(self) -> list[str]:
         records = (
             "Operations and rules that name these values or selected these jobs lose the values of "
-            "their filter and spec. Active ones keep them until they end."
+            "their filter, and those of their spec unless other jobs still have them. Active ones "
+            "keep them until they end."
         )
         kept = (
             "The reason is kept, so write no personal data into it. Backups, logs and schedules "
             "don't change."
         )
         return [*super().warnings(), records, kept]
+
+    async def findings(self, read: Read) -> list[str]:
+        (found,) = await read("kinds/erased_records")
+        operations = quantity(found["operations"], "operation")
+        warning = f"The records of at least {operations} can lose values."
+        return [warning] if found["operations"] else []

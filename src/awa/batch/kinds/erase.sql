@@ -51,3 +51,21 @@ SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
        (SELECT max(p.id) FROM page p HAVING count(*) = %(rows)s) AS after,
        awa.erase_records(%(id)s, f.ids, e.id) IS NULL AS erased
   FROM edit e, found f
+
+
+-- name: erased_records
+-- Counts the operations that have erasable values, and selected one of the first matching jobs.
+-- index: that of {jobs}; batch_operation_items primary key
+-- bound: for each such operation, a probe for each of 5,000 jobs
+-- params: those of the filter
+WITH matching AS MATERIALIZED (
+    SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE {filter} LIMIT 5000) AS ids
+), valued AS MATERIALIZED (
+    SELECT o.id FROM awa.batch_operations o
+     WHERE o.op_kind <> 'erase'
+       AND (o.filter <> awa.erased_values(o.filter) OR o.spec <> awa.erased_values(o.spec)
+            OR o.trial -> 'errors' <> '[]')
+)
+SELECT count(*) AS operations FROM valued o, matching m
+ WHERE EXISTS (SELECT FROM awa.batch_operation_items i
+                WHERE i.operation_id = o.id AND i.job_id = ANY (m.ids) OFFSET 0)
