@@ -5,7 +5,8 @@ worker serves. So these functions return sentences and refuse nothing. Call them
 which may create the queue.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
@@ -16,6 +17,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import NotFound, TooSlow, nearest
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
+from awa.core.masking import hidden_from_filters
 from awa.core.query.filter import JobFilter
 
 KNOWN_MAX_ROWS: Final = 5_000
@@ -48,6 +50,7 @@ class _Findings:
     queues: _Unknown
     kinds: _Unknown
     ids: _Unknown
+    arguments: _Unknown
     of_target: list[str]
 
 
@@ -67,7 +70,8 @@ async def about(
     given, queue = JobFilter.parse(filter), (spec or {}).get("queue")
     queues = [name for name in (given.queue, *(given.queues or ())) if name]
     kinds = [name for name in (given.kind, *(given.kinds or ())) if name]
-    if not (queues or kinds or given.ids or queue):
+    path = given.args_in["path"] if given.args_in else None
+    if not (queues or kinds or given.ids or queue or path):
         return given.warnings()
 
     async def find(_: str, conn: Connection) -> _Findings:
@@ -75,6 +79,7 @@ async def about(
             await _unknown_names(conn, "queue", queues),
             await _unknown_names(conn, "kind", kinds),
             await _unknown_ids(conn, given.ids or []),
+            await _unknown_argument(conn, path) if path else _Unknown(),
             await about_target(conn, queue) if queue else [],
         )
 
@@ -83,10 +88,12 @@ async def about(
     found = (await gather(asked, find)).results
     where = f"{', '.join(found)}: " if len(found) < len(databases) else ""
     parts = found.values()
+    arguments = _nowhere([part.arguments for part in parts])
     of_filter = [
         *_name_remarks("queue", _nowhere([part.queues for part in parts])),
         *_name_remarks("kind", _nowhere([part.kinds for part in parts])),
         *_id_remarks(_nowhere([part.ids for part in parts]), len(set(given.ids or ()))),
+        *(f"No job has the argument {one!r}.{arguments.hint(one)}" for one in arguments.values),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
     return [*of_target, *(where + remark for remark in of_filter), *given.warnings()]
@@ -228,6 +235,22 @@ async def _unknown_names(
 async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
     found = await _if_quick(conn, "query/unknown_ids", {"ids": ids}, IDS_MAX_MS) if ids else []
     return _Unknown(ids if found is None else found, is_sure=found is not None)
+
+
+async def _unknown_argument(conn: Connection, path: str) -> _Unknown:
+    if not await _if_quick(conn, "query/unknown_argument", {"path": path}, NAMES_MAX_MS):
+        return _Unknown()
+    texts = await _if_quick(conn, "query/some_arguments", {}, NAMES_MAX_MS) or []
+    mask = hidden_from_filters.get()
+    known = {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
+    return _Unknown([path], sorted(known - {path}))
+
+
+def _paths(args: object, depth: int = 3) -> Iterator[str]:
+    for name, value in args.items() if isinstance(args, dict) and depth else ():
+        if not isinstance(value, dict):
+            yield name
+        yield from (f"{name}.{rest}" for rest in _paths(value, depth - 1))
 
 
 async def _if_quick(conn: Connection, statement: str, params: Row, max_ms: int) -> list[Any] | None:

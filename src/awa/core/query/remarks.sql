@@ -32,13 +32,23 @@ SELECT n.name FROM unnest(%(names)s::text[]) n(name)
 
 -- name: known_kinds
 -- Returns the kinds of the workers' tasks, of recently ended jobs, and of a sample of all jobs.
--- bound: max_rows of each table
+-- bound: the newest max_rows of each table, and 4 waiting jobs at each of 500 evenly spaced ids
 -- params: max_rows
 SELECT unnest(r.kinds) AS name FROM awa.runtimes r WHERE r.state = 'alive'
 UNION (SELECT t.name FROM awa.activity_totals t WHERE t.scope = 'kind' LIMIT %(max_rows)s)
 UNION (SELECT e.kind FROM awa.ready_entries e ORDER BY e.job_id DESC LIMIT %(max_rows)s)
 UNION (SELECT d.kind FROM awa.deferred_jobs d ORDER BY d.job_id DESC LIMIT %(max_rows)s)
 UNION (SELECT f.kind FROM awa.finished_jobs f ORDER BY f.job_id DESC LIMIT %(max_rows)s)
+UNION SELECT k.kind
+        FROM (SELECT min(job_id) AS low, max(job_id) AS high FROM awa.ready_entries) b,
+             generate_series(b.low, b.high, (b.high - b.low) / 500 + 1) p(id),
+             LATERAL (SELECT e.kind FROM awa.ready_entries e WHERE e.job_id >= p.id
+                       ORDER BY e.job_id LIMIT 4) k
+UNION SELECT k.kind
+        FROM (SELECT min(job_id) AS low, max(job_id) AS high FROM awa.deferred_jobs) b,
+             generate_series(b.low, b.high, (b.high - b.low) / 500 + 1) p(id),
+             LATERAL (SELECT d.kind FROM awa.deferred_jobs d WHERE d.job_id >= p.id
+                       ORDER BY d.job_id LIMIT 4) k
 
 
 -- name: unknown_kinds
@@ -49,6 +59,23 @@ SELECT unnest(%(names)s::text[]) AS name
 EXCEPT SELECT e.kind FROM awa.ready_entries e WHERE e.kind = ANY (%(names)s::text[])
 EXCEPT SELECT d.kind FROM awa.deferred_jobs d WHERE d.kind = ANY (%(names)s::text[])
 EXCEPT SELECT f.kind FROM awa.finished_jobs f WHERE f.kind = ANY (%(names)s::text[])
+
+
+-- name: unknown_argument
+-- Returns the path of an argument, if no job has a text or a number there.
+-- bound: the whole store; the caller sets a time limit
+-- params: path
+SELECT %(path)s::text
+ WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE awa.arg_key(j.args, %(path)s) IS NOT NULL)
+
+
+-- name: some_arguments
+-- Returns the arguments of a few jobs of each kind.
+-- bound: 100,000 jobs; returns 500
+SELECT a.args FROM (SELECT DISTINCT ON (k.kind, k.size) k.args::text
+                      FROM (SELECT j.kind, j.args, length(j.args::text) / 20 AS size
+                              FROM awa.jobs j LIMIT 100000) k
+                     WHERE k.size < 50 LIMIT 500) a
 
 
 -- name: unknown_ids
