@@ -57,6 +57,25 @@ ACTIONS: Final = {
 }
 TYPES: Final = tuple(dict.fromkeys(action.partition(".")[0] for action in ACTIONS))
 SHORT_ID_CHARS: Final = 8
+# By the start of the name of a filter's field. The first that fits applies.
+CONDITIONS: Final = {
+    "args_in": "a list of values",
+    "args_": "arguments",
+    "large_args": "arguments",
+    "ids": "id",
+    "tag": "tag",
+    "text": "a search text",
+    "error_": "error",
+    "attempt_": "number of attempts",
+    "created_at": "age",
+    "run_at": "due time",
+    "finalized_at": "time of ending",
+    "failed_at": "time of failure",
+    "dlq_at": "time in the dead letters",
+    "dlq_reason": "reason of the dead letter",
+    "workflow_id": "workflow",
+    "is_workflow": "workflow",
+}
 
 
 def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
@@ -115,11 +134,16 @@ def _selection(details: Mapping[str, Any]) -> str:
     except ValidationError:  # an operation that was submitted with SQL may have any filter
         phrases = ["of an invalid filter"]
     if more := details["more_conditions"]:
-        phrases.append(f"selected by {', '.join(more)}")
+        phrases.append(f"selected by {' and '.join(dict.fromkeys(map(_condition, more)))}")
     jobs = f"jobs {', '.join(phrases)}" if phrases else "all jobs"
     name = details.get("op_kind") or details.get("rule_action")
     on = "" if name in ("hold", "limit", "cancel", "retry", "discard", "rerun", "erase") else " on"
     return f"{name}{on} {jobs}{f' ({_values(spec)})' if spec else ''}"
+
+
+def _condition(field: str) -> str:
+    named = (words for start, words in CONDITIONS.items() if field.startswith(start))
+    return next(named, field.replace("_", " "))
 
 
 def _values(values: Mapping[str, Any]) -> str:

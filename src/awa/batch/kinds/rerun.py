@@ -4,8 +4,9 @@ from typing import Any
 
 from pydantic import Field
 
-from awa.batch.kinds.base import Kind, Priority, QueueName, Spread, register, spread_words
+from awa.batch.kinds.base import Kind, Priority, QueueName, Read, Spread, register, spread_words
 from awa.batch.sources import COMPLETED, UNDONE_COPIES
+from awa.core.formatting import quantity
 from awa.core.states import JobState
 
 
@@ -48,6 +49,12 @@ class Rerun(Kind):
 
     def warnings(self) -> list[str]:
         return ["The handlers run again, with all their effects."]
+
+    async def findings(self, read: Read) -> list[str]:
+        (found,) = await read("kinds/earlier_reruns")
+        words = {"originals": "Already rerun", "copies": "Copies that an earlier rerun made"}
+        counts = [f"{words[name]}: {quantity(found[name])}." for name in words if found[name]]
+        return [" ".join([*counts, "Each of them gets another copy."])] if counts else []
 
     def target(self) -> str:
         queue = f" in {self.queue}" if self.queue else ""

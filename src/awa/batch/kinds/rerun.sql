@@ -25,3 +25,21 @@ SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args,
        CASE WHEN j.id IS NULL THEN 'not_waiting' WHEN j.attempt > 0 THEN 'changed_since' END AS why
   FROM {items} i
   LEFT JOIN LATERAL {current} j ON j.id = i.job_id
+
+
+-- name: earlier_reruns
+-- Counts the matching jobs that are copies, and those that an earlier rerun has copied.
+-- index: that of {jobs}; batch_operation_items primary key
+-- bound: the matching jobs, and the items of the reruns that are kept
+-- params: those of the filter
+WITH matching AS MATERIALIZED (
+    SELECT j.id, j.metadata ? '_awa_rerun_of' AS is_copy FROM {jobs} j WHERE {filter}
+)
+SELECT (SELECT count(*) FROM matching m WHERE m.is_copy) AS copies,
+       (SELECT count(*) FROM (
+               SELECT m.id FROM matching m WHERE EXISTS (
+                      SELECT FROM awa.batch_operations o WHERE o.op_kind = 'rerun')
+               INTERSECT
+               SELECT i.job_id FROM awa.batch_operations o
+                 JOIN awa.batch_operation_items i ON i.operation_id = o.id
+                WHERE o.op_kind = 'rerun' AND i.state = 'processed') k) AS originals

@@ -1,19 +1,21 @@
 """Show the jobs of a preview on the command line."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from rich.console import RenderableType
+from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
 from awa.core.formatting import brief
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
-from awa.toolkit.cli.output import Column, rows_table
+from awa.toolkit.cli.output import PLAIN_WIDTH, Column, rows_table
 
 BREAKDOWN_VALUES: Final = 5
 SAMPLE_ROWS: Final = 5
+INDENT: Final = 2
 SAMPLE_COLUMNS: Final = (
     Column("id", "ID", right=True, plain=True),
     Column("kind", "KIND", elastic=True),
@@ -49,9 +51,25 @@ def sample_lines(preview: Mapping[str, Any]) -> list[RenderableType]:
     if "args" in rows[0]:
         columns = (*columns, Column("args", "ARGS", elastic=True))
         rows = [row | {"args": brief(row["args"])} for row in rows]
-    table = Padding(rows_table(rows, columns), (0, 0, 0, 2), expand=False)
+    table = _Sample(rows, columns)
     changes = [Text(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
     return [Text("First jobs:"), table, *([Text("Their changes:"), *changes] if changes else [])]
+
+
+@dataclass(frozen=True, slots=True)
+class _Sample:
+    """An indented table of jobs. Kinds and queues are shortened only if the rest doesn't fit."""
+
+    rows: Sequence[Mapping[str, Any]]
+    columns: Sequence[Column]
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        width = options.max_width - INDENT
+        rigid = [replace(column, elastic=column.key == "args") for column in self.columns]
+        table = rows_table(self.rows, rigid, width=width)
+        if console.measure(table, options=options.update_width(PLAIN_WIDTH)).maximum > width:
+            table = rows_table(self.rows, self.columns, width=width)
+        yield Padding(table, (0, 0, 0, INDENT), expand=False)
 
 
 def _changes(job: Mapping[str, Any]) -> Iterator[str]:
