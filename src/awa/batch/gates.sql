@@ -33,6 +33,11 @@ SELECT o.id, o.op_kind, o.state, o.submitted_at
  LIMIT %(limit)s
 
 
+-- name: may_answer
+-- Returns whether the database role may approve and reject operations.
+SELECT has_table_privilege('awa.batch_operations', 'UPDATE')
+
+
 -- name: set_policy
 -- Puts a new policy in force, if the role owns the schema.
 -- params: irreversible, kinds, more_than, expiry_seconds, trusted_roles, reason
@@ -101,7 +106,8 @@ SELECT CASE WHEN j.id IS NULL OR j.state = 'completed' THEN 'succeeded'
             WHEN (j.errors -> -1 ->> 'at')::timestamptz >= i.processed_at
                  OR j.state = 'failed' AND j.finalized_at >= i.processed_at THEN 'failed'
             WHEN j.state = 'failed' THEN 'ignored' ELSE 'waiting' END AS result,
-       j.queue, j.state, j.run_at,
+       j.queue, j.state, j.run_at, left(j.errors -> -1 ->> 'error', 300) AS error,
+       awa.error_fingerprint(j.errors -> -1) AS fingerprint,
        EXISTS (SELECT FROM awa.deferred_jobs d
                 WHERE d.job_id = j.id AND d.held_by IS NOT NULL) AS held
   FROM awa.batch_operation_items i

@@ -9,6 +9,7 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.formatting import ZERO, Count
 from awa.core.query import sample
+from awa.core.query.variants import errors_of
 
 SAMPLE_MAX_JOBS: Final = 1_000
 COUNT_MAX_MS: Final = 5_000
@@ -24,6 +25,11 @@ class Since:
     causes: list[Row]
     paused: list[str]
     """The paused queues in which some of the jobs wait."""
+
+    @property
+    def errors(self) -> list[Row]:
+        """The causes, split into their variants."""
+        return errors_of(self.causes)
 
 
 async def since(conn: Connection, operation_id: UUID) -> Since:

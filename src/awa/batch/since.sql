@@ -28,21 +28,21 @@ WITH changed AS MATERIALIZED (  -- of a rerun, the copies
     SELECT p.job_id, p.processed_at FROM placed p WHERE p.state IS NULL
      ORDER BY hashint8(p.job_id) LIMIT %(sample_max)s
 ), jobs AS (
-    SELECT p.processed_at, p.state, p.error, p.queue, 1 AS weight
+    SELECT p.job_id, p.processed_at, p.state, p.error, p.queue, 1 AS weight
       FROM placed p WHERE p.state IS NOT NULL
     UNION ALL
-    SELECT c.processed_at,
+    SELECT c.id, c.processed_at,
            CASE c.position WHEN awa.within_slots(c.runtime_id, c.queue, c.position) THEN 'running'
                 ELSE 'available' END, NULL, c.queue, 1
       FROM claimed c
     UNION ALL
     -- awa.find_job takes a new snapshot, in which a worker may have claimed the job.
-    SELECT s.processed_at, CASE j.state WHEN 'running' THEN 'available' ELSE j.state END,
+    SELECT s.job_id, s.processed_at, CASE j.state WHEN 'running' THEN 'available' ELSE j.state END,
            j.errors -> -1, j.queue,
            (SELECT greatest(count(*) / %(sample_max)s::float8, 1) FROM placed WHERE state IS NULL)
       FROM sample s LEFT JOIN LATERAL awa.find_job(s.job_id) j ON true
 ), fates AS (
-    SELECT j.error, j.queue, j.weight,
+    SELECT j.job_id, j.error, j.queue, j.weight,
            CASE WHEN j.state IN ('running', 'completed', 'failed', 'cancelled') THEN j.state
                 WHEN j.state IS NULL THEN 'deleted'
                 WHEN (j.error ->> 'at')::timestamptz > j.processed_at THEN 'failed'
@@ -52,6 +52,9 @@ WITH changed AS MATERIALIZED (  -- of a rerun, the copies
 SELECT f.fate, CASE f.fate WHEN 'failed' THEN awa.error_fingerprint(f.error) END AS fingerprint,
        min(left(f.error ->> 'error', 300)) AS error, round(sum(f.weight))::bigint AS jobs,
        max(f.weight) = 1 AS exact,
+       to_json((array_agg(json_build_array(left(f.error ->> 'error', 300), f.weight)
+                          ORDER BY hashint8(f.job_id))
+                FILTER (WHERE f.fate = 'failed'))[:1000]) AS messages,
        array_agg(DISTINCT f.queue) FILTER (
            WHERE f.fate = 'waiting' AND f.queue IN (SELECT queue FROM awa.queue_meta WHERE paused)
        ) AS paused

@@ -6,13 +6,14 @@
 - `watching`: it counts them as `succeeded`, `failed`, `waiting` or `ignored`, and stores `why`
   they wait.
 - `passed`: it changes the rest, and counts the results of `recent` jobs.
-- `failed`: the operation is paused.
+- `failed`: the operation is paused. `errors` are those of the last count, until an erasure.
 - `overridden`: somebody has resumed it, and results no longer matter.
 
 Each part of a fleet's operation has a share of the jobs, and the verdict is that of their sum.
 """
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -23,7 +24,8 @@ from awa.core.checks import check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
-from awa.core.formatting import quantity
+from awa.core.formatting import Count, quantity
+from awa.core.query import variants
 
 JOBS_DEFAULT: Final = 50
 SAMPLE_MAX_JOBS: Final = 1_000
@@ -127,7 +129,15 @@ def combined(parts: Sequence[Mapping[str, Any]]) -> Row:
     first = min(parts, key=lambda part: (_STATE_ORDER.index(part["state"]), not part.get("why")))
     counts = ("jobs", *RESULTS, "recent", "recent_failed")
     sums = {name: sum(part.get(name, 0) for part in parts) for name in counts}
-    return {**first, **sums, "sample": [job for part in parts for job in part.get("sample", ())]}
+    errors: Counter[str | None] = Counter()
+    for one in (one for part in parts for one in part.get("errors", ())):
+        errors[one["error"]] += one["jobs"]
+    return {
+        **first,
+        **sums,
+        "sample": [job for part in parts for job in part.get("sample", ())],
+        "errors": [{"error": error, "jobs": jobs} for error, jobs in errors.most_common()],
+    }
 
 
 async def store(
@@ -171,7 +181,12 @@ def of_operation(row: Mapping[str, Any]) -> str | None:
         if row["state"] == "completed":
             return "The sample covered all jobs, so there was nothing to decide."
         return "The operation ended before the trial had a result."
-    return in_words(row["trial"]) if row["trial"] else None
+    if not (trial := row["trial"]):
+        return None
+    if trial["state"] not in ("failed", "overridden") or not trial.get("errors"):
+        return in_words(trial)
+    errors = variants.in_words(one | {"jobs": Count(one["jobs"])} for one in trial["errors"])
+    return f"{in_words(trial)} The errors at the time of the verdict: {errors}."
 
 
 def in_words(given: Mapping[str, Any]) -> str:

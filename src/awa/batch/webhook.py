@@ -94,6 +94,8 @@ def _text(row: Row) -> str:
 def _notice(row: Row) -> bytes:
     text = _text(row)
     operation = {name: row[name] for name in FIELDS}
+    if trial := row["trial"]:  # errors may contain personal data, which an erasure can't recall
+        operation["trial"] = {name: value for name, value in trial.items() if name != "errors"}
     event = f"batch_operation.{row.get('action', 'ended')}"
     notice: Row = {"event": event, "text": text, "operation": operation}
     if row["database"] or row["databases"]:

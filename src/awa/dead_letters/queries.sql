@@ -40,11 +40,13 @@ RETURNING m.queue, m.dlq_enabled
 -- bound: max_rows groups
 -- params: queue (null: all), max_rows
 SELECT g.kind, g.fingerprint, g.depth, g.oldest_at, g.newest_at, g.error, g.queues, g.reasons,
+       g.messages,
        (SELECT f.errors -> -1 ->> 'kind' FROM awa.finished_jobs f WHERE f.job_id = g.job_id)
            AS error_kind
   FROM (SELECT d.kind, d.fingerprint, count(*) AS depth, min(d.dlq_at) AS oldest_at,
                max(d.dlq_at) AS newest_at, max(d.job_id) AS job_id,
                (array_agg(d.error ORDER BY d.dlq_at DESC))[1] AS error,
+               (array_agg(left(d.error, 300) ORDER BY hashint8(d.job_id)))[:300] AS messages,
                array_agg(DISTINCT d.queue) AS queues, array_agg(DISTINCT d.reason) AS reasons
           FROM awa.dlq_entries d WHERE %(queue)s::text IS NULL OR d.queue = %(queue)s
          GROUP BY d.kind, d.fingerprint ORDER BY count(*) DESC, d.kind, d.fingerprint

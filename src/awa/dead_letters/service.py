@@ -26,10 +26,12 @@ from awa.core.db.reading import clock
 from awa.core.db.run import Connection
 from awa.core.engine.change import Retried, check_job_id, check_retried, get_job, record_change
 from awa.core.errors import Conflict, NotConfirmed, invalid_field
+from awa.core.formatting import Count
 from awa.core.job import Job
 from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query import remarks
+from awa.core.query.variants import Variant, variants
 from awa.core.rows import Result, StoredJob
 
 MAX_ROWS = 1_000
@@ -67,6 +69,7 @@ class Group(TypedDict):
     newest_at: datetime
     error: str | None
     error_kind: str | None
+    variants: list[Variant]
     queues: list[str]
     reasons: list[str]
 
@@ -133,7 +136,12 @@ async def depth(conn: Connection) -> list[Depth]:
 async def groups(conn: Connection, *, queue: str | None = None) -> list[Group]:
     """Return up to 200 groups by kind and cause, the largest first."""
     params = {"queue": queue, "max_rows": MAX_GROUPS}
-    return cast("list[Group]", await run.rows(conn, "dead_letters/groups", params))
+    rows = await run.rows(conn, "dead_letters/groups", params)
+    for row in rows:
+        sample = row.pop("messages")
+        jobs = Count(row["depth"], "exact" if len(sample) == row["depth"] else "about")
+        row["variants"] = variants(((message, 1) for message in sample), jobs)
+    return cast("list[Group]", rows)
 
 
 async def summary(conn: Connection, queue: str | None) -> Summary:

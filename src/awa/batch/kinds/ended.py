@@ -8,12 +8,14 @@ from awa.batch.kinds.base import (
     Kind,
     Priority,
     QueueName,
+    Read,
     Spread,
     check_due_times,
     past_warnings,
     register,
     spread_words,
 )
+from awa.batch.kinds.retry import different_errors
 from awa.batch.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
 from awa.core.checks import check_dlq_reason
 from awa.core.pydantic_errors import checked_by
@@ -100,6 +102,9 @@ class RetryFromDlq(EndedKind):
 
     def warnings(self) -> list[str]:
         return past_warnings(self.run_at, self.spread_seconds)
+
+    async def findings(self, read: Read) -> list[str]:
+        return await different_errors(read)
 
     def target(self) -> str:
         queue = f" in {self.queue}" if self.queue else ""

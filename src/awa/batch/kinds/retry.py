@@ -4,10 +4,18 @@ from typing import Any
 
 from pydantic import Field
 
-from awa.batch.kinds.base import Kind, MaxAttempts, Spread, register, spread_words
+from awa.batch.kinds.base import Kind, MaxAttempts, Read, Spread, register, spread_words
 from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.formatting import format_span
+from awa.core.query import variants
 from awa.core.states import JobState
+
+
+async def different_errors(read: Read) -> list[str]:
+    """Return a warning if the matching jobs have several causes or variants."""
+    jobs = await read("kinds/last_errors")
+    errors = variants.errors_in(jobs, jobs[0]["total"] if jobs else 0)
+    return variants.warning(errors, is_one_cause=len({job["fingerprint"] for job in jobs}) == 1)
 
 
 @register
@@ -62,6 +70,9 @@ class Retry(Kind):
             "spread_s": self.spread_seconds,
             "available": bool(self.available),
         }
+
+    async def findings(self, read: Read) -> list[str]:
+        return await different_errors(read)
 
     def target(self) -> str:
         limit = "" if self.max_attempts is None else f"with at most {self.max_attempts} attempts"

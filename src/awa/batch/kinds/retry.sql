@@ -8,3 +8,16 @@ SELECT r.*
  CROSS JOIN LATERAL awa.retry_locked(s.ids, s.lanes, s.seqs, s.slots, %(to_max_attempts)s::int,
                                      %(spread_s)s::float8, p.done, p.total, p.started_at,
                                      %(available)s::boolean) r
+
+
+-- name: last_errors
+-- Returns the last errors of a sample of the matching jobs, and the number of those with an error.
+-- index: that of {jobs}
+-- bound: the matching jobs; returns 1,000
+-- params: those of the filter
+SELECT awa.error_fingerprint(k.last) AS fingerprint, left(k.last ->> 'error', 300) AS error, k.total
+  FROM (SELECT s.errors -> -1 AS last, s.total
+          FROM (SELECT j.errors, count(*) OVER () AS total FROM {jobs} j
+                 WHERE {filter} AND j.errors <> '[]' ORDER BY hashint8(j.id) LIMIT 1000) s
+        OFFSET 0) k
+ WHERE k.last IS NOT NULL

@@ -15,7 +15,7 @@ from awa.batch.trial import Verdict
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import Databases, gather
-from awa.core.query import remarks
+from awa.core.query import remarks, variants
 
 POLL_FIRST_S: Final = 0.2
 POLL_MAX_S: Final = 5.0
@@ -28,6 +28,7 @@ RECENT_MAX_JOBS: Final = 50
 # Skipped jobs are replaced, up to this many times the size of the sample.
 DRAWS_MAX_FACTOR: Final = 20
 REMARKS_MAX_QUEUES: Final = 3
+ERRORS_MAX_COUNT: Final = 20
 
 FLEET: Final[ContextVar[Databases | None]] = ContextVar("awa_fleet", default=None)
 """All databases, in the tasks of a process that serves a fleet."""
@@ -105,6 +106,7 @@ async def _count_sample(
     counts = Counter(job["result"] for job in jobs)
     why = await _why_waiting(conn, [job for job in jobs if job["result"] == "waiting"])
     changes: Row = {name: counts[name] for name in trial.RESULTS} | {"why": why}
+    changes["errors"] = _errors(jobs)
     age, event = _age(operation, "since"), None
     if age >= STALLED_AFTER and not operation.trial.get("stalled"):
         changes["stalled"] = True
@@ -130,11 +132,17 @@ async def _count_recent(
 ) -> BatchOperation:
     params = {"id": operation.id, "upto": operation.cursor.get("after", 0)}
     ids = await run.value(conn, "batch/trial_probes", params | {"probes": RECHECK_PROBES})
-    results = [job["result"] for job in await _results(conn, operation, ids)]
-    recent = [one for one in results if one in ("succeeded", "failed")][:RECENT_MAX_JOBS]
-    changes = {"recent": len(recent), "recent_failed": recent.count("failed")}
+    jobs = await _results(conn, operation, ids)
+    recent = [job for job in jobs if job["result"] in ("succeeded", "failed")][:RECENT_MAX_JOBS]
+    failed = sum(job["result"] == "failed" for job in recent)
+    changes = {"recent": len(recent), "recent_failed": failed, "errors": _errors(recent)}
     now = await run.value(conn, "db/now")
     return await trial.store(conn, operation, changes | {"checked_at": now.isoformat()})
+
+
+def _errors(jobs: list[Row]) -> list[Row]:
+    found = variants.errors_in(job for job in jobs if job["result"] == "failed")
+    return [{"error": one["error"], "jobs": one["jobs"].jobs} for one in found[:ERRORS_MAX_COUNT]]
 
 
 async def _results(conn: Connection, operation: BatchOperation, ids: list[int]) -> list[Row]:

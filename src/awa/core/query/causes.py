@@ -9,11 +9,10 @@ from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
-from awa.core.formatting import counted
 from awa.core.query.count import fit_to_totals
 from awa.core.query.filter import JobFilter
 from awa.core.query.sample import count_of
-from awa.core.query.variants import variants
+from awa.core.query.variants import variants, warning
 
 SAMPLE_JOBS: Final = 10_000
 ERRORS_MAX_ROWS: Final = 3_000
@@ -61,14 +60,13 @@ async def merged_errors(conn: Connection, given: JobFilter) -> list[str]:
         every = await causes(conn, queue=given.queue, kind=given.kind)
     except TooSlow:
         return ["This cause may merge different errors. Checking it took too long."]
-    merged = "; ".join(
-        f"“{variant['error']}” ({counted(variant['jobs'], 'job')})"
+    merged = [
+        variant
         for cause in every
         if cause["fingerprint"] == given.error_fingerprint
         for variant in cause["variants"]
-    )
-    advice = 'To select one of them, add error:"…" to the search.'
-    return [f"This cause merges different errors: {merged}. {advice}"] if merged else []
+    ]
+    return warning(merged, is_one_cause=True)
 
 
 async def example(conn: Connection, given: JobFilter, job_ids: Sequence[int]) -> str | None:

@@ -6,12 +6,12 @@ word that takes few values among many jobs is a code or a name, and one that tak
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
 
 from typing_extensions import TypedDict
 
-from awa.core.formatting import Count
+from awa.core.formatting import Count, counted
 
 VARIANTS_MAX_COUNT: Final = 8
 ID: Final = "…"
@@ -50,6 +50,51 @@ def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list
         }
         for error, jobs in Counter(jobs_of).most_common(VARIANTS_MAX_COUNT)
     ]
+
+
+def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """Return the variants of each cause, or the cause itself if it has none, the largest first.
+
+    A cause has a `fingerprint`, a Count of `jobs`, and `messages`: a sample, with their weights.
+    """
+    errors = []
+    for cause in causes:
+        messages, jobs = cause["messages"], cause["jobs"]
+        is_sample = round(sum(weight for _, weight in messages)) < jobs.jobs
+        alike = {"error": messages[0][0], "contains": None, "jobs": jobs}
+        found = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)
+        errors += [{"fingerprint": cause["fingerprint"], **one} for one in found or [alike]]
+    return sorted(errors, key=lambda one: -one["jobs"].jobs)
+
+
+def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> list[dict[str, Any]]:
+    """Group jobs by `fingerprint` and `error`, as `errors_of` does. They may be part of `total`."""
+    messages = defaultdict(list)
+    for job in jobs:
+        messages[job["fingerprint"]].append((job["error"], 1))
+    factor = (total or 0) / max(1, sum(map(len, messages.values())))
+    return errors_of(
+        {
+            "fingerprint": fingerprint,
+            "messages": some,
+            "jobs": Count(round(len(some) * factor), "about") if factor > 1 else Count(len(some)),
+        }
+        for fingerprint, some in messages.items()
+    )
+
+
+def in_words(errors: Iterable[Mapping[str, Any]]) -> str:
+    """Return errors with their numbers of jobs: “HTTP 503” (42 jobs); “HTTP 404” (8 jobs)."""
+    words = [f"“{one['error'] or 'no message'}” ({counted(one['jobs'], 'job')})" for one in errors]
+    more = len(words) - VARIANTS_MAX_COUNT
+    return "; ".join(words[:VARIANTS_MAX_COUNT]) + (f"; and {more:,} more" if more > 0 else "")
+
+
+def warning(errors: Sequence[Mapping[str, Any]], *, is_one_cause: bool) -> list[str]:
+    """Return a warning if a selection has different errors."""
+    start = "This cause merges" if is_one_cause else "These jobs have"
+    advice = 'To select one of them, add error:"…" to the search.'
+    return [f"{start} different errors: {in_words(errors)}. {advice}"] if errors[1:] else []
 
 
 def _own_part(error: str, errors: Iterable[str]) -> str | None:
