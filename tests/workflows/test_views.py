@@ -195,5 +195,10 @@ async def test_doctor_and_metrics_report_unread_events_and_changed_code(client, 
     assert await codes() == {"workflows_not_woken"}
     await drain(client)
     assert await codes() == {"workflows_changed"}
+    await conn.execute(
+        "INSERT INTO awa.workflow_chores (workflow_id, action, due_at)"
+        " VALUES (9, 'delete', now() - interval '1 min')"
+    )
+    assert await codes() == {"workflows_changed", "workflows_not_woken"}
     await service.update_gauges(conn)
     assert "awa_workflows_changed" in str(read_metrics(of_database=True))

@@ -18,7 +18,7 @@ def about_workflows(health: Row, leader: Row | None) -> Iterator[Finding]:
             "workflows_not_woken",
             Severity.PROBLEM,
             "Waiting workflows aren't woken",
-            f"A signal or the end of a child has been unread for "
+            f"A signal, the end of a child, a retry or a cancellation has been unread for "
             f"{format_span(health['unread_s'])}. The maintenance leader reads them"
             + (", unless its release has no workflows." if leader else ", but none is running."),
             f"Upgrade the leader ({leader['host']}, process {leader['pid']}), or check its log."

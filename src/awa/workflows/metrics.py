@@ -10,7 +10,7 @@ RETRYABLE_MAX_ROWS: Final = 10_000
 
 _unread_s = Gauge(
     "awa_workflow_oldest_event_seconds",
-    "Age of the oldest signal or end of a child that hasn't reached its workflow",
+    "Age of the oldest event of a workflow, such as a signal, that the leader hasn't read",
     across="database",
 )
 _changed = Gauge(

@@ -80,12 +80,13 @@ SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload
 
 
 -- name: health
--- Returns the age of the oldest event that nobody has read, and by kind the number of workflows
--- that wait for a retry because their code has changed.
--- index: workflow_inbox (added_at), deferred_jobs (state, queue)
+-- Returns the age of the oldest unread event or due chore, and by kind the number of workflows that
+-- wait for a retry because their code has changed.
+-- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs (state, queue)
 -- bound: max_rows retryable jobs
-SELECT coalesce((SELECT extract(epoch FROM clock_timestamp() - min(i.added_at))
-                   FROM awa.workflow_inbox i WHERE i.unread), 0)::float8 AS unread_s,
+SELECT greatest(0, extract(epoch FROM clock_timestamp() - least(
+           (SELECT min(i.added_at) FROM awa.workflow_inbox i WHERE i.unread),
+           (SELECT min(c.due_at) FROM awa.workflow_chores c))))::float8 AS unread_s,
        (SELECT coalesce(jsonb_object_agg(k.kind, k.jobs), '{}')
           FROM (SELECT r.kind, count(*) AS jobs
                   FROM (SELECT d.kind, d.metadata, d.errors FROM awa.deferred_jobs d
