@@ -25,6 +25,7 @@ from awa.apps.maintenance.maintenance import duties
 from awa.apps.server.app import create_app
 from awa.batch.kinds import KINDS, Undo
 from awa.core.deprecated import FORMER_METRICS
+from awa.core.settings import variables_of
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.errors import all_routes
 
@@ -252,7 +253,7 @@ def settings(_full: bool) -> str:
         meta, values = field.metadata, ""
         if "least" in meta:
             values = f" = {field.default:g} ({meta['least']:,.10g} to {meta['greatest']:,.10g})"
-        items.append(_item(f"`{meta['env'][0]}`{values}: {meta['about']}"))
+        items.append(_item(f"`{variables_of(field)[0]}`{values}: {meta['about']}"))
     return "\n".join(items)
 
 

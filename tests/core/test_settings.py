@@ -60,5 +60,4 @@ def test_all_invalid_settings_are_reported_together() -> None:
 
 def test_all_settings_have_a_description() -> None:
     for setting in fields(awa.Settings):
-        assert setting.metadata["env"]
         assert setting.metadata["about"]

@@ -1,7 +1,9 @@
 """The documentation lists all environment variables, and no others."""
 
 import re
+from dataclasses import fields
 
+from awa.core.settings import Settings, variables_of
 from tests.docs.pages import pages, spans
 from tests.house.walk import ROOT, SOURCE
 
@@ -26,5 +28,6 @@ def variables_in_code() -> set[str]:
     ]
     sources.append((ROOT / "Makefile").read_text())
     named = set(VARIABLE.findall("\n".join(sources)))
+    named |= {variables_of(setting)[0] for setting in fields(Settings)}
     # The demo uses its own variables to configure its processes.
     return {name for name in named if not name.startswith("AWA_DEMO_")}

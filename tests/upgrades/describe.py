@@ -163,7 +163,7 @@ def variables():
     source = " ".join(path.read_text() for path in (CHECKOUT / "src").rglob("*.py"))
     yield from set(re.findall(r'"(AWA_[A-Z_]+)"', source)) & documented()
     for field in dataclasses.fields(awa.Settings):
-        yield from field.metadata["env"]
+        yield from field.metadata.get("env", [f"AWA_{field.name.upper()}"])
 
 
 def metrics():

@@ -1,7 +1,7 @@
 """Settings from environment variables, and the installed version.
 
-Each setting is one field of `Settings`, with its variable, default and limits. An invalid value is
-an error at startup.
+Each setting is one field of `Settings`, with its default and limits. Its variable is its name in
+capitals after `AWA_`. An invalid value is an error at startup.
 """
 
 from __future__ import annotations
@@ -38,12 +38,19 @@ class PlanLimits:
         return max(int(planned * self.drift_percent / 100), min(self.drift_jobs, planned // 10))
 
 
-def _setting(
-    env: str, default: float | None, least: float = 0, greatest: float = math.inf, *, about: str
-) -> Any:
+def _setting(default: float, least: float, greatest: float, *, about: str) -> Any:
     """Define a numeric setting. It takes integers if the default is one."""
-    meta = {"env": (env,), "least": least, "greatest": greatest, "about": about}
-    return field(default=default, metadata=meta)
+    return field(default=default, metadata={"least": least, "greatest": greatest, "about": about})
+
+
+def _text(*, is_secret: bool = False, about: str) -> Any:
+    """Define a setting whose value is a text."""
+    return field(default=None, repr=not is_secret, metadata={"about": about})
+
+
+def variables_of(spec: Field[Any]) -> tuple[str, ...]:
+    """Return the environment variables of a setting. The first that is set counts."""
+    return tuple(spec.metadata.get("env", [f"AWA_{spec.name.upper()}"]))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,14 +61,11 @@ class Settings:
         default=None,
         metadata={"env": ("AWA_DATABASE_URL", "DATABASE_URL"), "about": "where PostgreSQL is"},
     )
-    pool_max_size: int = _setting(
-        "AWA_POOL_MAX_SIZE", 10, 2, 1000, about="database connections of one client"
-    )
+    pool_max_size: int = _setting(10, 2, 1000, about="database connections of one client")
     pool_timeout_s: float = _setting(
-        "AWA_POOL_TIMEOUT_S", 30.0, 0.1, 3600, about="how long to wait for a free connection"
+        30.0, 0.1, 3600, about="how long to wait for a free connection"
     )
     fleet_timeout_s: float = _setting(
-        "AWA_FLEET_TIMEOUT_S",
         5.0,
         0.1,
         3600,
@@ -69,213 +73,114 @@ class Settings:
     )
 
     heartbeat_interval_s: float = _setting(
-        "AWA_HEARTBEAT_INTERVAL_S",
-        5.0,
-        0.05,
-        300,
-        about="interval between the heartbeats of a runtime",
+        5.0, 0.05, 300, about="interval between the heartbeats of a runtime"
     )
     runtime_stale_s: float = _setting(
-        "AWA_RUNTIME_STALE_S",
-        30.0,
-        0.2,
-        3600,
-        about="time without heartbeats after which a runtime counts as dead",
+        30.0, 0.2, 3600, about="time without heartbeats after which a runtime counts as dead"
     )
     poll_min_ms: int = _setting(
-        "AWA_POLL_MIN_MS",
-        20,
-        1,
-        60_000,
-        about="shortest polling interval of an idle queue without LISTEN",
+        20, 1, 60_000, about="shortest polling interval of an idle queue without LISTEN"
     )
     poll_max_ms: int = _setting(
-        "AWA_POLL_MAX_MS",
-        1000,
-        1,
-        60_000,
-        about="longest polling interval of an idle queue without LISTEN",
+        1000, 1, 60_000, about="longest polling interval of an idle queue without LISTEN"
     )
     cancel_grace_s: float = _setting(
-        "AWA_CANCEL_GRACE_S",
-        5.0,
-        0,
-        3600,
-        about="time between is_cancelled() becoming true and cancelling the handler",
+        5.0, 0, 3600, about="time between is_cancelled() becoming true and cancelling the handler"
     )
     process_pool_size: int = _setting(
-        "AWA_PROCESS_POOL_SIZE",
         0,
         0,
         1000,
         about='processes of a worker for tasks with executor="process"; 0 is one for each core',
     )
     shutdown_timeout_s: float = _setting(
-        "AWA_SHUTDOWN_TIMEOUT_S",
-        25.0,
-        0,
-        86_400,
-        about="how long a shutdown waits for running handlers",
+        25.0, 0, 86_400, about="how long a shutdown waits for running handlers"
     )
 
     completed_retention_hours: float = _setting(
-        "AWA_COMPLETED_RETENTION_HOURS",
-        24.0,
-        0.01,
-        87_600,
-        about="how long completed jobs are kept",
+        24.0, 0.01, 87_600, about="how long completed jobs are kept"
     )
-    result_retention_hours: float = _setting(
-        "AWA_RESULT_RETENTION_HOURS", 24.0, 0.01, 87_600, about="how long results are kept"
-    )
+    result_retention_hours: float = _setting(24.0, 0.01, 87_600, about="how long results are kept")
     failed_retention_hours: float = _setting(
-        "AWA_FAILED_RETENTION_HOURS",
-        720.0,
-        0.01,
-        87_600,
-        about="how long failed and cancelled jobs are kept",
+        720.0, 0.01, 87_600, about="how long failed and cancelled jobs are kept"
     )
     callback_retention_hours: float = _setting(
-        "AWA_CALLBACK_RETENTION_HOURS",
-        168.0,
-        0.01,
-        87_600,
-        about="how long resolved callbacks are kept",
+        168.0, 0.01, 87_600, about="how long resolved callbacks are kept"
     )
-    callback_secret: str | None = field(
-        default=None,
-        repr=False,
-        metadata={
-            "env": ("AWA_CALLBACK_SECRET",),
-            "takes": "a secret",
-            "about": "secrets that sign callback URLs, separated by spaces; the first one signs, "
-            "all are accepted",
-        },
+    callback_secret: str | None = _text(
+        is_secret=True,
+        about="secrets that sign callback URLs, separated by spaces; the first one signs, "
+        "all are accepted",
     )
-    callback_url: str | None = field(
-        default=None,
-        metadata={
-            "env": ("AWA_CALLBACK_URL",),
-            "takes": "a URL",
-            "about": "public address of `awa serve`, for callback URLs",
-        },
-    )
+    callback_url: str | None = _text(about="public address of `awa serve`, for callback URLs")
     dlq_retention_days: float = _setting(
-        "AWA_DLQ_RETENTION_DAYS", 90.0, 0.001, 36_500, about="how long dead letters are kept"
+        90.0, 0.001, 36_500, about="how long dead letters are kept"
     )
     batch_op_retention_days: float = _setting(
-        "AWA_BATCH_OP_RETENTION_DAYS",
-        90.0,
-        0.001,
-        36_500,
-        about="how long ended operations are kept",
+        90.0, 0.001, 36_500, about="how long ended operations are kept"
     )
     workflow_undo_minutes: float = _setting(
-        "AWA_WORKFLOW_UNDO_MINUTES",
         10.0,
         0,
         10_080,
         about="how long a workflow waits for a child that an operation or a rule has cancelled",
     )
     batch_chunk_ms: int = _setting(
-        "AWA_BATCH_CHUNK_MS", 100, 5, 10_000, about="target duration of one chunk of an operation"
+        100, 5, 10_000, about="target duration of one chunk of an operation"
     )
-    batch_concurrency: int = _setting(
-        "AWA_BATCH_CONCURRENCY", 2, 1, 64, about="operations that run at the same time"
-    )
+    batch_concurrency: int = _setting(2, 1, 64, about="operations that run at the same time")
     guard_claim_latency_ms: float = _setting(
-        "AWA_GUARD_CLAIM_LATENCY_MS",
         250.0,
         0,
         60_000,
         about="wait of other queues' jobs for a worker above which operations slow down",
     )
     guard_lock_wait_ms: float = _setting(
-        "AWA_GUARD_LOCK_WAIT_MS",
         250.0,
         0,
         60_000,
         about="wait of another session for locked jobs above which operations slow down",
     )
     guard_replication_lag_s: float = _setting(
-        "AWA_GUARD_REPLICATION_LAG_S",
-        30.0,
-        0,
-        86_400,
-        about="lag of a replica above which operations are held",
+        30.0, 0, 86_400, about="lag of a replica above which operations are held"
     )
     guard_wal_mb_per_s: float = _setting(
-        "AWA_GUARD_WAL_MB_PER_S",
         128.0,
         0,
         100_000,
         about="rate of the server's write-ahead log above which operations slow down",
     )
-    plan_minutes: float = _setting(
-        "AWA_PLAN_MINUTES", 60.0, 0.01, 10_080, about="how long a plan token is valid"
-    )
+    plan_minutes: float = _setting(60.0, 0.01, 10_080, about="how long a plan token is valid")
     plan_drift_percent: float = _setting(
-        "AWA_PLAN_DRIFT_PERCENT",
-        1.0,
-        0,
-        100,
-        about="how much the number of jobs may exceed the plan when it is submitted",
+        1.0, 0, 100, about="how much the number of jobs may exceed the plan when it is submitted"
     )
     plan_drift_jobs: int = _setting(
-        "AWA_PLAN_DRIFT_JOBS",
         10,
         0,
         1_000_000,
         about="the same as a number of jobs, for small plans; at most a tenth of the plan",
     )
     lease_ttl_s: float = _setting(
-        "AWA_LEASE_TTL_S",
-        15.0,
-        0.5,
-        300,
-        about="time after which a dead maintenance leader is replaced",
+        15.0, 0.5, 300, about="time after which a dead maintenance leader is replaced"
     )
     ageing_step_s: float = _setting(
-        "AWA_AGEING_STEP_S",
         60.0,
         0,
         86_400,
         about="waiting time after which a lane's priority is raised by one; 0 turns ageing off",
     )
-    masked_keys: str | None = field(
-        default=None,
-        metadata={
-            "env": ("AWA_MASKED_KEYS",),
-            "takes": "names",
-            "about": "argument fields whose values the console and the API hide; `+ …` adds to "
-            "the default, `off` hides none",
-        },
+    masked_keys: str | None = _text(
+        about="argument fields whose values the console and the API hide; `+ …` adds to "
+        "the default, `off` hides none",
     )
-    operation_webhook_url: str | None = field(
-        default=None,
-        repr=False,
-        metadata={"env": ("AWA_OPERATION_WEBHOOK_URL",), "about": "is called when operations end"},
+    operation_webhook_url: str | None = _text(is_secret=True, about="is called when operations end")
+    operation_webhook_secret: str | None = _text(
+        is_secret=True, about="signs the requests of the webhook"
     )
-    operation_webhook_secret: str | None = field(
-        default=None,
-        repr=False,
-        metadata={
-            "env": ("AWA_OPERATION_WEBHOOK_SECRET",),
-            "takes": "a secret",
-            "about": "signs the requests of the webhook",
-        },
+    allowed_hosts: str | None = _text(
+        about="host names of the console and the API, besides localhost and IP addresses"
     )
-    allowed_hosts: str | None = field(
-        default=None,
-        metadata={
-            "env": ("AWA_ALLOWED_HOSTS",),
-            "takes": "names",
-            "about": "host names of the console and the API, besides localhost and IP addresses",
-        },
-    )
-    session_hours: float = _setting(
-        "AWA_SESSION_HOURS", 12.0, 0.01, 720, about="how long a browser session lasts"
-    )
+    session_hours: float = _setting(12.0, 0.01, 720, about="how long a browser session lasts")
 
     @property
     def stale_after_s(self) -> float:
@@ -319,11 +224,8 @@ class Settings:
         """Return what is wrong with a value, or None."""
         if "least" not in spec.metadata:
             return None
-        value, least, greatest = (
-            getattr(self, spec.name),
-            spec.metadata["least"],
-            spec.metadata["greatest"],
-        )
+        value = getattr(self, spec.name)
+        least, greatest = spec.metadata["least"], spec.metadata["greatest"]
         if isinstance(value, bool) or not isinstance(value, int | float) or math.isnan(value):
             return FieldProblem(spec.name, f"{_names(spec)} is {value!r}, not a number")
         if isinstance(spec.default, int) and not isinstance(value, int):
@@ -342,7 +244,7 @@ class Settings:
         seen: dict[str, Any] = {}
         problems: list[FieldProblem] = []
         for spec in fields(cls):
-            variable = next((name for name in spec.metadata["env"] if environ.get(name)), None)
+            variable = next((name for name in variables_of(spec) if environ.get(name)), None)
             if variable is None or spec.name in overrides:
                 continue
             try:
@@ -370,7 +272,7 @@ def _parse(spec: Field[Any], text: str) -> str | int | float:
 
 
 def _names(spec: Field[Any]) -> str:
-    return " or ".join(spec.metadata["env"])
+    return " or ".join(variables_of(spec))
 
 
 def _refuse(problems: list[FieldProblem]) -> None:
