@@ -166,7 +166,7 @@ def _fates(fates: Since | None) -> list[RenderableType]:
         Text(f"What became of the jobs: {counts}"),
         *(
             Text(f"  {cause['jobs'].words()}: {cell(cause['error'] or 'no error recorded')}")
-            for cause in fates.causes
+            for cause in fates.errors
         ),
         *(Text(f"The queue {cell(name)} is paused.", "yellow") for name in fates.paused),
     ]
@@ -226,7 +226,11 @@ def _paused(row: Mapping[str, Any]) -> str | None:
     if row.get("paused_at") is None:
         return None
     why = f": {row['paused_reason']}" if row["paused_reason"] else ""
-    return f"{cell(row['paused_at'])} by {row['paused_by']}, while {row['paused_from']}{why}"
+    return f"{cell(row['paused_at'])} by {_paused_by(row)}, while {row['paused_from']}{why}"
+
+
+def _paused_by(row: Mapping[str, Any]) -> str:
+    return "the trial" if (row.get("trial") or {}).get("state") == "failed" else row["paused_by"]
 
 
 def _undos(row: Mapping[str, Any]) -> str | None:
@@ -367,7 +371,7 @@ def _doing(row: Mapping[str, Any]) -> str:
         case OperationState.SCANNING:
             return f"{row['op_kind']}: listing jobs, {row['total_matched'] or 0:,} so far"
         case OperationState.PAUSED:
-            return f"{row['op_kind']}: paused by {row['paused_by']}"
+            return f"{row['op_kind']}: paused by {_paused_by(row)}"
     return str(row["op_kind"])
 
 
