@@ -151,6 +151,12 @@ HealthHost = Annotated[
     str,
     typer.Option(help="The address of the health port. Default: all, as containers need it."),
 ]
+Reload = Annotated[
+    bool,
+    typer.Option(
+        "--reload", help="For development: restart when a Python file in this directory changes."
+    ),
+]
 
 
 @app.callback()
@@ -192,13 +198,7 @@ def run(
     health_port: HealthPort = None,
     health_host: HealthHost = "",
     log_format: LogFormatOption = None,
-    reload: Annotated[
-        bool,
-        typer.Option(
-            "--reload",
-            help="For development: restart when a Python file in this directory changes.",
-        ),
-    ] = False,
+    reload: Reload = False,
 ) -> None:
     """Run jobs until Ctrl-C or SIGTERM. On shutdown, running jobs finish or are requeued.
 
