@@ -216,6 +216,9 @@ def complete_options(
         options = options | {"metadata": options.get("metadata", {}) | {WORKFLOW_KEY: True}}
     complete = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
     if "expires" in complete:
+        if complete.get("unique_opts", {}).get("on_conflict") == "replace":
+            why = "because a replaced job keeps its first limit"
+            raise invalid_field("expires", f'can\'t be combined with on_conflict "replace", {why}')
         expires = check_metadata({EXPIRES_KEY: complete.pop("expires")})
         complete["metadata"] = complete.get("metadata", {}) | expires
     if context.hooks and (values := context.current()):

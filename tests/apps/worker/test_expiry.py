@@ -112,6 +112,11 @@ def test_invalid_limit_is_refused(given):
         awa.AsyncClient().task(expires=given)(lambda: None)
 
 
+async def test_replacement_cannot_expire(note):
+    with pytest.raises(awa.ValidationError, match="keeps its first limit"):
+        await note.options(unique_opts={"on_conflict": "replace"}).enqueue()
+
+
 async def test_invalid_limit_from_sql_fails_the_job(client, note, started):
     await client.insert({}, kind="note", metadata={"x": 1})
     async with client.connection() as conn:

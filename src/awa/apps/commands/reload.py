@@ -1,6 +1,7 @@
 """`awa worker run --reload`: restart the worker processes when a Python file changes."""
 
 import asyncio
+import logging
 from collections.abc import Callable
 from contextlib import aclosing
 from os import sep
@@ -25,6 +26,7 @@ async def keep_reloading(
             show(failure)
             out.event({"reload": {"waiting": True}}, "Waiting for a change of a Python file.")
 
+    logging.getLogger("watchfiles").setLevel(logging.WARNING)  # it would repeat each change
     here = Path.cwd()
     watching = watchfiles.awatch(
         here, watch_filter=watchfiles.PythonFilter(), ignore_permission_denied=True

@@ -50,7 +50,10 @@ def load_client(spec: str) -> AsyncClient:
     if not (module_name and colon and name):
         raise wrong(_ARGUMENT, f"{spec!r} doesn't name a module and its client", _EXAMPLE)
     module = _import(module_name)
-    found = getattr(module, name, None)
+    try:
+        found = getattr(module, name, None)
+    except Exception as error:  # Django's client imports the project
+        raise _broken(spec, error) from error
     if isinstance(found, AsyncClient):
         return found
     if isinstance(found, Client):
