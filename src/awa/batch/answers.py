@@ -11,7 +11,7 @@ from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.undo import UndoTarget
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import Conflict
+from awa.core.errors import Conflict, Forbidden
 from awa.core.formatting import quantity
 from awa.core.query.sql import compile_filter
 from awa.core.settings import Settings
@@ -19,6 +19,7 @@ from awa.core.settings import Settings
 
 async def counted(conn: Connection, operation_id: UUID) -> Row:
     """Return an operation, after counting the jobs of a request that SQL has submitted."""
+    await _check_role(conn)
     async with conn.transaction():
         operation = operation_from_row(await read.hold(conn, operation_id))
         if is_requested(operation.approval) and operation.approval["jobs"] is None:
@@ -62,11 +63,20 @@ async def reject(
     if retention_days is None:
         retention_days = Settings.from_env().batch_op_retention_days
     params = {"id": operation_id, "retention_days": retention_days, **checked_author(actor, reason)}
+    await _check_role(conn)
     async with conn.transaction():
         row = await read.hold(conn, operation_id)
         await run.value(conn, "awa.reject_batch_operation", params)
     metrics.FINALIZED.add(1, row["op_kind"], "cancelled")
     return await read.get(conn, operation_id)
+
+
+async def _check_role(conn: Connection) -> None:
+    if not await run.value(conn, "batch/may_answer"):
+        raise Forbidden(
+            "approving or rejecting an operation needs the database role of an operator",
+            hint="the owner can grant it: SELECT awa.grant_role('NAME', 'operator')",
+        )
 
 
 async def _count(conn: Connection, operation: BatchOperation) -> list[Row]:

@@ -25,6 +25,8 @@ async def unmatched(
         session.out.json(report)
     else:
         sys.stdout.write(lists.as_csv(report).decode())
+        for warning in report.get("warnings", ()):
+            typer.echo(warning, err=True)
 
 
 def save_unmatched(context: typer.Context, out: Output, preview: Mapping[str, Any]) -> None:

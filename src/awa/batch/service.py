@@ -82,7 +82,9 @@ async def fates(target: Target, operation: Row) -> Since:
     databases = {name: one for name, one in as_databases(target).items() if name in parts}
     found = list((await each(databases, lambda conn: since(conn, operation["id"]))).values())
     causes = [
-        same[0] | {"jobs": formatting.total(cause["jobs"] for cause in same)}
+        same[0]
+        | {"jobs": formatting.total(cause["jobs"] for cause in same)}
+        | {"messages": [message for cause in same for message in cause["messages"]]}
         for same in grouped((cause for part in found for cause in part.causes), "fingerprint")
     ]
     return Since(

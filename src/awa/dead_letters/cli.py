@@ -117,7 +117,13 @@ async def depth(session: Session[DeadLetterMethods], queue: Queue = None) -> Non
     session.out.warn(found.get("warnings", ()))
     if causes:
         session.out.say("")
-        session.out.listing(causes, _GROUPS, empty="")
+        lines: list[dict[str, object]] = []
+        for cause in causes:
+            own = [
+                {"depth": one["jobs"].words(), "error": one["error"]} for one in cause["variants"]
+            ]
+            lines += [{**cause, **one} for one in own or [{}]]
+        session.out.listing(lines, _GROUPS, empty="")
 
 
 @app.command("keep")
