@@ -9,19 +9,17 @@ from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
-import psycopg
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
-from psycopg.conninfo import make_conninfo
 from psycopg.pq import TransactionStatus as Status
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.discovery import import_related
 from awa.bridge import at_once
 from awa.bridge.adapter import as_psycopg
-from awa.bridge.django import Django
+from awa.bridge.django import Django, conninfo_of
 from awa.bridge.facade import Facade
 from awa.contrib.django.backend import AwaBackend
 from awa.contrib.django.library import task_backends
@@ -161,14 +159,4 @@ def _postgresql(alias: str) -> Any:
 
 def connection_string(alias: str) -> str:
     """Return a connection string with Django's settings."""
-    connection = _postgresql(alias)
-    known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
-    given = {
-        name: value
-        for name, value in connection.get_connection_params().items()
-        if name in known and value not in (None, "")
-    }
-    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
-        escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
-        given["options"] = f"{given.get('options', '')} -c role={escaped}".strip()
-    return make_conninfo(**given)
+    return conninfo_of(_postgresql(alias))
