@@ -23,6 +23,7 @@ DECLARE
     gone bigint[];
 BEGIN
     PERFORM awa.require_read_committed();
+    PERFORM awa.erase_unmatched(p_ids || p_running || p_completed);
     -- A response locks its callback and then waits for the job, so this must not wait in turn.
     busy := ARRAY(SELECT c.job_id FROM awa.callbacks c
                    WHERE c.job_id = ANY (p_ids) AND c.callback_id NOT IN (
@@ -50,6 +51,29 @@ BEGIN
     SELECT unnest(erased), 'moved'
     UNION ALL SELECT unnest(gone), 'not_found'
     UNION ALL (SELECT unnest(others), 'locked' EXCEPT SELECT unnest(gone), 'locked');
+END $$;
+
+-- Deletes the arguments of these jobs from the reports of unmatched values.
+-- index: that of awa.job_places; unmatched_values primary key
+-- bound: the given jobs, for each argument that has a report
+CREATE OR REPLACE FUNCTION awa.erase_unmatched(p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    report record;
+    keys text[];
+BEGIN
+    FOR report IN
+        SELECT o.filter #>> '{args_in,path}' AS path, array_agg(o.id) AS operations
+          FROM awa.batch_operations o
+         WHERE o.filter ? 'args_in' AND o.op_kind <> 'erase'
+           AND EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = o.id)
+         GROUP BY 1
+    LOOP
+        keys := ARRAY(SELECT awa.arg_key(j.args, report.path) FROM awa.job_places j
+                       WHERE j.id = ANY (p_ids));
+        DELETE FROM awa.unmatched_values u
+         WHERE u.operation_id = ANY (report.operations) AND u.value = ANY (keys);
+    END LOOP;
 END $$;
 
 -- Removes completed jobs from the lanes and from the totals, and returns them.
