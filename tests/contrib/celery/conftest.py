@@ -53,9 +53,9 @@ class Shop:
         return result
 
     @contextmanager
-    def worker(self, queues=(), **environment):
+    def worker(self, queues=(), module="shop_worker", **environment):
         """Run a worker, and kill it with its processes at the end."""
-        command = ["worker", "run", "tests.contrib.celery.shop_worker:app"]
+        command = ["worker", "run", f"tests.contrib.celery.{module}:app"]
         command += [f"--queue={queue}" for queue in ("celery=2", *queues)]
         with subprocess.Popen(
             [sys.executable, "-m", "awa", *command],

@@ -125,8 +125,9 @@ def test_only_terminate_stops_a_running_task(working):
     result = shop.stuck.delay()
     working.until(lambda: result.state == "PROGRESS")
     pid = result.info["pid"]
+    result.forget()
     result.revoke()
-    assert (working.job(result), result.state) == ("running", "PROGRESS")
+    assert (working.job(result), result.state) == ("running", "PENDING")
     result.revoke(terminate=True)
     assert (working.job(result), result.state) == ("cancelled", "REVOKED")
     working.until(lambda: not os.path.exists(f"/proc/{pid}"))  # noqa: PTH110

@@ -186,14 +186,14 @@ BEGIN
 END $$;
 
 -- Keeps tasks from starting, and cancels their jobs. Workers discard the jobs that this misses,
--- because they are claimed, locked or not published yet.
+-- because they are claimed, locked or not published yet. Returns the task ids of claimed jobs.
 -- moves: available | scheduled | retryable -> cancelled; with p_terminate also running -> cancelled
 -- index: celery_revoked primary key, celery_jobs (task_id); those of the functions that it calls
 -- bound: the given rows
 -- params: task ids or stamps; whether to stop running tasks; whether a worker must hear of each
 --         cancelled job, and not only of those in groups
 CREATE OR REPLACE FUNCTION awa.celery_revoke(p_keys text[], p_terminate boolean, p_report boolean)
-RETURNS void
+RETURNS SETOF text
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
     ids constant bigint[]
@@ -217,6 +217,8 @@ BEGIN
        FROM awa.finished_jobs f
       WHERE f.job_id = ANY (cancelled || stopped)
         AND (p_report OR f.metadata -> 'celery' ? 'group');
+    RETURN QUERY SELECT j.task_id FROM awa.running_attempts(ids) a
+                   JOIN awa.celery_jobs j ON j.job_id = a.job_id;
 END $$;
 
 -- Deletes what has expired, and returns the greatest number of rows of one table.

@@ -254,7 +254,7 @@ def _ending(attempt: Attempt, report: Report) -> AttemptResult:
 def _address_of(app: object) -> tuple[str, str]:
     """Return a module and a name under which another process finds the application."""
     for name, module in list(sys.modules.items()):
-        if name != "__main__" and not name.startswith(("celery.", "kombu.")):
+        if module is not sys.modules["__main__"] and not name.startswith(("celery.", "kombu.")):
             for variable, value in list(getattr(module, "__dict__", {}).items()):
                 if value is app:
                     return name, variable

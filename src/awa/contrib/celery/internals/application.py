@@ -224,7 +224,11 @@ class Application(Tracer):
         if conf.beat_scheduler != _DEFAULT_SCHEDULER:
             self.notes.append("beat_scheduler is set, so beat_schedule needs `celery beat`")
             return
-        for name, entry in conf.beat_schedule.items():
+        entries = dict(conf.beat_schedule)
+        if conf.result_backend and conf.result_expires and not self.app.backend.supports_autoexpire:
+            cleanup = {"task": "celery.backend_cleanup", "schedule": schedules.crontab(0, 4)}
+            entries.setdefault("celery.backend_cleanup", cleanup)  # as beat does
+        for name, entry in entries.items():
             if (times := _times(entry["schedule"])) is None:
                 self.notes.append(
                     f"the entry {name!r} of beat_schedule doesn't run: Awa's scheduler takes "

@@ -131,7 +131,7 @@ class Channel(base.StdChannel):
                 command["method"],
             )
             return None
-        database_of(self._url).rows(
+        claimed = database_of(self._url).rows(
             "awa.celery_revoke",
             keys=keys,
             terminate=bool(arguments.get("terminate")),
@@ -139,7 +139,7 @@ class Channel(base.StdChannel):
         )
         app = _state.get_current_app()
         if app.conf.result_backend:
-            for task_id in task_ids:
+            for task_id in set(task_ids).difference(*claimed):  # their workers decide
                 state = app.backend.get_state(task_id)
                 is_stopped = arguments.get("terminate") and state not in states.READY_STATES
                 if is_stopped or state in _NOT_STARTED:

@@ -1,0 +1,29 @@
+"""A Celery application that is its own Django settings, and accepts pickle."""
+
+import os
+
+from celery import Celery
+from psycopg.conninfo import conninfo_to_dict
+
+_given = conninfo_to_dict(os.environ["SHOP_DATABASE_URL"])
+_name = _given.pop("dbname")
+
+INSTALLED_APPS = ["django.contrib.contenttypes"]
+DATABASES = {
+    "default": {"ENGINE": "django.db.backends.postgresql", "NAME": _name, "OPTIONS": _given}
+}
+
+app = Celery("django_shop", broker="awa://", backend="awa://")
+app.conf.update(
+    accept_content=["json", "pickle"], worker_max_tasks_per_child=2, worker_concurrency=1
+)
+
+
+@app.task(name="inspect")
+def inspect(value):
+    from django.apps import apps
+    from django.db import connection
+
+    was_closed = connection.connection is None
+    connection.ensure_connection()
+    return [repr(value), apps.ready, was_closed, os.getpid()]
