@@ -262,6 +262,18 @@ CREATE TABLE awa.cron_jobs (
     CONSTRAINT cron_jobs_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text]))),
     CONSTRAINT cron_jobs_name_check CHECK (((length(name) >= 1) AND (length(name) <= 200)))
 );
+CREATE TABLE awa.workflow_settings (
+    only_row boolean DEFAULT true NOT NULL,
+    undo_s double precision NOT NULL,
+    CONSTRAINT workflow_settings_only_row_check CHECK (only_row)
+);
+CREATE TABLE awa.cancelled_children (
+    workflow_id bigint NOT NULL,
+    job_id bigint NOT NULL,
+    finalized_at timestamp with time zone NOT NULL,
+    cancelled_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    before jsonb
+);
 CREATE TABLE awa.finished_jobs (
     job_id bigint NOT NULL,
     created_at timestamp with time zone NOT NULL,
@@ -285,6 +297,36 @@ CREATE TABLE awa.finished_jobs (
     concurrency_limit smallint,
     parent_step bigint,
     CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
+);
+CREATE SEQUENCE awa.workflow_step_ids
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+CREATE TABLE awa.workflow_chores (
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    workflow_id bigint NOT NULL,
+    step_id bigint DEFAULT 0 NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    due_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    after bigint DEFAULT 0 NOT NULL,
+    action text NOT NULL,
+    children int8multirange
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.workflow_steps (
+    id bigint NOT NULL,
+    workflow_id bigint NOT NULL,
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    digest bigint,
+    wake_at timestamp with time zone,
+    signal_id bigint,
+    child_count integer,
+    type text NOT NULL,
+    key text NOT NULL COLLATE pg_catalog."C",
+    value json,
+    children int8multirange
 );
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
@@ -481,12 +523,15 @@ CREATE VIEW awa.lane_entries AS
     ready_at
    FROM awa.ready_entries r
   WHERE (claim_id IS NULL);
-CREATE SEQUENCE awa.workflow_step_ids
-    START WITH 1
-    INCREMENT BY 1
-    NO MINVALUE
-    NO MAXVALUE
-    CACHE 1;
+CREATE TABLE awa.workflow_inbox (
+    workflow_id bigint NOT NULL,
+    step_id bigint DEFAULT 0 NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    delta integer DEFAULT 0 NOT NULL,
+    unread boolean DEFAULT true NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
 CREATE TABLE awa.workflow_signals (
     workflow_id bigint NOT NULL,
     id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
@@ -494,19 +539,6 @@ CREATE TABLE awa.workflow_signals (
     sent_by text NOT NULL,
     name text NOT NULL,
     payload json NOT NULL
-);
-CREATE TABLE awa.workflow_steps (
-    id bigint NOT NULL,
-    workflow_id bigint NOT NULL,
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    digest bigint,
-    wake_at timestamp with time zone,
-    signal_id bigint,
-    child_count integer,
-    type text NOT NULL,
-    key text NOT NULL COLLATE pg_catalog."C",
-    value json,
-    children int8multirange
 );
 CREATE TABLE awa.rules (
     id uuid DEFAULT gen_random_uuid() NOT NULL,
@@ -1480,15 +1512,6 @@ UNION ALL
     NULL::smallint AS slot
    FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
-CREATE TABLE awa.workflow_inbox (
-    workflow_id bigint NOT NULL,
-    step_id bigint DEFAULT 0 NOT NULL,
-    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    delta integer DEFAULT 0 NOT NULL,
-    unread boolean DEFAULT true NOT NULL
-)
-WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
-ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
 CREATE TABLE awa.workflow_values (
     workflow_id bigint NOT NULL,
     step_id bigint NOT NULL,
@@ -1523,6 +1546,8 @@ ALTER TABLE ONLY awa.bypassed_locks
     ADD CONSTRAINT bypassed_locks_pkey PRIMARY KEY (class, key);
 ALTER TABLE ONLY awa.callbacks
     ADD CONSTRAINT callbacks_pkey PRIMARY KEY (callback_id);
+ALTER TABLE ONLY awa.cancelled_children
+    ADD CONSTRAINT cancelled_children_pkey PRIMARY KEY (workflow_id, job_id);
 ALTER TABLE ONLY awa.celery_chords
     ADD CONSTRAINT celery_chords_pkey PRIMARY KEY (group_id);
 ALTER TABLE ONLY awa.celery_jobs
@@ -1625,6 +1650,10 @@ ALTER TABLE ONLY awa.unique_keys
     ADD CONSTRAINT unique_keys_pkey PRIMARY KEY (key);
 ALTER TABLE ONLY awa.unmatched_values
     ADD CONSTRAINT unmatched_values_pkey PRIMARY KEY (operation_id, value);
+ALTER TABLE ONLY awa.workflow_chores
+    ADD CONSTRAINT workflow_chores_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY awa.workflow_settings
+    ADD CONSTRAINT workflow_settings_pkey PRIMARY KEY (only_row);
 ALTER TABLE ONLY awa.workflow_signals
     ADD CONSTRAINT workflow_signals_pkey PRIMARY KEY (workflow_id, id);
 ALTER TABLE ONLY awa.workflow_steps
@@ -1649,6 +1678,7 @@ CREATE INDEX callbacks_applied_at_idx ON awa.callbacks USING btree (applied_at) 
 CREATE INDEX callbacks_expires_at_idx ON awa.callbacks USING btree (expires_at) WHERE (resolved_at IS NULL);
 CREATE INDEX callbacks_job_id_idx ON awa.callbacks USING btree (job_id);
 CREATE INDEX callbacks_resolved_at_idx ON awa.callbacks USING btree (resolved_at) WHERE (resolved_at IS NOT NULL);
+CREATE INDEX celery_chords_error_job_id_idx ON awa.celery_chords USING btree (error_job_id) WHERE (error_job_id IS NOT NULL);
 CREATE INDEX celery_jobs_check_at_idx ON awa.celery_jobs USING btree (check_at);
 CREATE INDEX celery_jobs_task_id_idx ON awa.celery_jobs USING btree (task_id);
 CREATE INDEX celery_parts_job_id_idx ON awa.celery_parts USING btree (job_id);
@@ -1691,8 +1721,11 @@ CREATE INDEX rule_jobs_job_id_idx ON awa.rule_jobs USING btree (job_id);
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
+CREATE INDEX workflow_chores_due_at_idx ON awa.workflow_chores USING btree (due_at);
+CREATE INDEX workflow_chores_workflow_id_step_id_idx ON awa.workflow_chores USING btree (workflow_id, step_id);
 CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
 CREATE INDEX workflow_inbox_workflow_id_step_id_idx ON awa.workflow_inbox USING btree (workflow_id, step_id);
+CREATE INDEX workflow_values_job_id_idx ON awa.workflow_values USING btree (job_id);
 CREATE INDEX workflow_values_step_id_idx ON awa.workflow_values USING btree (step_id) WHERE (error IS NOT NULL);
 CREATE TRIGGER add_to_timeline AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.state = 'pending'::text)) EXECUTE FUNCTION awa.add_submission_event();
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
@@ -1764,6 +1797,7 @@ CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF next_fire_at, paused_at, re
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, run_at ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state <> 'waiting_external'::text) AND (new.run_at < (clock_timestamp() + '00:01:00'::interval)))) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF ended_at, spec ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
+CREATE TRIGGER wake_leader AFTER INSERT ON awa.workflow_chores FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT ON awa.workflow_inbox FOR EACH ROW WHEN (new.unread) EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
 ALTER TABLE ONLY awa.batch_operation_items
