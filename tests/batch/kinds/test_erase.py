@@ -10,7 +10,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from psycopg.types.json import Jsonb
 
-from awa.batch import control, read, wording
+from awa.batch import control, lists, read, wording
 from awa.batch.preview import preview
 from awa.batch.runner.retention import purge
 from awa.batch.runner.runner import Runner
@@ -239,3 +239,25 @@ async def test_an_erased_job_frees_its_place_and_other_operations_end(
     await control.resume(conn, move["id"])
     await run_to_end(runner)
     assert (await read.get(conn, move["id"]))["totals"] == {"skipped": {"not_found": 1}}
+
+
+@pytest.mark.parametrize("where", [HERS, {"args_contains": {"to": MARK}}])
+async def test_records_keep_what_belongs_to_other_jobs(
+    conn: Conn, runner: Runner, found: Found, where: Any
+) -> None:
+    await add_jobs(conn, 1, args=ARGS if where is HERS else ARGS | {"to": "old"}, kind="mail")
+    await add_jobs(conn, 1, args=ARGS | {"to": "new" if where is HERS else MARK})
+    await add_jobs(conn, 1, args={"customer": 2, "to": "bo"})
+    path = "to" if where is HERS else "cc"
+    listed = {"kind": "work", "args_in": {"path": path, "values": [MARK, "new", "bo", "nobody"]}}
+    repair = await operate(conn, runner, "edit_args", {"set": {"bucket": "prod"}}, {"kind": "work"})
+    report = await operate(conn, runner, "set_priority", {"priority": 1}, listed)
+    assert "unmatched_values" in await found()
+    seen = await preview(conn, "erase", where, {})
+    assert f"at least {2 if where is HERS else 1} operation" in seen["warnings"][-1]
+    await operate(conn, runner, "erase", {}, where)
+    assert await found() == set()
+    assert "nobody" in (await lists.of_operation(conn, report["id"]))["no_job"]
+    assert (await read.get(conn, repair["id"]))["spec"] == {"set": {"bucket": "prod"}}
+    await operate(conn, runner, "erase", {}, {"args_contains": {"customer": 2}})
+    assert (await read.get(conn, repair["id"]))["spec"] == {"set": {"bucket": "(erased)"}}

@@ -61,7 +61,7 @@ def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     for cause in causes:
         messages, jobs = cause["messages"], cause["jobs"]
         is_sample = round(sum(weight for _, weight in messages)) < jobs.jobs
-        alike = {"error": messages[0][0], "contains": None, "jobs": jobs}
+        alike: Variant = {"error": messages[0][0] or "", "contains": None, "jobs": jobs}
         found = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)
         errors += [{"fingerprint": cause["fingerprint"], **one} for one in found or [alike]]
     return sorted(errors, key=lambda one: -one["jobs"].jobs)

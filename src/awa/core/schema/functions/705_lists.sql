@@ -173,11 +173,14 @@ BEGIN
     RETURN p_operation;
 END $$;
 
--- Deletes what belongs to the filter of an operation, when it is deleted or erased.
+-- Deletes what belongs to the filter of an operation, when it is deleted or erased. The values
+-- without a job outlast an erasure if the report was complete when the erasure removed its own.
 CREATE OR REPLACE FUNCTION awa.release_list() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    DELETE FROM awa.unmatched_values u WHERE u.operation_id = old.id;
+    DELETE FROM awa.unmatched_values u
+     WHERE u.operation_id = old.id
+       AND (u.has_job OR tg_op = 'DELETE' OR old.finalized_at IS NULL OR old.op_kind = 'erase');
     PERFORM awa.drop_unused_lists(awa.lists_of(old.filter));
     RETURN NULL;
 END $$;
