@@ -160,6 +160,7 @@ async def preview(
     order = await _order_warnings(conn, found)
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
     family = await relatives.warnings(conn, operation.spec.name, count)
+    found["warnings"] = [text for text in found["warnings"] if text not in unknown]
     return found | {
         **listed,
         "cost": predicate.cost,
