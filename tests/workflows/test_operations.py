@@ -5,6 +5,7 @@ import pytest
 import awa
 from awa.batch import control
 from awa.batch.submit import submit
+from awa.batch.undo import preview_undo
 from awa.core.settings import Settings
 from awa.jobs.change import reschedule_job
 from awa.jobs.edit import edit_job_args
@@ -40,6 +41,7 @@ async def test_cancelling_misses_no_descendant_and_undo_restores_them(shop, monk
     assert await shop.states("order") == {"cancelled": 2}
     assert await shop.states("charge") == {"cancelled": 6}
     assert (await shop.client.get_job(first)).errors[-1]["error"] == "its workflow was cancelled"
+    assert "restores 2 children" in (await preview_undo(shop.conn, operation["id"]))["warnings"][-1]
     await shop.undo(operation)
     await shop.lead()
     after = await rows(shop.conn, "SELECT id, state, run_at, errors FROM awa.jobs ORDER BY id")
@@ -133,6 +135,7 @@ async def test_undo_in_time_hides_the_cancellation_and_a_late_one_is_skipped(sho
     job = await shop.started(shop.careful)
     operation = await shop.operate("cancel", {"kind": "charge"})
     await drain(shop.client, "default", now=later(minutes=11))
+    assert "skips 1 child" in (await preview_undo(shop.conn, operation["id"]))["warnings"][-1]
     assert skipped(await shop.undo(operation)) == {"workflow_continued": 1}
 
 

@@ -29,6 +29,10 @@ _DELETE: Final = {
 # The sentences of each kind, by the count that has to be above zero.
 _SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {
     "cancel": _CANCEL,
+    "undo of cancel": {
+        "restored": "This also restores {restored} of these workflows, with their descendants.",
+        "handled": "This skips {handled}, because the workflow has gone on after the cancellation.",
+    },
     "retry": _RETRY,
     "retry_from_dlq": _RETRY,
     "discard": _DELETE,

@@ -32,3 +32,19 @@ SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
        (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
        (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters
   FROM found f
+
+
+-- name: undone_relatives
+-- Counts the children that were cancelled with an operation's workflows, and the children that it
+-- has cancelled itself and whose failure their workflow has handled since.
+-- index: the primary keys of batch_operation_items and finished_jobs; both of workflow_steps
+-- bound: cancelled_children; the caller sets a short statement timeout
+-- params: id (the operation)
+SELECT count(c.before) AS restored,
+       count(*) FILTER (WHERE c.before IS NULL AND EXISTS (
+           SELECT FROM awa.workflow_steps s JOIN awa.workflow_steps h USING (workflow_id)
+            WHERE s.id = f.parent_step AND h.key = s.key || '!')) AS handled
+  FROM awa.cancelled_children c JOIN awa.finished_jobs f USING (job_id, finalized_at)
+  JOIN awa.batch_operation_items i
+    ON i.operation_id = %(id)s AND i.state = 'processed'
+   AND i.job_id = CASE WHEN c.before IS NULL THEN c.job_id ELSE c.workflow_id END

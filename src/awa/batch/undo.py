@@ -16,7 +16,7 @@ from uuid import UUID
 
 from psycopg import sql
 
-from awa.batch import read
+from awa.batch import read, relatives
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
@@ -206,7 +206,10 @@ async def preview_undo(
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
-    warnings = Undo.parse(undo_spec(operation)).warnings()
+    spec = Undo.parse(undo_spec(operation))
+    read = partial(run.rows, conn, "batch/undone_relatives", {"id": operation["id"]})
+    count = partial(rows_if_quick, conn, read)
+    warnings = spec.warnings() + await relatives.warnings(conn, f"undo of {spec.op_kind}", count)
     return found | {"undo_of": operation["id"], "warnings": warnings}
 
 
