@@ -12,6 +12,8 @@ import os
 import random
 import signal
 import sys
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 import awa
 from awa.apps.maintenance.leader import Timing
@@ -29,8 +31,8 @@ EFFECT = """
 """
 
 
-def main() -> None:
-    """Fork processes until the input ends, then stop them."""
+def main(work: Callable[[str], Coroutine[Any, Any, None]]) -> None:
+    """Fork processes until the input ends, then stop them. Workers run `work` with the URL."""
     # Read the module before forking, because its file may be edited during a long run.
     catalog.migrations()
     catalog.definitions()
@@ -39,7 +41,7 @@ def main() -> None:
     for line in sys.stdin:
         pid = os.fork()
         if pid == 0:
-            _run_child(line.strip(), sys.argv[1])
+            _run_child(line.strip(), sys.argv[1], work)
         children.append(pid)
         sys.stdout.write(f"{pid}\n")
         sys.stdout.flush()
@@ -48,20 +50,20 @@ def main() -> None:
             os.kill(child, signal.SIGKILL)
 
 
-def _run_child(role: str, url: str) -> None:
+def _run_child(role: str, url: str, work: Callable[[str], Coroutine[Any, Any, None]]) -> None:
     """Run the child process; never returns."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     os.close(0)
     random.seed()
     logging.basicConfig(level=logging.WARNING, format=f"{os.getpid()} {role}: %(message)s")
     try:
-        asyncio.run(_work(url) if role == "worker" else _lead(url))
+        asyncio.run(work(url) if role == "worker" else _lead(url))
     except BaseException:
         log.exception("ended by itself")
     os._exit(1)
 
 
-def _settings() -> Settings:
+def quick_settings() -> Settings:
     """Settings that notice a dead process quickly and split an operation into many chunks."""
     return Settings(
         heartbeat_interval_s=0.2,
@@ -74,7 +76,7 @@ def _settings() -> Settings:
 
 
 async def _work(url: str) -> None:
-    client = awa.AsyncClient(url, settings=_settings(), listen=random.random() < 0.5)
+    client = awa.AsyncClient(url, settings=quick_settings(), listen=random.random() < 0.5)
 
     @client.task(dict, kind="work")
     async def work(job: awa.Job[dict[str, object]]) -> None:
@@ -99,10 +101,10 @@ def _timing(_: Settings) -> Timing:
 
 async def _lead(url: str) -> None:
     Timing.of = _timing  # type: ignore[method-assign, assignment]
-    client = awa.AsyncClient(url, settings=_settings(), listen=False)
+    client = awa.AsyncClient(url, settings=quick_settings(), listen=False)
     await client.start(roles={"maintenance"})
     await asyncio.sleep(NEVER_S)
 
 
 if __name__ == "__main__":
-    main()
+    main(_work)

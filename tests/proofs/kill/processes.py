@@ -15,10 +15,10 @@ ROOT = Path(__file__).parents[3]
 class ProcessGroup:
     """The running processes by role. Each killed process is replaced at once."""
 
-    def __init__(self, url: str, log: Path) -> None:
+    def __init__(self, url: str, log: Path, module: str = "fork_server") -> None:
         self._log = log.open("w")
         self._fork_server = subprocess.Popen(
-            [sys.executable, "-m", "tests.proofs.kill.fork_server", url],
+            [sys.executable, "-m", f"tests.proofs.kill.{module}", url],
             cwd=ROOT,
             env={**os.environ, "PYTHONPATH": str(ROOT)},
             stdin=subprocess.PIPE,
