@@ -94,6 +94,7 @@ class Finisher:
         self._stopping = asyncio.Event()
         self._has_room = asyncio.Event()
         self._failures = FailureLog(pool)
+        self.saturated_interval_s = SATURATED_INTERVAL_S
         self.returned = 0  # attempts handed back so far
 
     def end(self, attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
@@ -127,7 +128,7 @@ class Finisher:
                     self._something.clear()
                     await self._something.wait()
                     continue
-                next_s = monotonic() + SATURATED_INTERVAL_S
+                next_s = monotonic() + self.saturated_interval_s
                 await self._send_batch()
                 self._has_room.set()
                 pause_s = next_s - monotonic()

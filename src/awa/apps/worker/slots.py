@@ -99,6 +99,7 @@ class Slots:
         "_shared",
         "_wanted",
         "ahead",
+        "ahead_s",
         "asked",
         "goes_ahead",
         "held",
@@ -125,6 +126,7 @@ class Slots:
             shared.queues.append(self)
         self.held = 0
         self.ahead = 0
+        self.ahead_s = CLAIM_AHEAD_S
         self.round_trip_s = 0.005
         self._has_backlog = False
         self._rate_hz = 0.0
@@ -210,7 +212,7 @@ class Slots:
         self._ended, self._ended_at_s = 0, now_s
         due = int(self._rate_hz * self.round_trip_s * 1.5)
         if self._has_backlog:
-            due = max(due, int(self._rate_hz * CLAIM_AHEAD_S / self.limit) * self.limit)
+            due = max(due, int(self._rate_hz * self.ahead_s / self.limit) * self.limit)
         self.ahead = min(due, CLAIM_MAX_JOBS) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:

@@ -42,6 +42,10 @@ from awa.core.task import Tasks
 from awa.cron.schedule import make_schedule
 from awa.monitoring.celery_findings import DIFFERENCES
 
+# With a backlog, jobs are claimed and ended in larger sets than native ones, because each set
+# needs more statements.
+CLAIM_AHEAD_S: Final = 0.1
+FINISH_INTERVAL_S: Final = 0.04
 # The errors with which the leader ends an attempt whose worker is gone.
 _LOST: Final = frozenset({"RuntimeLost", "Stranded"})
 _LOST_CAUSE: Final = "the worker is gone, and without acks_late a task isn't started again"
@@ -122,6 +126,10 @@ class CeleryClient(AsyncClient):
         notes = [*self._celery.settings_without_effect(), *self._celery.notes]
         await asyncio.to_thread(self._celery.will_start)
         await super().start(options, max_workers=max_workers, roles=roles)
+        if (worker := getattr(self._node, "worker", None)) is not None:
+            worker.finisher.saturated_interval_s = FINISH_INTERVAL_S
+            for loop in worker.queues.values():
+                loop.slots.ahead_s = CLAIM_AHEAD_S
         async with self.connection() as conn:
             await run.count(conn, "celery/save_notes", {"app": self.app, "notes": notes})
         log.info("%s", DIFFERENCES)

@@ -46,7 +46,7 @@ _WITHOUT_EFFECT: Final[dict[str, str | None]] = {
     "worker_max_memory_per_child": None,
     "worker_pool": _POOL,
     "worker_autoscaler": _POOL,
-    "worker_prefetch": "a worker claims jobs in advance only while they take milliseconds",
+    "worker_prefetch": "a worker claims jobs in advance only while they are short",
     "worker_hijack_root_logger": _LOG,
     "worker_log_": _LOG,
     "worker_task_log_": _LOG,

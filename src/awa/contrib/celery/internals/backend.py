@@ -25,8 +25,10 @@ from awa.contrib.celery.effects import Part, Result
 from awa.contrib.celery.internals.transport import without_secrets
 from awa.core.errors import DatabaseError
 
-# Between two reads, `get` waits for a twentieth of the time that it has waited so far.
+# Between two reads, `get` waits for a twentieth of the time that it has waited so far, and at
+# least three times as long as the last read took.
 PAUSE_SHARE: Final = 0.05
+PAUSE_READS: Final = 3
 PAUSE_MIN_S: Final = 0.002
 PAUSE_MAX_S: Final = 0.5
 # Celery reads the tasks of a group one by one. If it does, the next ones are read in advance.
@@ -184,7 +186,10 @@ class Backend(BaseBackend):
         waiting, seen = {str(one): one for one in task_ids}, dict[str, Meta]()
         began_s, called_s = time.monotonic(), 0.0
         while waiting:
-            for key, meta in self._ensure_retryable(self._read, list(waiting)).items():
+            read_s = time.monotonic()
+            metas = self._ensure_retryable(self._read, list(waiting))
+            least_s = max((time.monotonic() - read_s) * PAUSE_READS, PAUSE_MIN_S)
+            for key, meta in metas.items():
                 if on_message is not None and seen.get(key) != meta:
                     seen[key] = dict(meta)
                     on_message(self.meta_from_decoded(dict(meta)))
@@ -198,8 +203,6 @@ class Backend(BaseBackend):
                 called_s = time.monotonic() - began_s
             if timeout is not None and waited_s >= timeout:
                 raise CeleryTimeout("The operation timed out.")
-            # A read of many tasks costs more, so it is repeated less often.
-            least_s = PAUSE_MIN_S * (1 + len(waiting) / 20)
             pause_s = min(max(waited_s * PAUSE_SHARE, least_s), interval or PAUSE_MAX_S)
             time.sleep(pause_s if timeout is None else min(pause_s, timeout - waited_s))
 
