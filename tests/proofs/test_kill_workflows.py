@@ -42,6 +42,10 @@ BEFORE_HALF = """
     SELECT greatest(count(*) / 2 - count(s), 0) FROM unnest(%s::bigint[]) u(id)
       LEFT JOIN awa.workflow_steps s ON s.workflow_id = u.id AND s.child_count = 2
 """
+WAYS = """
+    SELECT ARRAY(SELECT DISTINCT CASE WHEN before IS NULL THEN 'in bulk' ELSE 'with workflow' END
+                   FROM awa.cancelled_children)
+"""
 RESCUED = "SELECT ARRAY(SELECT job_id FROM awa.deferred_jobs WHERE state = 'retryable')"
 STARTING = "SELECT count(*) FROM unnest(%s::int[]) p WHERE p NOT IN (SELECT pid FROM awa.runtimes)"
 ACTIVE = "SELECT count(*) FROM awa.batch_operations WHERE state <> 'completed'"
@@ -62,6 +66,7 @@ class Torture:
         self.server, self.processes, self.rng = server, processes, random.Random(1)
         self.conn = None
         self.kills = Counter()
+        self.cancelled = set()  # how: a later round overwrites the rows of an earlier one
 
     async def connect(self):
         self.conn = await AsyncConnection.connect(self.server.url(), autocommit=True)
@@ -116,6 +121,7 @@ class Torture:
         await (self.crash() if crashes else self.kill_the_leader())
         await self.until_none(ACTIVE)
         await self.until_none("SELECT count(*) FROM awa.workflow_chores WHERE action = 'cancel'")
+        self.cancelled.update(await value(self.conn, WAYS))
         async with awa.AsyncClient(self.server.url()) as client:
             await client.resume_queue("other")
         await self.kill_a_worker()
@@ -154,6 +160,7 @@ async def test_workflows_survive_kills_and_operations(own_server, tmp_path):
         finally:
             await torture.conn.close()
     assert torture.kills["leader"] > 0
+    assert torture.cancelled == {"in bulk", "with workflow"}
     assert "deadlock" not in log.read_text()
     assert "ended by itself" not in log.read_text()
 
@@ -171,7 +178,5 @@ async def check(conn):
     assert booked == Counter([("order", n) for n in numbers] + [("refund", n) for n in declined])
     await nothing(conn, WRONG_SUMS, "operations whose sums are wrong")
     await World(conn, UUID(int=0)).audit()
-    # The run has shown nothing unless attempts were rescued and children cancelled in both ways.
+    # The run has shown nothing unless attempts were rescued.
     assert await value(conn, "SELECT count(*) FROM awa.jobs WHERE attempt > 1") > 0
-    ways = "SELECT count(DISTINCT before IS NULL) FROM awa.cancelled_children"
-    assert await value(conn, ways) == 2
