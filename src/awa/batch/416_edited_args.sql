@@ -11,6 +11,7 @@ DECLARE
     type_ constant text := json_typeof(p_doc);
     old json;
     members text;
+    pieces text[];
 BEGIN
     IF cardinality(p_path) > 1 THEN
         old := p_doc #> ARRAY[name];
@@ -18,7 +19,17 @@ BEGIN
         p_value := awa.json_with(coalesce(old, '{}'), p_path[2:], p_value);
         IF p_value IS NULL THEN RETURN NULL; END IF;
     END IF;
-    IF type_ = 'object' THEN
+    -- Without escapes, a field's name that occurs only once in the text can only be its key.
+    -- Replacing the text after it takes no query.
+    IF type_ = 'object' AND p_value IS NOT NULL AND strpos(p_doc::text, chr(92)) = 0 THEN
+        old := p_doc -> name;
+        pieces := string_to_array(p_doc::text, '"' || name || '"');
+    END IF;
+    IF cardinality(pieces) = 2 AND starts_with(pieces[2], ':' || old::text)
+       AND name ~ '^[[:alnum:]_]' THEN
+        members := concat(pieces[1], '"', name, '":', p_value,
+                          substr(pieces[2], length(old::text) + 2));
+    ELSIF type_ = 'object' THEN
         SELECT string_agg(to_json(e.key)::text || ':'
                           || CASE e.key WHEN name THEN p_value ELSE e.value END::text, ','),
                max(e.value::text COLLATE "C") FILTER (WHERE e.key = name)

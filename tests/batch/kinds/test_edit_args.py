@@ -229,3 +229,18 @@ def test_a_form_needs_no_json() -> None:
     for text in ("bucket", "a=1, a=2", 'a="open', "{"):
         with pytest.raises(ValidationError):
             EditArgs.parse_form({"set": text})
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ('{"a":1,"b":"ä"}', '{"a":2,"b":"ä"}'),
+        ('{"b":{"a":1},"a":1}', '{"b":{"a":1},"a":2}'),
+        ('{"b":{"a":1}}', '{"b":{"a":1},"a":2}'),
+        ('{"b":{"a":1},"\\u0061":1}', '{"b":{"a":1},"a":2}'),
+        ('{"a":1,"a":1}', '{"a":2,"a":2}'),
+        ('{"a" : 1}', '{"a":2}'),
+    ],
+)
+async def test_only_the_key_at_the_path_is_set(conn: Conn, before: str, after: str) -> None:
+    assert await value(conn, "SELECT awa.json_with(%s::json, '{a}', '2')::text", before) == after
