@@ -99,6 +99,10 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
         "note_approval",
         "note_preview",
         "send_signal",
+        *(
+            f"celery_{name}"
+            for name in ("forget", "publish", "read", "revoke", "size_chords", "store")
+        ),
         "erase_mentions",
         "erase_records",
         "enqueue",

@@ -160,6 +160,14 @@ Reload = Annotated[
         "--reload", help="For development: restart when a Python file in this directory changes."
     ),
 ]
+Application = Annotated[
+    str,
+    typer.Argument(
+        metavar="MODULE:CLIENT",
+        help="The module and the name of its client, fleet or Celery application, such as "
+        "myapp.jobs:client.",
+    ),
+]
 
 
 @app.callback()
@@ -170,14 +178,7 @@ def _worker() -> None:
 @app.command("run")
 def run(
     context: typer.Context,
-    client: Annotated[
-        str,
-        typer.Argument(
-            metavar="MODULE:CLIENT",
-            help="The module and the name of its client, fleet or Celery application, such as "
-            "myapp.jobs:client.",
-        ),
-    ],
+    client: Application,
     *,
     queue: Annotated[
         list[str] | None,
