@@ -60,7 +60,7 @@ def _on_redis(arena: Arena) -> dict[str, float]:
 
 
 def _run(arena: Arena, url: str, worker: list[str]) -> dict[str, float]:
-    sizes = arena.scaled(15_000, 60), arena.scaled(1_000, 10)
+    sizes = arena.scaled(9_000, 60), arena.scaled(1_000, 10)
     done = subprocess.run(
         [sys.executable, "-m", RUNNER, *map(str, sizes), sys.executable, "-m", *worker],
         cwd=Path(__file__).parents[2],
