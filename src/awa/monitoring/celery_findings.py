@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from awa.core.db.run import Row
-from awa.monitoring.findings import Finding, Severity
+from awa.monitoring.findings import Finding, Severity, some
 
 DIFFERENCES: Final = (
     "Of Celery's remote control, only revoke and ping work on Awa, and Flower gets no events. "
@@ -24,3 +24,16 @@ def about_celery(applications: Iterable[Row]) -> Iterator[Finding]:
                 ". ".join(row["notes"]) + ".",
                 "Remove or replace them, and restart its workers.",
             )
+
+
+def about_chords(cancelled: list[Row]) -> Iterator[Finding]:
+    """Return the finding for the rows of celery/blocked_chords."""
+    if ids := [str(row["job_id"]) for row in cancelled]:
+        yield Finding(
+            "celery_chord_blocked",
+            Severity.WARNING,
+            "Celery chords wait for cancelled jobs",
+            f"Their bodies don't run without the jobs {some(ids)}.",
+            "Retry these jobs. To fail a chord instead, revoke its task in Celery.",
+            f"awa job retry {ids[0]}",
+        )

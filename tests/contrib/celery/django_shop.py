@@ -1,14 +1,19 @@
 """A Celery application that is its own Django settings, and accepts pickle."""
 
 import os
+import sys
 
 from celery import Celery
 from psycopg.conninfo import conninfo_to_dict
 
+sys.modules["django_tasks"] = None  # as if it weren't installed
+
 _given = conninfo_to_dict(os.environ["SHOP_DATABASE_URL"])
 _name = _given.pop("dbname")
 
-INSTALLED_APPS = ["django.contrib.contenttypes"]
+INSTALLED_APPS = ["django.contrib.contenttypes", "awa.contrib.django"]
+INSTALLED_APPS += ["django.contrib.auth", "django.contrib.admin"]
+SILENCED_SYSTEM_CHECKS = [f"admin.{code}" for code in ("E403", "E406", "E408", "E409", "E410")]
 DATABASES = {
     "default": {"ENGINE": "django.db.backends.postgresql", "NAME": _name, "OPTIONS": _given}
 }

@@ -24,6 +24,7 @@ app.conf.update(
             "args": (1, 2),
             "options": {"expires": 60},
         },
+        "misspelt": {"task": "divid", "schedule": crontab(0, 0, day_of_month=29, month_of_year=2)},
         "too often": {"task": "add", "schedule": 0.5},
     },
 )

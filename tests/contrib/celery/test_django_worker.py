@@ -1,9 +1,17 @@
 """The worker of a Django project that has no setting for Awa's database."""
 
+import os
+import subprocess
+import sys
+
+import psycopg
 import pytest
 
+from awa import ValidationError
+from awa.apps.commands.worker import load_client
 from tests.contrib.celery.conftest import WAIT_S
 from tests.contrib.celery.shop import app
+from tests.house.walk import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -20,3 +28,27 @@ def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle):
         results = [result.get(timeout=WAIT_S) for result in sent]
     assert [result[:3] for result in results] == [[f"{{{n}}}", True, True] for n in range(3)]
     assert results[0][3] == results[1][3] != results[2][3]
+
+
+def test_the_worker_names_djangos_migrate_which_creates_the_schema(empty_database_url):
+    module = "tests.contrib.celery.django_shop"
+    settings = {"SHOP_DATABASE_URL": empty_database_url, "DJANGO_SETTINGS_MODULE": module}
+    where = {"cwd": ROOT, "env": {**os.environ, **settings}, "text": True}
+    command = [sys.executable, "-m", "awa", "worker", "run", f"{module}:app"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, **where) as worker:
+        try:
+            assert "manage.py migrate" in next(line for line in worker.stderr if "migrate" in line)
+        finally:
+            worker.terminate()
+    subprocess.run([sys.executable, "-m", "django", "migrate"], check=True, **where)
+    with psycopg.connect(empty_database_url) as conn:
+        assert conn.execute("SELECT count(*) FROM awa.celery_jobs").fetchone() == (0,)
+
+
+def test_the_name_of_a_project_gets_a_hint(tmp_path, monkeypatch):
+    (tmp_path / "proj").mkdir()
+    (tmp_path / "proj" / "celery.py").touch()
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValidationError) as caught:
+        load_client("proj")
+    assert "proj.celery:app" in caught.value.hint

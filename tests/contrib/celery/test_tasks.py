@@ -2,7 +2,7 @@
 
 import math
 import os
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from uuid import uuid4
 
@@ -42,6 +42,37 @@ def test_a_task_runs_in_a_process_with_its_request(working):
 )
 def test_values_arrive_unchanged(working, value):
     assert get(add.delay([value], [])) == [value]
+
+
+def test_typed_values_are_text_that_can_be_found_and_edited(working):
+    uid = uuid4()
+    given = [uid, {"days": [date(2026, 1, 1)], "note": "1.10"}], [Decimal("1.10")]
+    edited, broken = (add.apply_async(given, countdown=600) for _ in range(2))
+    args = {"a": [str(uid), {"days": ["2026-01-01"], "note": "1.10"}], "b": ["1.10"]}
+    assert working.job(edited, "args") == args
+    with awa.Client(working.url) as client:
+        for result, value in ((edited, 2.5), (broken, "hunter2")):
+            client.edit_job_args(working.job(result, "id"), set={"b": [value]})
+            client.retry(working.job(result, "id"))
+    assert repr(get(edited)) == repr([*given[0], Decimal("2.5")])
+    working.until(lambda: working.job(broken) == "failed")
+    errors = str(working.job(broken, "errors"))
+    assert "args.b.0" in errors
+    assert "hunter2" not in errors
+
+
+def test_doctor_reports_a_chord_that_waits_for_a_cancelled_job(working, bare):
+    def findings():
+        return bare("--database-url", working.url, "--json", "doctor").out
+
+    result = chord([add.s(3, 4).set(countdown=600)])(total.s())
+    with awa.Client(working.url) as client:
+        client.cancel(working.job(result.parent[0], "id"))
+    assert "celery_chord_blocked" in findings()
+    result.parent[0].revoke()
+    with pytest.raises(ChordError):
+        get(result)
+    assert "celery_chord_blocked" not in findings()
 
 
 def test_hooks_of_a_base_class_see_the_result(working):
@@ -201,7 +232,7 @@ def test_native_tasks_run_in_the_same_worker(working):
 
 def test_beat_schedule_runs_on_the_scheduler(working):
     with awa.Client(working.url) as client:
-        (schedule,) = client.list_cron_jobs()
+        schedule = client.list_cron_jobs()[0]
         assert (schedule["cron_expr"], schedule["timezone"]) == ("0 9 2-8 * +1", "Europe/Berlin")
         job = client.trigger_cron_job("first monday")
         assert working.until(lambda: client.get_job(job.id).result) == 3
@@ -213,4 +244,5 @@ def test_doctor_names_what_has_no_effect(working, bare):
     assert "Flower" in details["celery"]
     assert details["celery_settings"].count("no effect") == 1
     assert "worker_prefetch_multiplier" in details["celery_settings"]
+    assert "unknown task 'divid'; the closest is 'divide'" in details["celery_settings"]
     assert "too often" in details["celery_settings"]

@@ -8,7 +8,7 @@ from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.fleet.members import first_successes
 from awa.core.db.migrate import wait_for_migration
-from awa.core.errors import NoDatabase, ValidationError
+from awa.core.errors import NoDatabase, SchemaNotMigrated, ValidationError
 from awa.core.fleet.config import configured_databases
 from awa.core.fleet.gather import responsive
 from awa.toolkit.cli.options import Options, find_fleet
@@ -56,7 +56,12 @@ def select_databases(client: AsyncClient, options: Options) -> AsyncClient:
 async def wait_for_schema(client: AsyncClient) -> None:
     """Wait for `awa migrate`. A fleet starts with its first database, and adds the others later."""
     if not isinstance(client, Fleet):
-        await wait_for_migration(client.connection)
+        try:
+            await wait_for_migration(client.connection)
+        except SchemaNotMigrated as problem:
+            if command := getattr(client, "_migrate_command", None):  # Celery in a Django project
+                raise SchemaNotMigrated(problem.message, hint=f"run: {command}") from problem
+            raise
         return
     members = client._members
     await first_successes(

@@ -215,8 +215,9 @@ BEGIN
     END IF;
     PERFORM awa.enqueue('celery.report_end', json_build_object('job_id', f.job_id), f.queue, 1)
        FROM awa.finished_jobs f
-      WHERE f.job_id = ANY (cancelled || stopped)
-        AND (p_report OR f.metadata -> 'celery' ? 'group');
+      WHERE f.job_id = ANY (ids) AND f.state = 'cancelled'  -- also by an operator
+        AND (f.metadata -> 'celery' ? 'group'
+             OR p_report AND f.job_id = ANY (cancelled || stopped));
     RETURN QUERY SELECT j.task_id FROM awa.running_attempts(ids) a
                    JOIN awa.celery_jobs j ON j.job_id = a.job_id;
 END $$;

@@ -10,6 +10,8 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, TypeVar, cast
 
+from psycopg.conninfo import conninfo_to_dict
+
 from awa.bridge import at_once
 from awa.bridge.django import conninfo_of
 from awa.bridge.facade import Facade
@@ -18,6 +20,7 @@ from awa.contrib.celery import effects
 from awa.core.db import run
 from awa.core.db.pool import Url
 from awa.core.db.run import Connection
+from awa.core.db.urls import checked
 from awa.core.errors import invalid_field, no_database
 from awa.core.prepare import NewJob
 from awa.core.settings import Settings
@@ -139,6 +142,13 @@ class Database:
             atomic[0].on_commit(partial(self.call, partial(write, alone=True)))
         else:
             self.call(partial(write, alone=True))
+
+    def is_database_of(self, django: Any) -> bool:
+        """Return whether a Django connection leads here, without connecting to other databases."""
+        if not isinstance(url := self.connector.database, str):
+            return bool(django.alias == _django().DEFAULT_DB_ALIAS)
+        name = conninfo_to_dict(checked(url)).get("dbname")
+        return name == django.settings_dict["NAME"] and self._contains(django)
 
     def _contains(self, django: Any) -> bool:
         """Return whether a Django connection leads to this database."""

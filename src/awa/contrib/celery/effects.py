@@ -146,7 +146,7 @@ async def publish(conn: Connection, jobs: Sequence[NewJob], *, alone: bool = Fal
         if alone and len(chunk) == 1 and conn not in run.needs_transaction:
             options = chunk[0].options
             params["queue"] = "" if "run_at" in options else options["queue"]
-            await run.tuples(conn, "celery/publish_alone", params)
+            await run.frequent_tuples(conn, "celery/publish_alone", params)
         else:
             await run.tuples(conn, "celery/publish", params)
     for queue, count in Counter(job.options["queue"] for job in jobs).items():

@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import NAMESPACE_OID, uuid5
 
+from awa.contrib.celery.typed import with_types, without_types
 from awa.core.checks import (
     ARGS_MAX_BYTES,
     MAX_ATTEMPTS_DEFAULT,
@@ -123,6 +124,10 @@ def _readable_args(message: Message, parameters: Parameters, form: dict[str, Any
     if CANVAS in named or BODY in named:
         return None
     form["positional"] = names
+    if '"__type__"' in str(message.body):
+        plain, types = without_types(named)
+        if types and len(_encode(types)) < METADATA_MAX_BYTES // 4:
+            named, form["types"] = plain, types
     if canvas := {name: part for name, part in (canvas or {}).items() if part}:
         # As text, because jsonb would reorder the keys of the arguments in it.
         text = json.dumps(canvas, separators=(",", ":"))
@@ -135,7 +140,7 @@ def _readable_args(message: Message, parameters: Parameters, form: dict[str, Any
 
 
 def _opaque_args(message: Message, form: dict[str, Any]) -> bytes:
-    for name in ("positional", "rest", CANVAS):
+    for name in ("positional", "rest", "types", CANVAS):
         form.pop(name, None)
     form["content"] = [message.content_type, message.content_encoding]
     body = message.body.encode() if isinstance(message.body, str) else message.body
@@ -176,6 +181,7 @@ def body_of(
     kwargs = loads(args_json, JSON, "utf-8")
     if not isinstance(kwargs, dict):
         raise invalid_field("args", f"expected an object, got {type(kwargs).__name__}")
+    kwargs = with_types(kwargs, form.get("types"))
     text = kwargs.pop(CANVAS, None) or form.get(CANVAS)
     args = []
     for name in form.get("positional", ()):

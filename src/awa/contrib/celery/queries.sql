@@ -81,6 +81,21 @@ SELECT n.app, n.notes FROM awa.celery_notes n
  ORDER BY n.app LIMIT 20
 
 
+-- name: blocked_chords
+-- Returns cancelled jobs that an incomplete chord waits for.
+-- index: finished_jobs, celery_chords and celery_parts primary keys
+-- bound: the newest 10,000 rows of finished_jobs, and none unless a chord is incomplete
+SELECT f.job_id
+  FROM (SELECT x.job_id, x.state, x.metadata FROM awa.finished_jobs x
+         WHERE EXISTS (SELECT FROM awa.celery_chords k WHERE k.ended < k.size + k.added)
+         ORDER BY x.job_id DESC LIMIT 10000) f
+  JOIN awa.celery_chords c ON c.group_id = f.metadata #>> '{celery,group}'
+ WHERE f.state = 'cancelled' AND c.ended < c.size + c.added
+   AND NOT EXISTS (SELECT FROM awa.celery_parts p
+                    WHERE p.group_id = c.group_id AND p.task_id = f.metadata #>> '{celery,id}')
+ ORDER BY f.job_id LIMIT 100
+
+
 -- name: workers
 -- Returns Celery's names for the hosts whose workers respond.
 -- params: stale_s

@@ -65,6 +65,8 @@ class CeleryClient(AsyncClient):
         name = celery.name if native is None or native.app == APP_DEFAULT else native.app
         settings = None if native is None else native._connector.given_settings
         super().__init__(database_url(celery.broker_url), app=name, settings=settings)
+        if callable(self._connector.database):  # that of Django
+            self._migrate_command = 'manage.py migrate, with "awa.contrib.django" in INSTALLED_APPS'
         if native is not None:
             self.tasks, self.hooks = native.tasks, native.hooks
             self.schedules.update(native.schedules)
@@ -253,7 +255,7 @@ def _ending(attempt: Attempt, report: Report) -> AttemptResult:
         outcome = "snoozed"  # Celery counts the retries, so they must not use up the attempts
     problem = None
     if error is not None and outcome != "cancelled":
-        problem = type(error["kind"], (Exception,), {})(error["error"])
+        problem = type(error["kind"], (Exception,), {"__module__": "builtins"})(error["error"])
         problem.__cause__ = RemoteTraceback(error.get("traceback", ""))
     writes = None if effects.is_empty() else effects
     return AttemptResult(outcome, delay_s, error, exception=problem, value=value, writes=writes)

@@ -14,9 +14,10 @@ from urllib.parse import urlencode
 from uuid import uuid4
 
 from django import forms
+from django.conf import settings
 from django.contrib import admin, messages
 from django.core.exceptions import PermissionDenied
-from django.db import DEFAULT_DB_ALIAS
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.shortcuts import redirect
 from django.template.response import TemplateResponse
 from django.urls import path, reverse
@@ -25,7 +26,7 @@ from awa.batch import headline, kinds
 from awa.batch.preview import preview
 from awa.batch.read import operations_page
 from awa.batch.submit import submit
-from awa.contrib.django.clients import backends, connection_string
+from awa.bridge.django import conninfo_of
 from awa.contrib.django.models import Job, Queue
 from awa.core.checks import check_queue
 from awa.core.db.errors import mapped_errors
@@ -269,7 +270,12 @@ def _mask() -> Mask:
 
 def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
     """Call a function with a connection to the database of the first Awa backend."""
-    url = connection_string(next((one.database for one in backends()), DEFAULT_DB_ALIAS))
+    if hasattr(settings, "TASKS"):
+        from awa.contrib.django.clients import backends, connection_string
+
+        url = connection_string(next((one.database for one in backends()), DEFAULT_DB_ALIAS))
+    else:  # a Celery project may lack Django's tasks framework
+        url = conninfo_of(connections[DEFAULT_DB_ALIAS])
 
     async def call() -> T:
         async with await connect(url) as conn:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from importlib.util import find_spec
 from typing import Any
 
 from django.apps import AppConfig
+from django.conf import settings
 from django.core import checks
 from django.db import connections
 from django.db.models.signals import post_migrate
@@ -48,11 +50,29 @@ def check_driver(**kwargs: Any) -> list[checks.CheckMessage]:
 def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
     """Migrate Awa's schema in the databases that contain jobs."""
     from awa.apps.client.blocking import Client
-    from awa.contrib.django.clients import backends, connection_string
+    from awa.bridge.django import conninfo_of
 
-    if using not in {backend.database for backend in backends()}:
+    if not (_has_tasks(using) or _has_celery_tasks(using)):
         return
-    with Client(connection_string(using)) as client:
+    with Client(conninfo_of(connections[using])) as client:
         applied = client.migrate()
     if applied and verbosity >= 1:
         print(f"  Awa: applied {', '.join(applied)} to {using!r}.")
+
+
+def _has_tasks(alias: str) -> bool:
+    if not hasattr(settings, "TASKS"):  # then Django's tasks framework may be missing too
+        return False
+    from awa.contrib.django.clients import backends, connection_string
+
+    is_used = alias in {backend.database for backend in backends()}
+    return is_used and bool(connection_string(alias))  # raises for other vendors
+
+
+def _has_celery_tasks(alias: str) -> bool:
+    if "celery" not in sys.modules or connections[alias].vendor != "postgresql":
+        return False
+    from awa.contrib.celery.database import database_of
+    from awa.contrib.celery.internals.transport import broker_urls
+
+    return any(database_of(url).is_database_of(connections[alias]) for url in broker_urls())

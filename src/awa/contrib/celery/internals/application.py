@@ -18,7 +18,7 @@ from awa.contrib.celery import effects
 from awa.contrib.celery.database import is_ours
 from awa.contrib.celery.effects import Effects, Running
 from awa.contrib.celery.internals.tracing import Tracer
-from awa.core.errors import invalid_field
+from awa.core.errors import invalid_field, nearest
 from awa.core.prepare import NewJob
 
 _DEFAULT_SCHEDULER: Final = "celery.beat:PersistentScheduler"
@@ -235,6 +235,12 @@ class Application(Tracer):
                     "crontab and whole seconds; use `celery beat`"
                 )
                 continue
+            if entry["task"] not in self.app.tasks:  # the worker of another application may have it
+                close = nearest(entry["task"], self.app.tasks)
+                self.notes.append(
+                    f"the entry {name!r} of beat_schedule names the unknown task {entry['task']!r}"
+                    + (f"; the closest is {close!r}" if close else "")
+                )
             options = dict(entry.get("options") or {})
             expires = options.get("expires")
             expires_s = options.pop("expires") if isinstance(expires, int | float) else None

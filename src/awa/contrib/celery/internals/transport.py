@@ -200,6 +200,12 @@ class Transport(base.Transport):
         return f"awa+{uri if include_password else without_secrets(uri)}"
 
 
+def broker_urls() -> set[str]:
+    """Return the broker URLs of this program's applications that use Awa."""
+    urls = (app.conf.broker_url for app in list(_state._get_active_apps()))
+    return {url for url in urls if is_ours(url)}
+
+
 def without_secrets(url: str) -> str:
     """Return a URL without its user, password and parameters."""
     return re.sub("://.*@", "://", url).partition("?")[0]
