@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
@@ -112,6 +113,8 @@ async def test_value_that_cannot_be_stored(offline, function, cause):
         (lambda echo: awa.step(identity(1)), "not awa.step(function(argument))"),
         (lambda echo: awa.step(lambda: echo.run(1)), "outside the body of a workflow"),
         (lambda echo: asyncio.gather(echo.run(1)), "use awa.gather instead"),
+        (lambda echo: echo(1), "would call echo again in each replay"),
+        (lambda echo: bool(awa.receive("ok")), "add the missing `await`"),
         (lambda echo: awa.gather([1]), "of type int"),
         (lambda echo: awa.sleep("1h"), "step sleep#1 can't wait for '1h'"),
         (lambda echo: awa.receive(""), "can't receive a signal"),
@@ -142,14 +145,73 @@ async def test_arguments_are_compared_if_a_step_has_the_name_of_a_task(offline):
 
 
 @pytest.mark.parametrize("key", ["echo#1", "sleep#2"])
-async def test_call_without_await_is_logged(offline, echo, caplog, key):
+async def test_kept_call_that_is_never_awaited_is_logged(offline, echo, caplog, key):
     @offline.workflow
     async def flow():
         await awa.sleep(1)
-        echo.run(1) if key == "echo#1" else awa.sleep(1)
+        kept.append(echo.run(1) if key == "echo#1" else awa.sleep(1))
 
+    kept = []
     await run_job(offline, flow)
     assert f"without running step {key}; add the missing `await`" in caplog.text
+
+
+@pytest.mark.filterwarnings("ignore:coroutine 'gather' was never awaited")
+@pytest.mark.parametrize("then", ["child", "step", "return", "raise"])
+@pytest.mark.parametrize(
+    ("call", "key"),
+    [
+        (lambda echo: awa.receive("approved"), "receive:approved#1"),
+        (lambda echo: awa.sleep(1), "sleep#1"),
+        (lambda echo: awa.step(len, ""), "len#1"),
+        (lambda echo: echo.run(1), "echo#1"),
+        (lambda echo: awa.gather(map(echo.run, "ab")), "gather#1"),
+    ],
+)
+async def test_dropped_call_stops_the_workflow_at_once(offline, echo, call, key, then):
+    shipped = []
+
+    @offline.workflow
+    async def flow():
+        call(echo)
+        if then == "raise":
+            raise awa.TerminalError
+        if then != "return":
+            await (echo.run(2) if then == "child" else awa.step(shipped.append, 2))
+
+    ran = await run_job(offline, flow, children={echo: 1}, reraise=False)
+    assert (type(ran.exception), ran.children, shipped) == (awa.WorkflowError, (), [])
+    assert f"step {key} was never awaited" in ran.error["error"]
+
+
+async def test_kept_call_survives_waits_and_failures(offline, echo):
+    async def prepare(value):
+        pause = awa.sleep(1)
+        await echo.run(value)
+        await pause
+
+    @offline.workflow
+    async def flow():
+        with suppress(awa.ChildFailed):
+            await prepare(0)
+        await awa.gather(prepare(1), prepare(2))
+        return await awa.step(echo, 3), await inner()
+
+    @offline.workflow
+    async def inner():
+        return await echo.run(4)
+
+    ran = await run_job(offline, flow, children={echo: lambda value: 4 // value})
+    assert ran.returned == (3, 1)
+
+
+async def test_call_as_an_asyncio_task(offline, echo):
+    @offline.workflow
+    async def flow():
+        await asyncio.create_task(echo.run(1))
+
+    with pytest.raises(awa.WorkflowError, match=r"echo#1.*use awa\.gather instead"):
+        await run_job(offline, flow)
 
 
 async def test_too_many_children(offline, echo, monkeypatch):

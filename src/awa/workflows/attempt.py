@@ -71,6 +71,7 @@ class _Attempt:
                 due_s=self._due_s,
             )
             await replay.run()
+            self._log_unreached(replay)
             if replay.error is not None:
                 with suppress(AwaError):  # the first error is the one to report
                     await self._record(replay)
@@ -85,6 +86,24 @@ class _Attempt:
             # The next replay must find what a new attempt would.
             self._job.args.update(deepcopy(args))
             self._attempt.followers = followers
+
+    def _log_unreached(self, replay: Replay) -> None:
+        """Warn of changed code or conditions, unless the workflow only goes on waiting."""
+        if replay.outcome == "stopped" or (replay.outcome == "waiting" and not replay.has_added):
+            return
+        job = self._job
+        if keys := replay.unreached.remaining():
+            log.warning(
+                "job %d (%s) goes on without its recorded step %s%s; unless its code has changed, "
+                "get the values of its conditions with awa.step",
+                job.id,
+                job.kind,
+                keys[0],
+                f" and {len(keys) - 1} more" if keys[1:] else "",
+            )
+        for key in replay.unreached.taken_over.values():
+            message = "job %d (%s) uses its recorded step %s for a named call with other arguments"
+            log.warning(message, job.id, job.kind, key)
 
     def _note(self, changes: dict[str, Any]) -> None:
         self._attempt.changes = (self._attempt.changes or {}) | changes
@@ -149,9 +168,9 @@ class _Attempt:
         return value
 
     def _result(self, replay: Replay) -> object:
-        if (call := next(iter(replay.unawaited), None)) is not None:
+        if (key := next(iter(replay.unawaited), None)) is not None:
             message = "job %d (%s) has completed without running step %s; add the missing `await`"
-            log.warning(message, self._job.id, self._job.kind, call.key)
+            log.warning(message, self._job.id, self._job.kind, key)
         return replay.result
 
     def _wait(self, replay: Replay) -> Snooze:

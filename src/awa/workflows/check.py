@@ -106,16 +106,16 @@ async def _replay(task: Task[Any], workflow: Workflow, row: Row, journal: Journa
         job = job_from_row(row | {"args": task.decode(row["args"])})
     except Exception as problem:  # validators may raise anything
         return [Remark("mismatch", detail=f"the arguments don't fit: {text_of(problem)}")]
-    recorded = [key for key, entry in journal.entries.items() if entry.type != "rejected"]
+    has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
     try:
         async with asyncio.timeout(REPLAY_MAX_S):
             replay = await Replay(workflow, job, journal, lambda: row["now_s"]).run()
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
-    return list(_remarks(replay, recorded))
+    return list(_remarks(replay, has_begun=has_begun))
 
 
-def _remarks(replay: Replay, recorded: list[str]) -> Iterator[Remark]:
+def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
     if (error := replay.error) is not None and decision_in(error) is None:
         detail, hint = f"{type(error).__name__}: {text_of(error)}", getattr(error, "hint", None)
         if replay.outcome == "stopped":
@@ -128,7 +128,9 @@ def _remarks(replay: Replay, recorded: list[str]) -> Iterator[Remark]:
             yield Remark("error", detail=detail, hint=hint)
             return
         yield Remark("would_fail", detail=detail)
-    yield from (Remark("not_reached", key) for key in recorded if key not in replay.reached)
-    if recorded:  # every workflow starts its first steps
+    yield from (Remark("not_reached", key) for key in replay.unreached.remaining())
+    for key in replay.unreached.taken_over.values():
+        yield Remark("not_reached", key, "a named call with other arguments takes its place")
+    if has_begun:  # every workflow starts its first steps
         calls = ("step", "children", "sleep", "receive")
         yield from (Remark("would_start", one.key) for one in replay.new if one.type in calls)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
 from pydantic_core import from_json, to_json
@@ -19,7 +19,8 @@ from awa.core.task import Task
 from awa.workflows.definition import CHILDREN_MAX_JOBS, PARENT_KEY
 from awa.workflows.errors import ChildFailed, ChildFailure, WorkflowError
 from awa.workflows.journal import OUTCOME, Entry
-from awa.workflows.replay import Replay, current_replay
+from awa.workflows.replay import NEW_NAME, Replay, current_replay
+from awa.workflows.unreached import likeness_of
 from awa.workflows.values import Reader, combined, digest_of, result_reader
 
 T_co = TypeVar("T_co", covariant=True)
@@ -42,7 +43,7 @@ class Child(Generic[T_co]):
     The key is fixed when the call is made, so it doesn't matter which branch awaits it first.
     """
 
-    __slots__ = ("is_named", "job", "name", "number", "place", "task")
+    __slots__ = ("__weakref__", "is_named", "job", "name", "number", "place", "task")
 
     def __init__(
         self,
@@ -59,13 +60,15 @@ class Child(Generic[T_co]):
         self.place = replay.covering(self.name, self.number)
         for alias in () if self.is_named else task.aliases:
             self.place = self.place or replay.covering(path + alias, self.number)
+        if self.place is not None:
+            replay.reached.add(self.place[1].key)
         digests = replay.digests.setdefault(self.name, [])
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
             digests[-1] = digest_of(arguments())
             if self.place is None:  # now, because the arguments may change before the `await`
                 self.job = prepare()
-                replay.unawaited[self] = None
+                replay.expect_await(self.key, self)
                 if "unique_opts" in self.job.options:
                     hint = "remove unique_opts, or enqueue the job in an awa.step"
                     raise invalid_field("unique_opts", "a child can't be unique", hint=hint)
@@ -77,6 +80,9 @@ class Child(Generic[T_co]):
     def key(self) -> str:
         """The name of the step."""
         return f"{self.name}#{self.number}"
+
+    def __bool__(self) -> NoReturn:
+        current_replay(f"step {self.key}").refuse_unawaited(self.key)
 
     def __repr__(self) -> str:
         return f"<step {self.key}>"
@@ -123,12 +129,17 @@ def start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             remedy = "children inherit the tags of their workflow, so use fewer"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
-        entry.digest = _digest(replay, first, first.number, len(series))
+        entry.digest = None if first.is_named else _digest(replay, first, first.number, len(series))
+        if not first.is_named and replay.unreached.may_have_twins():
+            each = replay.digests[first.name][first.number - 1 : series[-1].number]
+            digests = {entry.digest, *(combined([one]) for one in each)}
+            names = (first.task.kind, *first.task.aliases)
+            replay.refuse_repeat(first.key, [(name, one) for name in names for one in digests])
         replay.add(entry)
         place = first.number, entry
         for call in series:
             call.place, call.job = place, None
-            replay.unawaited.pop(call, None)
+            replay.unawaited.pop(call.key, None)
 
 
 def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:
@@ -164,23 +175,22 @@ def _as_children(replay: Replay, jobs: list[NewJob]) -> list[NewJob]:
     return children
 
 
-def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int | None:
-    if call.is_named:
-        return None
+def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
     return combined(replay.digests[call.name][first - 1 : first - 1 + count])
 
 
 def have_ended(replay: Replay, calls: Sequence[Child[Any]]) -> bool:
     """Return whether the jobs of all calls have ended. Otherwise the workflow awaits the others."""
-    ended, previous = True, None
+    ended, previous, taken_over = True, None, replay.unreached.taken_over
     for call in calls:
         assert call.place is not None
         first, entry = call.place
+        if taken_over and not call.is_named and entry.key in taken_over.values():
+            replay.changed(entry.key, "is shared by a named call and an unnamed one", NEW_NAME)
         if entry is previous:
             continue
         previous = entry
         if entry.key not in replay.children:
-            replay.reached.add(entry.key)
             _check_arguments(replay, call, first, entry)
             replay.children[entry.key] = _how_ended(replay, entry)
         if replay.children[entry.key] is None:
@@ -190,15 +200,16 @@ def have_ended(replay: Replay, calls: Sequence[Child[Any]]) -> bool:
 
 def _check_arguments(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
     count = entry.child_count or 0
-    if entry.digest is None or _digest(replay, call, first, count) in (None, entry.digest):
+    if entry.digest is None or _digest(replay, call, first, count) == entry.digest:
+        return
+    if call.is_named:
+        replay.unreached.taken_over[likeness_of(entry)] = entry.key
         return
     made = min(len(replay.digests[call.name]) - first + 1, count)
     problem = "has other arguments than when it started"
     if made < count:
         problem = f"has started {count} children, but now has {made} calls"
-    name = call.task.kind
-    hint = f'{NOT_DETERMINISTIC}, or accept the change with {name}.options(step="{name}").run(…)'
-    replay.changed(entry.key, problem, hint)
+    replay.changed(entry.key, problem, f"{NOT_DETERMINISTIC}; {NEW_NAME}")
 
 
 def _how_ended(replay: Replay, entry: Entry) -> _Ended | None:
@@ -218,24 +229,27 @@ def _how_ended(replay: Replay, entry: Entry) -> _Ended | None:
 async def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
     """Return the result of each ended call, or its ChildFailed."""
     results: list[Any] = []
-    unhandled: dict[str, Entry] = {}
+    unhandled: dict[str, Entry | None] = {}
+    previous = None
     for call in calls:
         assert call.place is not None
         first, entry = call.place
+        if entry is not previous:
+            replay.branch.get_past(previous := entry)
         ended: _Ended = replay.children[entry.key]
         job_id = ended.ids[call.number - first]
         if (failure := ended.failures.get(job_id)) is not None:
             state, kind, error = map(failure.get, ("state", "kind", "error"))
             found = ChildFailure(call.key, job_id, state or "failed", kind, error)
             results.append(ChildFailed([found]))
-            if ended.handled is not None:
-                unhandled[entry.key] = ended.handled
+            unhandled[entry.key] = ended.handled
         else:
             text = replay.journal.results.get(job_id)
             results.append(None if text is None else _read(replay, call, text))
         if len(results) % CHUNK_CALLS == 0:
             await asyncio.sleep(0)
-    replay.branch.unhandled += unhandled.values()
+    if unhandled:
+        replay.note_failure(filter(None, unhandled.values()))
     return results
 
 

@@ -26,7 +26,14 @@ class ChildFailure:
         return ": ".join([f"step {self.step} (job {self.job_id}) {ended}", *why])
 
 
-class ChildFailed(TerminalError):
+class WaitFailed(TerminalError):
+    """What a workflow has waited for didn't happen."""
+
+    # Set if the workflow went on before it failed with this error, so a retry would fail again.
+    is_final = False
+
+
+class ChildFailed(WaitFailed):
     """Children of a workflow have failed for good, or were cancelled.
 
     `failures` describes each. After `awa.gather`, `results` has the results in the order of the
@@ -43,7 +50,7 @@ class ChildFailed(TerminalError):
         return f"{self.failures[0]} (and {more} more)" if more else str(self.failures[0])
 
 
-class SignalTimedOut(TerminalError):
+class SignalTimedOut(WaitFailed):
     """The signal that `awa.receive` waited for wasn't sent in time."""
 
 

@@ -9,6 +9,7 @@ from typing import Any, Literal, TypeVar, overload
 from awa.core.outcome import Decision
 from awa.workflows.calls import Call
 from awa.workflows.children import CHUNK_CALLS, Child, have_ended, results_of, start
+from awa.workflows.definition import CURRENT_REPLAY
 from awa.workflows.errors import ChildFailed, Suspended
 from awa.workflows.journal import Entry
 from awa.workflows.replay import Branch, Replay, current_replay
@@ -60,18 +61,29 @@ async def gather(
 ) -> tuple[A, ...]: ...
 @overload
 async def gather(*calls: Awaitable[A], return_exceptions: bool) -> tuple[A | Exception, ...]: ...
-async def gather(*calls: Any, return_exceptions: bool = False) -> Any:
+def gather(*calls: Any, return_exceptions: bool = False) -> Any:
     """Run calls of tasks, or coroutines that make such calls, side by side in a workflow.
 
     Returns when all have ended, with the results in order: a list for an iterable, a tuple for
     several arguments. Raises ChildFailed with all failures, or the first other exception of a
     coroutine. With `return_exceptions`, the exceptions are returned in place of results.
     """
+    replay: Replay | None = CURRENT_REPLAY.get()
+    key = f"{replay.branch.path}gather#{replay.branch.next_number('#gather')}" if replay else ""
+    gathering: Any = _gather(key, calls, return_exceptions)
+    gathering.__name__ = gathering.__qualname__ = "gather"  # inside another, it names a branch
+    if replay is not None:
+        replay.expect_await(key, gathering)
+    return gathering
+
+
+async def _gather(key: str, calls: tuple[Any, ...], return_exceptions: bool) -> Any:
     is_iterable = len(calls) == 1 and not isinstance(calls[0], Awaitable)
     items: list[Any] = [] if is_iterable else list(calls)
     try:
         replay = current_replay("awa.gather")
         replay.enter("gather")
+        replay.unawaited.pop(key, None)
         for item in calls[0] if is_iterable else ():
             items.append(item)
             if len(items) % CHUNK_CALLS == 0:
@@ -115,6 +127,7 @@ async def _run(replay: Replay, items: list[Any]) -> tuple[list[Any], list[Any]]:
     if waits:
         replay.suspend()
     replay.branch.unhandled += unhandled
+    replay.branch.latest = max(one.latest for one in (replay.branch, *branches.values()))
     results = await results_of(replay, children)
     errors = [result for result in results if type(result) is ChildFailed] + errors
     if others:
@@ -126,7 +139,7 @@ async def _run(replay: Replay, items: list[Any]) -> tuple[list[Any], list[Any]]:
 def _branch(replay: Replay, item: object) -> Branch:
     """Return a new branch, named after the function of a coroutine."""
     if isinstance(item, Call):
-        return Branch(replay.branch.path)
+        return Branch(replay.branch.path, latest=replay.branch.latest)
     if not isinstance(item, Coroutine):
         place = replay.branch.path.rstrip("/") or replay.job.kind
         replay.refuse(
@@ -134,7 +147,9 @@ def _branch(replay: Replay, item: object) -> Branch:
             "pass calls such as task.run(…), or coroutines",
         )
     name = getattr(item, "__name__", "branch") + "()"
-    return Branch(f"{replay.branch.path}{name[:-2]}#{replay.branch.next_number(name)}/")
+    path = f"{replay.branch.path}{name[:-2]}#{replay.branch.next_number(name)}/"
+    replay.unreached.expect(path)
+    return Branch(path, latest=replay.branch.latest)
 
 
 async def _awaited(item: Awaitable[A]) -> A:

@@ -22,6 +22,7 @@ from awa.core.states import JobState
 from awa.toolkit.fleet import Target
 from awa.workflows.definition import PARENT_KEY
 from awa.workflows.service import send_signal
+from awa.workflows.values import untagged
 
 PAGE_STEPS: Final = 100
 SIGNALS_MAX_ROWS: Final = 20
@@ -181,6 +182,10 @@ def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
             error = ": ".join(filter(None, (row["error_kind"], row["error"])))
     elif state == "failed":
         error = ": ".join(value[key] for key in ("kind", "error") if key in value) or None
+        value = None
+    elif kind == "inline":
+        value = untagged(value)
+    elif state == "timed_out":
         value = None
     elif state == "rejected":
         value, error = None, str(value)

@@ -7,19 +7,33 @@ Without one, it only notes which steps would run.
 from __future__ import annotations
 
 import asyncio
+import re
 from bisect import bisect
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
+from math import inf
 from operator import itemgetter
 from typing import Any, Final, Literal, NoReturn, TypeAlias
+from weakref import ref
 
 from awa.core.job import Job
+from awa.core.outcome import TerminalError
 from awa.workflows.definition import CURRENT_REPLAY, Workflow
-from awa.workflows.errors import Stopped, Suspended, WorkflowChanged, WorkflowError
+from awa.workflows.errors import Stopped, Suspended, WaitFailed, WorkflowChanged, WorkflowError
 from awa.workflows.journal import Entry, Journal
+from awa.workflows.unreached import Likeness, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
 RETRY_HINT: Final = "then retry the workflow, which continues from this step"
+NEW_NAME: Final = (
+    'give a new call a new name, with task.options(step="…"), awa.sleep(…, step="…") or another '
+    "function for awa.step"
+)
+# The value of a timeout that has failed its workflow. A retry waits again.
+UNHANDLED: Final = '"unhandled"'
+
+_USE_GATHER: Final = "use awa.gather instead of asyncio.gather, create_task or a TaskGroup"
+_NOT_A_COROUTINE: Final = re.compile(r"a coroutine was expected, got <step (.+)>")
 
 # Receives the replay, the new entry and the call. Adds the entry, and returns the step's value.
 RunStep: TypeAlias = Callable[["Replay", Entry, Any], Awaitable[Any]]
@@ -34,6 +48,11 @@ class Branch:
     # Entries for the failures that were raised in it. They are added if the branch goes on.
     unhandled: list[Entry] = field(default_factory=list)
     is_suspended: bool = False
+    latest: float = 0  # the highest id of the entries that it has got past; infinite for a new one
+
+    def get_past(self, entry: Entry) -> None:
+        """Note that the call of this entry has ended."""
+        self.latest = max(self.latest, entry.id or inf)
 
     def next_number(self, name: str) -> int:
         """Count a call with this name."""
@@ -73,11 +92,15 @@ class Replay:
         self.reached: set[str] = set()  # the keys of the entries that the function has used
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
         self.children: dict[str, Any] = {}  # how the children of entries ended, by key
-        self.unawaited: dict[Any, None] = {}  # calls that were made, but haven't started
+        self.unawaited: dict[str, ref[Any]] = {}  # calls that were made, but haven't started
+        self.unreached = Unreached(journal.entries.values(), self.reached)
+        self.has_added = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
         self._task = asyncio.current_task()
+        self._dropped: list[ref[Any]] = []
+        self._unrecorded: dict[str, list[Likeness]] = {}  # new calls in branches, by key
         self._fan_outs: dict[str, list[tuple[int, Entry]]] = {}
         for entry in journal.entries.values():
             if (entry.child_count or 0) > 1:
@@ -96,19 +119,74 @@ class Replay:
             pass
         except Exception as problem:
             self.outcome, self.error = "raised", problem
+            if isinstance(problem, TerminalError):
+                self._prepare_retry(problem)
         finally:
             if CURRENT_REPLAY.get() is self:  # not if the garbage collector closes it
                 CURRENT_REPLAY.reset(token)
+        self._withdraw_repeats()
         return self
+
+    def _prepare_retry(self, error: TerminalError) -> None:
+        """Record the timeouts that fail the workflow, and note whether a retry can help."""
+        known = self.journal.entries
+        unhandled = {one.key: one for one in self.branch.unhandled if one.key not in known}
+        for entry in unhandled.values():
+            if entry.type == "timeout":
+                entry.value = UNHANDLED
+                self.new.append(entry)
+        if isinstance(error, WaitFailed):
+            error.is_final = not unhandled
+
+    def _withdraw_repeats(self) -> None:
+        """Keep a call from starting if it has moved out of a branch that ran after its own."""
+        if self.outcome == "stopped":
+            return
+        for entry in self.new:
+            for likeness in self._unrecorded.get(entry.key, ()):
+                if (twin := self.unreached.twin(likeness)) is not None:
+                    self.outcome, self.error, self.new = "stopped", _repeat(entry.key, twin), []
+                    return
+
+    def refuse_repeat(self, key: str, likenesses: list[Likeness]) -> None:
+        """Stop if a new call is recorded under a key that the function no longer uses."""
+        for likeness in likenesses:
+            if (twin := self.unreached.twin(likeness)) is not None:
+                self.stop(_repeat(key, twin))
+        self._unrecorded[key] = likenesses
+
+    def expect_await(self, key: str, call: object) -> None:
+        """Note a call that must be awaited before its last reference is dropped."""
+        self.unawaited[key] = ref(call, self._dropped.append)
+
+    def refuse_unawaited(self, key: str) -> NoReturn:
+        """Stop because a call lacks its `await`."""
+        self.refuse(f"step {key} was never awaited", "add the missing `await`")
+
+    def _refuse_dropped(self) -> None:
+        for key, call in self.unawaited.items():
+            if call() is None:
+                self.refuse_unawaited(key)
+        self._dropped.clear()
+
+    def note_failure(self, unhandled: Iterable[Entry]) -> None:
+        """Prepare for raising a failure, which may skip the `await` of calls in variables."""
+        self.branch.unhandled += unhandled
+        self.unawaited.clear()
 
     async def run_branch(self, branch: Branch, body: Coroutine[Any, Any, Any]) -> Any:
         """Return the result of a branch. A wait or a stop counts even if its code has caught it."""
         outer, self.branch = self.branch, branch
+        self.unreached.begin(branch.path)
         try:
             try:
                 result = await body
-            except (Exception, BaseExceptionGroup):
+            except (Exception, BaseExceptionGroup) as error:
                 self._raise_again()
+                if step := _given_to_asyncio(error):
+                    self.refuse(f"step {step} can't be an asyncio task", _USE_GATHER)
+                self._refuse_dropped()
+                self.unawaited.clear()
                 raise
             self.enter()
             return result
@@ -120,12 +198,14 @@ class Replay:
         if asyncio.current_task() is not self._task:
             problem = WorkflowError(
                 f"step {step} was awaited in another asyncio task than its workflow",
-                hint="use awa.gather instead of asyncio.gather, create_task or a TaskGroup",
+                hint=_USE_GATHER,
             )
             if self.outcome is None:
                 self.outcome, self.error = "stopped", problem
             raise problem
         self._raise_again()
+        if self._dropped:
+            self._refuse_dropped()
         while self.branch.unhandled:
             if (entry := self.branch.unhandled.pop(0)).key not in self.journal.entries:
                 self.add(entry)
@@ -177,6 +257,7 @@ class Replay:
         self.journal.entries[entry.key] = entry
         self.reached.add(entry.key)
         self.new.append(entry)
+        self.branch.latest, self.has_added = inf, True
         if (entry.child_count or 0) > 1:
             self._index(entry)
         if entry.value is not None:  # it is kept even if it is too much, because the step has run
@@ -200,6 +281,7 @@ class Replay:
         if until_s is not None and (self.wake_at_s is None or until_s < self.wake_at_s):
             self.wake_at_s = until_s
         self.branch.is_suspended = True
+        self.unawaited.clear()  # those in its variables are dropped with it
         raise Suspended
 
     def stop(self, error: BaseException | None) -> NoReturn:
@@ -215,6 +297,22 @@ class Replay:
     def changed(self, key: str, problem: str, hint: str | None = None) -> NoReturn:
         """Stop because the function doesn't fit the journal."""
         self.stop(WorkflowChanged(key, problem, hint=hint or "deploy code that fits the journal"))
+
+
+def _repeat(key: str, twin: str) -> WorkflowChanged:
+    return WorkflowChanged(
+        key,
+        f"would repeat the recorded step {twin}, whose call has moved or lost its name",
+        hint=f"leave recorded calls in their branch until open workflows have ended; {NEW_NAME}",
+    )
+
+
+def _given_to_asyncio(error: BaseException) -> str | None:
+    """Return the key of the call that `create_task` has rejected with this error."""
+    if isinstance(error, BaseExceptionGroup):
+        return next(filter(None, map(_given_to_asyncio, error.exceptions)), None)
+    found = _NOT_A_COROUTINE.match(str(error)) if type(error) is TypeError else None
+    return found[1] if found else None
 
 
 def current_replay(call: str) -> Replay:

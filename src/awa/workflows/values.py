@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -109,6 +109,13 @@ class Reader:
             said = "; ".join(f"{one.field}: {one.message}".removeprefix(": ") for one in found[:3])
             raise ValueError(f"it isn't a valid {self._name}: {said}") from None
 
+    def read_exactly(self, text: str | bytes) -> Any:
+        """As `read`, but reject a field that the type would leave out."""
+        value = self.read(text)
+        if self._is_typed and (name := next(_unknown(from_json(text), value), None)) is not None:
+            raise ValueError(f"it isn't a valid {self._name}: {name[:100]!r} is not a field")
+        return value
+
     def read_step(self, text: str | bytes) -> Any:
         """Return the value that `write_step` has written."""
         value = self.read(text)
@@ -130,6 +137,48 @@ class Reader:
                 f"without a return annotation, its {type(value).__name__} would change in JSON"
             )
         return text, read
+
+
+def _unknown(given: Any, value: Any) -> Iterator[str]:
+    """Yield the keys in JSON that have no place in the value that was read from it."""
+    if isinstance(given, list) and isinstance(value, list | tuple):
+        for pair in zip(given, value, strict=False):
+            yield from _unknown(*pair)
+    elif isinstance(given, dict) and isinstance(value, dict) and len(given) == len(value):
+        for (key, item), converted in zip(given.items(), value.values(), strict=True):
+            yield from _unknown(item, value.get(key, converted))
+    elif isinstance(given, dict) and (fields := _by_key(value)) is not None:
+        for key, item in given.items():
+            yield from _unknown(item, fields[key]) if key in fields else [key]
+
+
+def _by_key(value: Any) -> Mapping[str, Any] | None:
+    """Return the fields by their keys in JSON. None if the type has its own rule for other keys."""
+    kind = type(value)
+    if isinstance(value, dict):
+        return value
+    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
+    decorators = getattr(kind, "__pydantic_decorators__", None)
+    validators = decorators.model_validators.values() if decorators else ()
+    if config.get("extra") or any(one.info.mode != "after" for one in validators):
+        return None
+    if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
+        names = getattr(kind, "__dataclass_fields__", None)
+        return None if names is None else {name: getattr(value, name, None) for name in names}
+    found = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
+    for name, field in fields.items():
+        alias = field.validation_alias or name
+        for choice in (name, *getattr(alias, "choices", [alias])):
+            is_path = not isinstance(choice, str)
+            found[choice.path[0] if is_path else choice] = (
+                None if is_path else getattr(value, name, None)
+            )
+    return found
+
+
+def untagged(stored: Any) -> Any:
+    """Return the JSON value of a step without the name of its type."""
+    return stored["value"] if type(stored) is dict and stored.keys() == {_TAG, "value"} else stored
 
 
 reader_of: Callable[[Any], Reader] = lru_cache(CACHED_MAX_FUNCTIONS)(Reader)

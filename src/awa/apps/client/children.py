@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from awa.core import lazy
@@ -50,18 +50,18 @@ class ChildCalls(Generic[P, R]):
         /,
         *args: Q.args,
         **kwargs: Q.kwargs,
-    ) -> Awaitable[T]: ...
+    ) -> Coroutine[Any, Any, T]: ...
     @overload
     def run(  # type: ignore[misc]
         self: Callable[Concatenate[Job[Any], Q], T], /, *args: Q.args, **kwargs: Q.kwargs
-    ) -> Awaitable[T]: ...
+    ) -> Coroutine[Any, Any, T]: ...
     @overload
     def run(  # type: ignore[misc]
         self: Callable[Q, Coroutine[Any, Any, T]], /, *args: Q.args, **kwargs: Q.kwargs
-    ) -> Awaitable[T]: ...
+    ) -> Coroutine[Any, Any, T]: ...
     @overload
-    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[R]: ...
-    def run(self, /, *args: Any, **kwargs: Any) -> Awaitable[Any]:
+    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]: ...
+    def run(self, /, *args: Any, **kwargs: Any) -> Any:
         """Call the task from a workflow, as a child job, and return its result.
 
         The job starts at the first `await`, and the workflow frees its slot until the job has
@@ -76,11 +76,11 @@ class ChildCalls(Generic[P, R]):
 
         return Child(self._task, self._step, lambda: self._signature.bind(args, kwargs), new_job)
 
-    def _refuse_in_workflow(self) -> None:
-        """Stop a workflow whose body enqueues, because each replay would add another job."""
+    def _refuse_in_workflow(self, verb: str = "enqueue") -> None:
+        """Stop a workflow whose body enqueues or calls the task, which each replay would repeat."""
         if (replay := CURRENT_REPLAY.get()) is not None:
             kind = self._task.kind
             replay.refuse(
-                f"the workflow {replay.job.kind} would enqueue {kind} again in each replay",
-                f"await {kind}.run(…), or enqueue it in an awa.step",
+                f"the workflow {replay.job.kind} would {verb} {kind} again in each replay",
+                f"await {kind}.run(…), or {verb} it in an awa.step",
             )

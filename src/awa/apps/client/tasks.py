@@ -80,6 +80,8 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         self._place: dict[str, Any] = {}
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if not self._task.is_workflow:  # the calls of a workflow join the caller's journal
+            self._refuse_in_workflow("call")
         result: R = self._signature.function(*args, **kwargs)
         return result
 

@@ -20,6 +20,7 @@ from awa.core.db.pool import Pool, connection
 from awa.core.errors import AwaError
 from awa.core.formatting import format_span, plural
 from awa.core.logs import Log
+from awa.workflows.errors import WaitFailed
 
 DETAILED_MAX_FAILURES: Final = 10
 SUMMARY_INTERVAL_S: Final = 60.0
@@ -175,7 +176,8 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     if failure.state == "failed":
         is_dead_letter = step is not None and step.is_dead_letter
         result = "and is now a dead letter" if is_dead_letter else "for good"
-        command = f"awa {'dlq' if is_dead_letter else 'job'} retry {fields['job_id']}"
+        if not (isinstance(problem, WaitFailed) and problem.is_final):
+            command = f"awa {'dlq' if is_dead_letter else 'job'} retry {fields['job_id']}"
     elif failure.state == _UNRECORDED:
         result = "with an error that wasn't stored"
     elif step is None:

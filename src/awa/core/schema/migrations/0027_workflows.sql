@@ -15,10 +15,10 @@ CREATE SEQUENCE awa.workflow_step_ids AS bigint;
 --   failed_step  an inline step has raised the TerminalError in `value`, and the workflow went on
 --   children     consecutive calls of a task, whose jobs are `children`, in the order of the calls
 --   handled      concludes children: the workflow went on after the failures in `value`
---   sleep        lasts until wake_at
+--   sleep        lasts until wake_at; `digest` is its duration in milliseconds
 --   receive      has begun to wait for a signal, until wake_at if that isn't null
 --   signal       concludes a receive, whose own entry is missing if it didn't have to wait
---   timeout      concludes a receive
+--   timeout      concludes a receive; with a `value`, it failed the workflow, and a retry waits again
 --   rejected     a signal was skipped, for the reason in `value`
 CREATE TABLE awa.workflow_steps (
     id          bigint PRIMARY KEY,

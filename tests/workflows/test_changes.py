@@ -1,0 +1,242 @@
+"""A deploy or a retry neither repeats nor skips work."""
+
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from uuid import uuid4
+
+import pydantic
+import pytest
+
+import awa
+from awa.testing import drain, run_job
+
+
+def later(**span):
+    return datetime.now(UTC) + timedelta(**span)
+
+
+class App:
+    """A workflow whose body can be replaced, and which then waits for the signal go."""
+
+    def __init__(self, client):
+        self.client, self.sent, self.body = client, [], None
+
+        @client.task
+        def mail(text):
+            self.note(text)
+
+        @client.workflow
+        async def flow():
+            await self.body(self)
+            await awa.receive("go")
+
+        self.mail, self.flow = mail, flow
+
+    def note(self, text):
+        self.sent.append(text)
+
+    async def start(self, body):
+        self.body, self.job = body, await self.flow.enqueue()
+        return await drain(self.client)
+
+    async def deploy(self, body, **span):
+        """Return the error of the first replay with this body."""
+        self.body = body
+        await self.client.signal(self.job, "go")
+        return (await drain(self.client, now=later(**span)))[0].exception
+
+
+@pytest.fixture
+def app(client):
+    return App(client)
+
+
+async def branch(call, *args):
+    await call(*args)
+
+
+async def nothing():
+    pass
+
+
+@pytest.mark.parametrize("name", [None, "mail", "welcome"])
+async def test_call_inserted_before_one_of_the_same_task(app, name):
+    async def inserted(app):
+        await app.mail.options(step=name).run("welcome")
+        await app.mail.run("receipt")
+
+    await app.start(lambda app: app.mail.run("receipt"))
+    error = await app.deploy(inserted)
+    if name == "welcome":
+        assert (error, app.sent) == (None, ["receipt", "welcome"])
+    else:
+        assert (type(error), app.sent) == (awa.WorkflowChanged, ["receipt"])
+        assert "new name" in error.hint
+        assert 'step="mail"' not in error.hint
+
+
+async def test_name_cannot_take_over_a_part_of_a_fan_out(app):
+    async def inserted(app):
+        await app.mail.options(step="mail").run("welcome")
+        await awa.gather(map(app.mail.run, "ab"))
+
+    await app.start(lambda app: awa.gather(map(app.mail.run, "ab")))
+    error = await app.deploy(inserted)
+    assert (type(error), sorted(app.sent)) == (awa.WorkflowChanged, ["a", "b"])
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda app: app.mail.run("paid"),
+        lambda app: awa.step(app.note, "paid"),
+        lambda app: awa.sleep(0.001),
+        lambda app: awa.receive("early"),
+    ],
+)
+async def test_finished_call_moved_into_a_branch(app, client, call):
+    await app.start(call)
+    await client.signal(app.job, "early")
+    await drain(client, now=later(seconds=5))
+    sent = list(app.sent)
+    error = await app.deploy(lambda app: awa.gather(branch(call, app), nothing()), seconds=5)
+    assert (type(error), app.sent) == (awa.WorkflowChanged, sent)
+    assert "would repeat" in error.message
+    assert await app.deploy(call, hours=1) is None
+    assert ((await client.get_job(app.job.id)).state, app.sent) == ("completed", sent)
+
+
+async def test_finished_child_moved_into_an_earlier_branch(app):
+    await app.start(lambda app: awa.gather(branch(nothing), branch(app.mail.run, "paid")))
+    error = await app.deploy(lambda app: awa.gather(branch(app.mail.run, "paid"), branch(nothing)))
+    assert (type(error), app.sent) == (awa.WorkflowChanged, ["paid"])
+
+
+async def test_branches_can_make_equal_calls_in_any_order(app, client):
+    async def equal(signal):
+        await awa.receive(signal)
+        await awa.step(app.note, "same")
+        await app.mail.run("same")
+
+    await app.start(lambda app: awa.gather(equal("a"), equal("b"), awa.step(app.note, "same")))
+    for signal in "ba":
+        await client.signal(app.job, signal)
+        await drain(client, reraise=True)
+    assert app.sent == ["same"] * 5
+
+
+@pytest.mark.parametrize("between", [lambda app: app.mail.run("paid"), lambda app: nothing()])
+async def test_removed_sleep_does_not_end_a_later_one(app, client, between):
+    async def body(app, first):
+        if first is not None:
+            await awa.sleep(first)
+        await between(app)
+        await awa.sleep(3600)
+        await app.mail.run("late")
+
+    await app.start(lambda app: body(app, 1))
+    await drain(client, now=later(seconds=5))
+    error = await app.deploy(lambda app: body(app, None), hours=2)
+    assert (type(error), "late" in app.sent) == (awa.WorkflowChanged, False)
+    assert "awa.sleep(0)" in error.hint
+    assert await app.deploy(lambda app: body(app, 0), hours=3) is None
+    assert "late" in app.sent
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+async def test_duration_of_a_sleep_can_depend_on_the_time(offline, sign):
+    began = time.monotonic()
+
+    @offline.workflow
+    async def flow():
+        for _ in range(2):
+            await awa.step(uuid4)
+            await awa.sleep(3600 + sign * 1000 * (time.monotonic() - began))
+
+    assert (await run_job(offline, flow)).outcome == "completed"
+
+
+async def test_named_sleep_can_be_added_before_another(app):
+    async def inserted(app):
+        await awa.sleep(1, step="pause")
+        await awa.sleep(3600)
+
+    await app.start(lambda app: awa.sleep(3600))
+    assert await app.deploy(inserted, hours=2) is None
+    steps = (await app.client.get_workflow(app.job.id))["steps"]
+    assert [step["key"] for step in steps][:2] == ["sleep#1", "sleep:pause#1"]
+
+
+async def test_step_that_is_no_longer_reached_is_logged(app, caplog):
+    await app.start(lambda app: app.mail.run("weekday"))
+    assert await app.deploy(lambda app: awa.step(app.note, "weekend")) is None
+    assert "without its recorded step mail#1" in caplog.text
+
+
+async def test_retry_after_a_timeout_waits_again(app, client, caplog):
+    await app.start(lambda app: awa.receive("approved", timeout=3600))
+    for _ in range(2):
+        (ran,) = await drain(client, now=later(hours=2))
+        assert type(ran.exception) is awa.SignalTimedOut
+        await client.retry(app.job.id)
+        assert [one.job.state for one in await drain(client)] == ["scheduled"]
+    assert "To run it again" in caplog.text
+    await client.signal(app.job, "approved")
+    assert await app.deploy(app.body) is None
+    steps = (await client.get_workflow(app.job.id))["steps"]
+    assert [step["state"] for step in steps] == ["timed_out"] * 2 + ["completed"] * 2
+
+
+async def test_timeout_that_was_compensated_is_final(app, client, caplog):
+    async def compensated(app):
+        try:
+            await awa.receive("approved", timeout=3600)
+        except awa.SignalTimedOut:
+            await app.mail.run("refund")
+            raise
+
+    await app.start(compensated)
+    await drain(client, now=later(hours=2))
+    await client.retry(app.job.id)
+    assert [one.job.state for one in await drain(client)] == ["failed"]
+    assert app.sent == ["refund"]
+    assert ("for good" in caplog.text, "To run it again" in caplog.text) == (True, False)
+
+
+@dataclass
+class Vote:
+    ok: bool = True
+
+
+class Votes(pydantic.BaseModel):
+    votes: list[Vote] = pydantic.Field([], alias="all")
+
+
+class Open(pydantic.BaseModel, extra="ignore"):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("kind", "payload", "is_valid"),
+    [
+        (Vote, {"okk": False}, False),
+        (Votes, {"all": [{"okk": False}]}, False),
+        (Votes, {"all": [{"ok": False}]}, True),
+        (Open, {"okk": False}, True),
+        (dict[int, int], {"1": 1}, True),
+    ],
+)
+async def test_payload_with_an_unknown_field_is_skipped(offline, caplog, kind, payload, is_valid):
+    @offline.workflow
+    async def flow():
+        await awa.receive("vote", kind, timeout=1)
+
+    ran = await run_job(offline, flow, signals={"vote": payload}, reraise=False)
+    assert (ran.outcome == "completed", "okk" not in caplog.text) == (is_valid, is_valid)
+
+
+async def test_value_without_an_annotation_is_shown_plainly(app, client):
+    value = uuid4()
+    await app.start(lambda app: awa.step(lambda: value))
+    assert (await client.get_workflow(app.job.id))["steps"][0]["value"] == str(value)
