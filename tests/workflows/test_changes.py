@@ -76,10 +76,12 @@ async def test_call_inserted_before_one_of_the_same_task(app, name):
         assert 'step="mail"' not in error.hint
 
 
-async def test_name_cannot_take_over_a_part_of_a_fan_out(app):
+@pytest.mark.parametrize("is_named", [True, False])
+async def test_call_inserted_before_a_fan_out(app, is_named):
     async def inserted(app):
-        await app.mail.options(step="mail").run("welcome")
-        await awa.gather(map(app.mail.run, "ab"))
+        if is_named:
+            await app.mail.options(step="mail").run("welcome")
+        await awa.gather(map(app.mail.run, "ab" if is_named else "wab"))
 
     await app.start(lambda app: awa.gather(map(app.mail.run, "ab")))
     error = await app.deploy(inserted)

@@ -56,7 +56,7 @@ class Call(Generic[T_co]):
         replay.reached.add(self.key)
         replay.expect_await(self.key, self)
 
-    def __bool__(self) -> NoReturn:
+    def __bool__(self) -> NoReturn:  # noqa: PLE0304 -- a call as a condition lacks its `await`
         current_replay(f"step {self.key}").refuse_unawaited(self.key)
 
     def __repr__(self) -> str:

@@ -81,7 +81,7 @@ class Child(Generic[T_co]):
         """The name of the step."""
         return f"{self.name}#{self.number}"
 
-    def __bool__(self) -> NoReturn:
+    def __bool__(self) -> NoReturn:  # noqa: PLE0304 -- a call as a condition lacks its `await`
         current_replay(f"step {self.key}").refuse_unawaited(self.key)
 
     def __repr__(self) -> str:

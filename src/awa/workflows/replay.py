@@ -124,7 +124,9 @@ class Replay:
         finally:
             if CURRENT_REPLAY.get() is self:  # not if the garbage collector closes it
                 CURRENT_REPLAY.reset(token)
-        self._withdraw_repeats()
+        self._stop_at_repeats()
+        if isinstance(self.error, WorkflowChanged):  # code that doesn't fit starts nothing more
+            self.new = [one for one in self.new if one.type not in ("children", "sleep", "receive")]
         return self
 
     def _prepare_retry(self, error: TerminalError) -> None:
@@ -138,14 +140,14 @@ class Replay:
         if isinstance(error, WaitFailed):
             error.is_final = not unhandled
 
-    def _withdraw_repeats(self) -> None:
-        """Keep a call from starting if it has moved out of a branch that ran after its own."""
+    def _stop_at_repeats(self) -> None:
+        """Stop if a new call has moved out of a branch that ran after its own."""
         if self.outcome == "stopped":
             return
         for entry in self.new:
             for likeness in self._unrecorded.get(entry.key, ()):
                 if (twin := self.unreached.twin(likeness)) is not None:
-                    self.outcome, self.error, self.new = "stopped", _repeat(entry.key, twin), []
+                    self.outcome, self.error = "stopped", _repeat(entry.key, twin)
                     return
 
     def refuse_repeat(self, key: str, likenesses: list[Likeness]) -> None:
