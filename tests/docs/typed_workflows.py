@@ -79,6 +79,8 @@ async def fulfil(order: int) -> str:
 
     assert_type(await awa.receive("approved", Approval, timeout=timedelta(days=3)), Approval)
     await awa.sleep("1h")  # type: ignore
+    awa.receive("approved")  # type: ignore
+    charge.run(7)  # type: ignore
     return "done"
 
 

@@ -139,15 +139,15 @@ def step(
     /,
     *args: P.args,
     **kwargs: P.kwargs,
-) -> Coroutine[Any, Any, T]: ...
+) -> Coroutine[None, None, T]: ...
 @overload
 def step(
     function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
-) -> Coroutine[Any, Any, T]: ...
+) -> Coroutine[None, None, T]: ...
 @overload
 def step(
     function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
-) -> Coroutine[Any, Any, T]: ...
+) -> Coroutine[None, None, T]: ...
 def step(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """Run a function inside a workflow and record its result, which later replays get instead.
 
@@ -200,12 +200,12 @@ class _Sleep(Call[None]):
             )
 
 
-def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[Any, Any, None]:
+def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[None, None, None]:
     """Pause a workflow for these seconds or this timedelta, without holding a worker's slot.
 
     `step` names a sleep that is added before one that open workflows have begun.
     """
-    return cast("Coroutine[Any, Any, None]", _Sleep(duration, step))
+    return cast("Coroutine[None, None, None]", _Sleep(duration, step))
 
 
 def _seconds(replay: Replay, key: str, duration: object) -> float:
@@ -292,11 +292,11 @@ class _Receive(Call[T_co]):
 @overload
 def receive(
     name: str, payload_type: type[T], *, timeout: float | timedelta | None = None
-) -> Coroutine[Any, Any, T]: ...
+) -> Coroutine[None, None, T]: ...
 @overload
 def receive(
     name: str, payload_type: Any = ..., *, timeout: float | timedelta | None = None
-) -> Coroutine[Any, Any, Any]: ...
+) -> Coroutine[None, None, Any]: ...
 def receive(name: str, payload_type: Any = Any, *, timeout: float | timedelta | None = None) -> Any:
     """Wait in a workflow for the next signal with this name, and return its payload.
 
