@@ -15,7 +15,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
 from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
-from awa.monitoring.celery_findings import about_celery
+from awa.monitoring.celery_findings import about_celery, about_chords
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.monitoring.gate_findings import about_gates
 from awa.monitoring.rule_findings import about_rules
@@ -111,6 +111,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
         "celery": Query("celery/notes", {}, list),
+        "chords": Query("celery/blocked_chords", {}, list),
         "stranded": stranded.jobs_query(search=False),
         "locks": Query("engine/lock_holders", {}, list),
         "standby": standbys.wait_query(),
@@ -143,6 +144,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
             *about_celery(facts["celery"]),
+            *about_chords(facts["chords"]),
             *_transaction(facts["transaction"]),
             *about_standby(facts["standby"]),
             *_ring(facts["ring"]),

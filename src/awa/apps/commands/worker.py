@@ -48,7 +48,9 @@ def load_client(spec: str) -> AsyncClient:
     """Return the AsyncClient of MODULE:CLIENT. Raises ValidationError."""
     module_name, colon, name = spec.partition(":")
     if not (module_name and colon and name):
-        raise wrong(_ARGUMENT, f"{spec!r} doesn't name a module and its client", _EXAMPLE)
+        is_celery = Path(*module_name.split("."), "celery.py").is_file()
+        hint = f"Did you mean {module_name}.celery:app?" if is_celery else _EXAMPLE
+        raise wrong(_ARGUMENT, f"{spec!r} doesn't name a module and its client", hint)
     module = _import(module_name)
     try:
         found = getattr(module, name, None)
