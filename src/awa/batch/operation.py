@@ -168,7 +168,7 @@ class BatchOperation:
 
 def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
     """Return a `BatchOperation` from a row of the table."""
-    converted = {name: row[name] or {} for name in ("cursor", "trial", "approval")} | {
+    converted = {name: row.get(name) or {} for name in ("cursor", "trial", "approval")} | {
         "state": OperationState(row["state"]),
         "paused_from": row["paused_from"] and OperationState(row["paused_from"]),
         "hold_jobs": bool(row.get("hold_jobs")),

@@ -59,7 +59,7 @@ def test_operations_fit_into_80_columns(op_kind: str, state: str, days_ago: int)
         "submitted_at": datetime.now(UTC) - timedelta(days=days_ago),
     }
     heading, line = drawn([operation_line(row)], 80, operation_columns(80))
-    assert line.split()[:5] == [str(row["id"]), op_kind, state, "100", "%"]
+    assert line.split()[:5] == [str(row["id"])[:8], op_kind, state, "100", "%"]
     assert "…" not in line
     assert heading.split() == ["ID", "KIND", "STATE", "DONE", "SINCE"]
 

@@ -29,7 +29,8 @@ async def test_duplicate_keys_are_refused(api: httpx.AsyncClient) -> None:
 async def test_unsupported_bodies_and_conditions_are_not_ignored(api: httpx.AsyncClient) -> None:
     path = "/api/queues/email/resume"
     await api.post("/api/queues/email/pause")
-    assert fields_of(await api.post(path, json={"at": "noon"})) == {"body"}
+    assert fields_of(await api.post(path, json={"at": "noon"})) == {"at"}
+    assert fields_of(await api.post("/api/jobs/1/retry", json={"at": "noon"})) == {"body"}
     error_of(await api.post(path, headers={"If-Match": '"1"'}), 412, "precondition_failed")
     assert (await api.post(path, json={})).status_code == 200
 

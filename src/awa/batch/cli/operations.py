@@ -84,6 +84,8 @@ async def list_operations(
     if hold["held"]:
         out.say(held_words(hold), style="yellow")
     shown = rows if out.as_json else [operation_line(row) for row in rows]
+    if not out.is_terminal:  # a script may pass the id on to SQL
+        shown = [{**line, "id": row["id"]} for line, row in zip(shown, rows, strict=True)]
     columns = operation_columns(out.console.width)
     out.page(shown, columns, empty="No batch operations found.", more=more)
 
