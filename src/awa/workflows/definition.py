@@ -1,4 +1,4 @@
-"""What defining a workflow needs. This module loads neither psycopg nor pydantic."""
+"""The definition of a workflow. This module loads neither psycopg nor pydantic."""
 
 from __future__ import annotations
 

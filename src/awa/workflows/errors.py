@@ -27,7 +27,7 @@ class ChildFailure:
 
 
 class WaitFailed(TerminalError):
-    """What a workflow has waited for didn't happen."""
+    """A workflow has waited for something that didn't happen."""
 
     # Set if the workflow went on before it failed with this error, so a retry would fail again.
     is_final = False

@@ -78,7 +78,7 @@ class Step(TypedDict):
 
 
 class Wait(TypedDict):
-    """What a workflow waits for."""
+    """The steps, signals and time that a workflow waits for."""
 
     description: str
     children: int

@@ -185,7 +185,7 @@ reader_of: Callable[[Any], Reader] = lru_cache(CACHED_MAX_FUNCTIONS)(Reader)
 
 
 class StepFunction(NamedTuple):
-    """What the annotations of an inline step say."""
+    """The types of an inline step, from its annotations."""
 
     reader: Reader
     takes_transaction: bool

@@ -1,4 +1,4 @@
-"""What a task causes after its function has returned: results, parts of chords and next tasks.
+"""The effects of a task after its function has returned: results, parts of chords and next tasks.
 
 The transport and the backend record these effects instead of writing them. The worker writes them
 in the transaction that ends the attempt, so they happen once or not at all.
@@ -35,7 +35,7 @@ class Result(NamedTuple):
 
 
 class Part(NamedTuple):
-    """How a task of a chord's header has ended."""
+    """The outcome of a task in a chord's header."""
 
     place: int | None
     state: str
@@ -43,7 +43,7 @@ class Part(NamedTuple):
 
 
 class RetryChange(NamedTuple):
-    """What a retry changes in its job. None means unchanged."""
+    """The changes that a retry makes to its job. None means unchanged."""
 
     args: str | None
     queue: str | None

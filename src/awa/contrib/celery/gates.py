@@ -1,4 +1,4 @@
-"""What a claimed task must pass before it starts: revocations and its rate limit."""
+"""The checks of a claimed task before it starts: revocations and its rate limit."""
 
 from __future__ import annotations
 

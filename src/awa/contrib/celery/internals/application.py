@@ -1,4 +1,4 @@
-"""What a worker needs from a Celery application: its tasks, schedules, settings and signals."""
+"""Read a Celery application for a worker: its tasks, schedules, settings and signals."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ class Call(NamedTuple):
 
 
 class Report(NamedTuple):
-    """How an attempt has ended. `own` replaces Celery's part of the job's metadata."""
+    """The outcome of an attempt. `own` replaces Celery's part of the job's metadata."""
 
     outcome: str
     effects: Effects
