@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from awa.apps.demo.demo_worker import client
 from awa.apps.demo.load import WORKED_QUEUE
-from awa.apps.demo.release import release  # noqa: F401 -- registers the workflow
+from awa.apps.demo.release_worker import release  # noqa: F401 -- registers the workflow
 from awa.core.job import Job
 from awa.core.logs import Log
 
