@@ -15,15 +15,16 @@ from bench.wanted import Figure, Verdict
 PAGE = Path(__file__).parents[1] / "docs/explain/numbers.md"
 RESULTS = re.compile(r"(?<=<!-- results -->\n).*(?=<!-- end of results -->)", re.S)
 SECTIONS = {
-    "Default settings": ("defaults",),
+    "Default settings": ("defaults", "startup"),
     "Running jobs": ("drain", "payloads", "latency", "idle", "wal", "release", "profile"),
     "Enqueueing jobs": ("enqueue", "singles"),
     "Difficult conditions": ("open-writer", "idle-poll", "dead-rows", "reader", "backlog"),
-    "Batch operations": ("move", "far", "wait"),
+    "Batch operations": ("move", "far", "wait", "export"),
     "Operations by kind and state": ("sequence", "kinds"),
     "Rules": ("rules",),
     "Queries and the console": ("pages", "lived"),
     "Cost of features": ("results", "tasks", "unique", "fleet"),
+    "Workflows": ("workflows",),
     "Celery": ("celery",),
     "Canonical storage": ("canonical",),
 }
