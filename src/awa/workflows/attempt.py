@@ -79,7 +79,7 @@ class _Attempt:
             # After a stop, later branches haven't had their turn.
             if replay.outcome != "stopped" and (missed := before - replay.reached):
                 problem = "is no longer reached when the workflow replays"
-                raise WorkflowChanged(min(missed), problem, hint=NOT_DETERMINISTIC)
+                raise WorkflowChanged.at(min(missed), problem, hint=NOT_DETERMINISTIC)
             await self._record(replay)
             if not self._store.verifies or self._recorded == before:
                 return self._result(replay) if replay.outcome == "returned" else self._wait(replay)

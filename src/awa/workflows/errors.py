@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 
 from awa.core.errors import AwaError
 from awa.core.outcome import TerminalError
@@ -62,9 +62,15 @@ class WorkflowChanged(AwaError):
 
     code = "workflow_changed"
 
-    def __init__(self, step: str, problem: str, *, hint: str) -> None:
-        super().__init__(f"step {step} {problem}", hint=hint, details={"step": step})
-        self.step = step
+    @classmethod
+    def at(cls, step: str, problem: str, *, hint: str) -> Self:
+        """Return the error for a step."""
+        return cls(f"step {step} {problem}", hint=hint, details={"step": step})
+
+    @property
+    def step(self) -> str:
+        """The key of the step."""
+        return str((self.details or {}).get("step", ""))
 
 
 class WorkflowError(AwaError, TerminalError):

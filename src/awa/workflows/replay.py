@@ -298,11 +298,13 @@ class Replay:
 
     def changed(self, key: str, problem: str, hint: str | None = None) -> NoReturn:
         """Stop because the function doesn't fit the journal."""
-        self.stop(WorkflowChanged(key, problem, hint=hint or "deploy code that fits the journal"))
+        self.stop(
+            WorkflowChanged.at(key, problem, hint=hint or "deploy code that fits the journal")
+        )
 
 
 def _repeat(key: str, twin: str) -> WorkflowChanged:
-    return WorkflowChanged(
+    return WorkflowChanged.at(
         key,
         f"would repeat the recorded step {twin}, whose call has moved or lost its name",
         hint=f"leave recorded calls in their branch until open workflows have ended; {NEW_NAME}",

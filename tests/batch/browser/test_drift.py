@@ -149,8 +149,8 @@ async def test_invalid_search_is_reported_while_typing(site: Site, open_page: Op
 async def test_only_valid_options_are_offered(site: Site, open_page: OpenPage) -> None:
     page = (await open_page(site)).page
     await page.goto("operations/new?q=state:completed")
-    for op_kind in await page.locator("[name=op_kind]").all():
-        await expect(op_kind).to_be_disabled()
+    offered = await page.locator("[type=radio][name=op_kind]:enabled").all()
+    assert {await one.get_attribute("value") for one in offered} == {"rerun", "erase"}
 
 
 async def test_operation_on_all_jobs_needs_a_confirmation(site: Site, open_page: OpenPage) -> None:

@@ -21,13 +21,13 @@ async def test_theme_follows_the_system_until_one_is_chosen(
     page = (await open_page(site, theme="dark")).page
     await visit(page, "queues")
     assert await _background(page) == DARK
-    await page.locator("[data-menu] > summary").click()
+    await page.locator(".topbar [data-menu] > summary").click()
     await page.get_by_role("button", name="Light").click()
     assert await _background(page) == LIGHT
     await expect(page.get_by_role("button", name="Light")).to_have_attribute("aria-pressed", "true")
     await visit(page, "jobs")
     assert await _background(page) == LIGHT
-    await page.locator("[data-menu] > summary").click()
+    await page.locator(".topbar [data-menu] > summary").click()
     await page.get_by_role("button", name="System").click()
     assert await _background(page) == DARK
 
@@ -35,7 +35,7 @@ async def test_theme_follows_the_system_until_one_is_chosen(
 async def test_theme_can_be_chosen_without_scripts(site: Site, open_page: OpenPage) -> None:
     page = (await open_page(site, scripts=False)).page
     await visit(page, "queues")
-    await page.locator("[data-menu] > summary").click()
+    await page.locator(".topbar [data-menu] > summary").click()
     await follow(page, page.get_by_role("button", name="Dark"))
     await expect(page.get_by_role("heading", name="Queues")).to_be_visible()
     assert await _background(page) == DARK
@@ -59,7 +59,7 @@ async def test_tab_skips_to_the_content_and_slash_to_the_search(site: Site, page
 
 async def test_menu_closes_with_escape_and_a_click_elsewhere(site: Site, page: Page) -> None:
     await visit(page, "queues")
-    menu, summary = page.locator("[data-menu]"), page.locator("[data-menu] > summary")
+    menu, summary = page.locator("[data-menu]"), page.locator(".topbar [data-menu] > summary")
     await summary.press("Enter")
     await expect(menu).to_have_attribute("open", "")
     await page.keyboard.press("Escape")
