@@ -132,12 +132,12 @@ def _serve(started: Future[asyncio.AbstractEventLoop], used: object) -> None:
     try:
         # psycopg doesn't accept the default event loop of Windows.
         loop = asyncio.SelectorEventLoop() if sys.platform == "win32" else asyncio.new_event_loop()
+        asyncio.set_event_loop(loop)
     except Exception as error:  # such as too many open files
         started.set_exception(error)
         return
     vars(loop)["getaddrinfo"] = partial(in_daemon_thread, socket.getaddrinfo)
     started.set_result(loop)
-    asyncio.set_event_loop(loop)
     try:
         loop.run_forever()
         left = asyncio.all_tasks(loop)

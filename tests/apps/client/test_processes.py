@@ -59,6 +59,7 @@ for module, names in {
 class ProactorEventLoop(asyncio.SelectorEventLoop): ...
 asyncio.ProactorEventLoop = asyncio.new_event_loop = ProactorEventLoop  # psycopg refuses it
 asyncio.events.new_event_loop = ProactorEventLoop
+asyncio.set_event_loop(None)  # otherwise Python 3.14 would import modules of the real Windows
 sys.platform = "win32"
 
 import awa, awa.testing

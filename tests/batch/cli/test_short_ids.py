@@ -14,8 +14,7 @@ def test_short_id_must_be_unique(awa: Awa, rows: Callable[[str], list[Any]]) -> 
             "INSERT INTO awa.batch_operations (id, op_kind, filter, spec) "
             f"VALUES ('{one}', 'cancel', '{{}}', '{{}}')"
         )
-    listed = awa("batch-ops", "list").out
-    assert ("abcd1111" in listed, IDS[0] in listed) == (True, False)
+    assert IDS[0] in awa("batch-ops", "list").out  # only a terminal gets the short ones
     for command in ("show", "items", "pause", "resume", "cancel", "watch"):
         assert awa("batch-ops", command, "ABCD1").code == 0, command
     assert awa("--json", "batch-ops", "show", "abcd").error["details"]["candidates"] == [*IDS[::-1]]
