@@ -44,7 +44,9 @@ OTHER_NAMES = {
     "awa.FollowUp": "Another name for `Draft`.",
     "awa.bridge": "The module [`awa.bridge`](#awabridge).",
     "awa.metrics_registry": "The Prometheus registry with [Awa's metrics](events.md).",
+    "awa.shared_task": "As `client.task`, for packages that have no client.",
     "awa.testing.drain_sync": "As `drain`, for `awa.Client`.",
+    "awa.testing.reset_sync": "As `reset`, for `awa.Client`.",
     "awa.testing.run_job_sync": "As `run_job`, for `awa.Client`.",
     "awa.testing.twin": "The deprecated name of `copy_client`.",
 }
