@@ -73,6 +73,7 @@ def test_row_is_converted_to_an_operation() -> None:
             "paused_from": None,
             "started_at": NOW,
             "undo_of": None,
+            "updated_at": NOW,
         }
     )
     assert operation.state is OperationState.RUNNING
