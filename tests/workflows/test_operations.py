@@ -1,4 +1,4 @@
-"""What operations, rules, undo and actions on single jobs do to workflows and their children."""
+"""The effects of operations, rules, undo and single actions on workflows and their children."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What users of other workflow systems report doesn't happen here."""
+"""The faults that users of other workflow systems report don't occur here."""
 
 import asyncio
 from collections import Counter

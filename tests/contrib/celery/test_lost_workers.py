@@ -1,4 +1,4 @@
-"""What happens to Celery's tasks when their worker ends."""
+"""The outcome of Celery's tasks when their worker ends."""
 
 import signal
 
