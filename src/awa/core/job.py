@@ -6,7 +6,6 @@ database (`JobRow`), `args` contains plain JSON values.
 
 from __future__ import annotations
 
-import gc
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
@@ -21,6 +20,7 @@ from typing_extensions import TypeVar
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.errors import AwaError, Conflict
+from awa.core.objects import create_all
 from awa.core.options import JobOptions
 from awa.core.states import JobState
 
@@ -259,14 +259,7 @@ def inserted_jobs(ids: Sequence[int], args: Sequence[Any], like: Job[Any]) -> li
     """
     if len(ids) != len(args):
         raise ValueError(f"{len(args)} jobs were inserted, and {len(ids)} ids came back")
-    # The garbage collector would run after every few hundred jobs, although none is garbage.
-    was_on = gc.isenabled()
-    gc.disable()
-    try:
-        jobs: list[Any] = list(map(_new, repeat(InsertedJob, len(ids))))
-    finally:
-        if was_on:
-            gc.enable()
+    jobs: list[Any] = create_all(map(_new, repeat(InsertedJob, len(ids))))
     for set_slot, values in zip(_SLOTS, (ids, args, repeat(like)), strict=True):
         deque(map(set_slot, jobs, values), maxlen=0)
     return jobs

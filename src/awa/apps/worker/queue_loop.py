@@ -26,6 +26,7 @@ from awa.core.engine.claim import Claimed, claim
 from awa.core.engine.idle import Rhythm, Sleeper
 from awa.core.engine.locks import LockCheck
 from awa.core.errors import AwaError
+from awa.core.objects import create_all
 
 # Jobs that were claimed in advance are handed back if they haven't started after this time.
 CLAIMED_AHEAD_MAX_S: Final = 2.0
@@ -222,7 +223,7 @@ class QueueLoop:
         if not claimed.jobs:
             ledger.claim_ends(number, ())
             return claimed
-        attempts = list(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
+        attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
         self._take(attempts, ledger, number)
         # Recorded after the first handler has started.
         asyncio.get_running_loop().call_soon(

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.objects import create_all
 
 
 @dataclass(slots=True)  # not frozen, which would make creating it slower
@@ -97,11 +98,11 @@ async def claim(
         {"queue": queue, "max_jobs": limit, "runtime_id": runtime_id, "deadline_s": deadline_s},
     )
     if not rows or rows[-1][0] is not None:
-        return Claimed(list(starmap(ClaimedJob, rows)), more=False)
+        return Claimed(create_all(starmap(ClaimedJob, rows)), more=False)
     last = dict(zip(ClaimedJob.__match_args__, rows[-1], strict=True))
     if last["kind"] is None:
         return Claimed([], more=True)
-    jobs = list(starmap(ClaimedJob, rows[:-1]))
+    jobs = create_all(starmap(ClaimedJob, rows[:-1]))
     if last["kind"] == "locked":
         return Claimed(jobs, more=False, locked=True)
     until_s = last["run_at_s"]
