@@ -71,9 +71,11 @@ class Attempt:
 
     __slots__ = (
         "ask_for_stack",
+        "busy_s",
         "changes",
         "claimed_s",
         "ended",
+        "ending",
         "followers",
         "if_failed",
         "ledger",
@@ -89,6 +91,10 @@ class Attempt:
         "unsaved_changes",
         "why",
     )
+
+    # Set by the finisher: how it ended, and for how long its handler ran.
+    ending: AttemptResult
+    busy_s: float
 
     def __init__(self, row: ClaimedJob, ledger: HeldAttempts, claimed_s: float) -> None:
         self.row = row

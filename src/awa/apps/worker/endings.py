@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from awa.apps.worker.attempt import Attempt, AttemptResult
@@ -14,30 +13,20 @@ from awa.core.engine.finish import Ending
 UNSTORABLE: Final = "Unstorable"
 
 
-@dataclass(slots=True)
-class Ended:
-    """An attempt, how it ended, and for how long its handler ran."""
-
-    attempt: Attempt
-    ending: AttemptResult
-    busy_s: float
-
-
-def queue_and_final_outcome(ended: Ended) -> tuple[str, str]:
+def queue_and_final_outcome(attempt: Attempt) -> tuple[str, str]:
     """Return the labels of its metric. A retry without attempts left is a failure."""
-    is_failed = is_final(ended.attempt, ended.ending)
-    return ended.attempt.row.queue, "failed" if is_failed else ended.ending.outcome
+    is_failed = is_final(attempt, attempt.ending)
+    return attempt.row.queue, "failed" if is_failed else attempt.ending.outcome
 
 
 def failures_of(
-    endings: Iterable[Ended], lost: Container[int], states: Mapping[int, str]
+    endings: Iterable[Attempt], lost: Container[int], states: Mapping[int, str]
 ) -> Iterator[Failure]:
     """Yield the failed attempts. The job's state is unknown if an earlier call recorded the failure
     but its response was lost.
     """
-    for ended in endings:
-        attempt, ending = ended.attempt, ended.ending
-        seq = attempt.row.lane_seq
+    for attempt in endings:
+        seq, ending = attempt.row.lane_seq, attempt.ending
         if seq in lost or (ending.error is None and ending.outcome != "waiting"):
             continue
         expected = "failed" if is_final(attempt, ending) else "retryable"
@@ -63,32 +52,30 @@ def without_followers(attempt: Attempt, ending: AttemptResult, problem: Exceptio
     return AttemptResult("retried", error={"error": sentence, "kind": UNSTORABLE})
 
 
-def split_into_calls(batch: list[Ended]) -> list[list[Ended]]:
+def split_into_calls(batch: list[Attempt]) -> list[list[Attempt]]:
     """Split a batch into one call per runtime id. Plain completions get their own, faster call."""
-    ledger = batch[0].attempt.ledger
-    plain = [ended for ended in batch if ended.attempt.ledger is ledger and is_plain(ended)]
+    ledger = batch[0].ledger
+    plain = [attempt for attempt in batch if attempt.ledger is ledger and is_plain(attempt)]
     if len(plain) == len(batch):
         return [batch]
-    sets: dict[tuple[int, bool], list[Ended]] = {}
-    for ended in batch:
-        sets.setdefault((id(ended.attempt.ledger), is_plain(ended)), []).append(ended)
+    sets: dict[tuple[int, bool], list[Attempt]] = {}
+    for attempt in batch:
+        sets.setdefault((id(attempt.ledger), is_plain(attempt)), []).append(attempt)
     return list(sets.values())
 
 
-def is_plain(ended: Ended) -> bool:
+def is_plain(attempt: Attempt) -> bool:
     """Return whether it is a completion without metadata and follow-ups."""
-    attempt = ended.attempt
     return (
-        ended.ending.outcome == "completed"
+        attempt.ending.outcome == "completed"
         and attempt.changes is None
         and attempt.followers is None
     )
 
 
-def ending_of(ended: Ended) -> Ending:
+def ending_of(attempt: Attempt) -> Ending:
     """Return the values for awa.finish."""
-    attempt, ending = ended.attempt, ended.ending
-    row = attempt.row
+    row, ending = attempt.row, attempt.ending
     return Ending(
         row.lane_id,
         row.claim_no,

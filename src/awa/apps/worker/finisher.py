@@ -23,7 +23,6 @@ from uuid import UUID
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
 from awa.apps.worker.endings import (
     UNSTORABLE,
-    Ended,
     as_ascii,
     ending_of,
     failures_of,
@@ -60,8 +59,7 @@ SATURATED_INTERVAL_S: Final = 0.01
 LOGGED_MAX_IDS: Final = 20
 # How often a single attempt is sent if the worker's own code raises an error: for about 8 seconds.
 UNEXPECTED_MAX_TRIES: Final = 8
-_ATTEMPT: Final = attrgetter("attempt")
-_QUEUE_AND_OUTCOME: Final = attrgetter("attempt.row.queue", "ending.outcome")
+_QUEUE_AND_OUTCOME: Final = attrgetter("row.queue", "ending.outcome")
 
 log = Log("awa.worker")
 
@@ -87,8 +85,8 @@ class Finisher:
         self._on_not_owned = on_not_owned
         self._on_ended = on_ended
         self._is_saturated = is_saturated
-        self._waiting: deque[Ended] = deque()
-        self._batch: list[Ended] = []  # being sent
+        self._waiting: deque[Attempt] = deque()
+        self._batch: list[Attempt] = []  # being sent
         self._waiting_bytes = 0
         self._something = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -101,18 +99,18 @@ class Finisher:
         """Add an ended attempt. If it is added twice, the first outcome counts."""
         if attempt.ended:
             return
-        attempt.ended = True
+        attempt.ended, attempt.ending, attempt.busy_s = True, ending, busy_s
         if ending is RETURNED:
             self.returned += 1
         elif ending.value is not None:
             self._waiting_bytes += len(ending.value)
         if not self._waiting:
             self._something.set()
-        self._waiting.append(Ended(attempt, ending, busy_s))
+        self._waiting.append(attempt)
 
     def held(self) -> list[Attempt]:
         """Return the attempts whose end is being sent, or waits for that."""
-        return [ended.attempt for ended in (*self._batch, *self._waiting)]
+        return [*self._batch, *self._waiting]
 
     async def run(self) -> None:
         """Report attempts until `stop` was called and everything is sent.
@@ -120,7 +118,7 @@ class Finisher:
         After an error, the next call continues with the rest of the batch.
         """
         try:
-            self._batch = [ended for ended in self._batch if ended.attempt.is_open()]
+            self._batch = [attempt for attempt in self._batch if attempt.is_open()]
             if self._batch:
                 await self._send_calls()
             while self._waiting or not self._stopping.is_set():
@@ -137,7 +135,7 @@ class Finisher:
         except asyncio.CancelledError:
             if self._stopping.is_set():
                 self._log_unrecorded(
-                    [e for e in (*self._batch, *self._waiting) if e.attempt.is_open()],
+                    [e for e in (*self._batch, *self._waiting) if e.is_open()],
                     "the database didn't respond before the worker stopped",
                 )
             raise
@@ -145,11 +143,11 @@ class Finisher:
             self._has_room.set()
             self._failures.close()
 
-    def _log_unrecorded(self, endings: list[Ended], reason: str) -> None:
+    def _log_unrecorded(self, endings: list[Attempt], reason: str) -> None:
         """Log results that will never be stored, including the errors of handlers."""
         if endings:
             self.returned -= sum(one.ending is RETURNED for one in endings)
-            ids = ", ".join(str(one.attempt.row.job_id) for one in endings[:LOGGED_MAX_IDS])
+            ids = ", ".join(str(one.row.job_id) for one in endings[:LOGGED_MAX_IDS])
             log.error(
                 "the results of %s weren't stored, because %s; these attempts count as failed: %s",
                 quantity(len(endings), "job"),
@@ -173,7 +171,7 @@ class Finisher:
         for endings in split_into_calls(self._batch):
             await self._send(endings)
         batch, self._batch = self._batch, []
-        await advance_after(self._pool, map(_ATTEMPT, batch))
+        await advance_after(self._pool, batch)
 
     async def wait_for_capacity(self) -> None:
         """Wait while too many outcomes are unsent. Otherwise fast claims would fill the memory."""
@@ -189,12 +187,12 @@ class Finisher:
         self._something.set()
         self._has_room.set()
 
-    async def _send(self, endings: list[Ended], *, sent_before: bool = False) -> None:
+    async def _send(self, endings: list[Attempt], *, sent_before: bool = False) -> None:
         """Send a batch, and repeat the call until the database responds.
 
         `sent_before` means that an earlier call may have ended these attempts.
         """
-        ledger = endings[0].attempt.ledger
+        ledger = endings[0].ledger
         retry = Retry("ending attempts")
         unexpected = 0
         while not ledger.dead:
@@ -224,37 +222,37 @@ class Finisher:
             self._sent(ledger, endings, lost, sent_before=sent_before)
             if not is_plain(endings[0]):
                 if lost and not sent_before:
-                    late = [e for e in endings if e.attempt.row.lane_seq in lost]
+                    late = [e for e in endings if e.row.lane_seq in lost]
                     self._failures.add_unrecorded(failures_of(late, (), {}))
                 await self._failures.add(
                     failures_of(endings, lost if not sent_before else (), states)
                 )
             if self._hooks is not None:
                 for one in endings:
-                    seq = one.attempt.row.lane_seq
+                    seq = one.row.lane_seq
                     if seq not in lost:
                         state = states.get(seq, "completed")
-                        self._hooks.ended(one.attempt, one.ending, state, one.busy_s)
+                        self._hooks.ended(one, one.ending, state, one.busy_s)
             return
         self._log_unrecorded(endings, "this worker was declared dead")
 
     def _sent(
-        self, ledger: HeldAttempts, endings: list[Ended], lost: set[int], *, sent_before: bool
+        self, ledger: HeldAttempts, endings: list[Attempt], lost: set[int], *, sent_before: bool
     ) -> None:
         """Process the response. `lost` are the positions that no longer belonged to this
         runtime.
         """
-        ledger.close(*[ended.attempt for ended in endings])
+        ledger.close(*endings)
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
         key = _QUEUE_AND_OUTCOME if is_plain(endings[0]) else queue_and_final_outcome
         for (queue, outcome), group in groupby(endings, key):
             alike = list(group)
-            busy_s[queue] += sum([ended.busy_s for ended in alike])
+            busy_s[queue] += sum([attempt.busy_s for attempt in alike])
             gone = 0
             if lost and not sent_before:  # an earlier call without a response may have ended them
-                gone = sum(ended.attempt.row.lane_seq in lost for ended in alike)
+                gone = sum(attempt.row.lane_seq in lost for attempt in alike)
             not_owned += gone
             if gone < len(alike):
                 counts[queue, outcome] += len(alike) - gone
@@ -263,18 +261,21 @@ class Finisher:
         if not_owned:
             self._on_not_owned()
 
-    async def _halve(self, endings: list[Ended], problem: Exception, *, sent_before: bool) -> None:
+    async def _halve(
+        self, endings: list[Attempt], problem: Exception, *, sent_before: bool
+    ) -> None:
         """Send the batch in two halves, to find the attempt that can't be stored."""
         if len(endings) > 1:
             middle = len(endings) // 2
             await self._send(endings[:middle], sent_before=sent_before)
             await self._send(endings[middle:], sent_before=sent_before)
             return
-        attempt, ending = endings[0].attempt, endings[0].ending
+        attempt, ending = endings[0], endings[0].ending
         error = ending.error
         if error is not None and (escaped := as_ascii(error)) != error:
             # The encoding of the database may lack a character of the message.
-            await self._send([Ended(attempt, ending._replace(error=escaped), endings[0].busy_s)])
+            attempt.ending = ending._replace(error=escaped)
+            await self._send(endings)
             return
         message = "job %d reported a result, progress or metadata that could not be stored: %s"
         log.error(message, attempt.row.job_id, problem)
@@ -292,14 +293,15 @@ class Finisher:
             self._failures.add_unrecorded(failures_of(endings, (), {}))
             sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
             ending = ending._replace(error={"error": sentence, "kind": UNSTORABLE})
-        await self._send([Ended(attempt, ending, endings[0].busy_s)])
+        attempt.ending = ending
+        await self._send(endings)
 
 
 async def _send_with_results(
-    conn: Connection, ledger: HeldAttempts, endings: list[Ended]
+    conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
 ) -> tuple[set[int], dict[int, str]]:
     """As `_send_endings`, and store the results of the attempts that were still ours."""
-    results = [(e.attempt.row, e.ending) for e in endings if e.ending.value or e.ending.writes]
+    results = [(e.row, e.ending) for e in endings if e.ending.value or e.ending.writes]
     if not results:
         return await _send_endings(conn, ledger, endings)
     async with conn.transaction():
@@ -312,7 +314,7 @@ async def _send_with_results(
 
 
 async def _send_endings(
-    conn: Connection, ledger: HeldAttempts, endings: list[Ended]
+    conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
 ) -> tuple[set[int], dict[int, str]]:
     """Report one call. Returns the positions that this runtime no longer owned, and the others'
     states.
@@ -321,8 +323,8 @@ async def _send_endings(
     """
     if not is_plain(endings[0]):
         owned = await _finish(conn, ledger, endings)
-        return {ended.attempt.row.lane_seq for ended in endings} - owned.keys(), owned
-    rows = [ended.attempt.row for ended in endings]
+        return {attempt.row.lane_seq for attempt in endings} - owned.keys(), owned
+    rows = [attempt.row for attempt in endings]
     lost = await complete(
         conn,
         ledger.runtime_id,
@@ -333,22 +335,22 @@ async def _send_endings(
     return lost, {}
 
 
-async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Ended]) -> dict[int, str]:
+async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Attempt]) -> dict[int, str]:
     """End attempts and insert their follow-ups.
 
     Returns the state of each position that was ours.
     """
-    results = [ending_of(ended) for ended in endings]
-    if not any(ended.attempt.followers or ended.attempt.if_failed for ended in endings):
+    results = [ending_of(attempt) for attempt in endings]
+    if not any(attempt.followers or attempt.if_failed for attempt in endings):
         return await finish(conn, ledger.runtime_id, results)
     # No savepoint within the transaction of the results.
-    has_results = any(ended.ending.value for ended in endings)
+    has_results = any(attempt.ending.value for attempt in endings)
     async with nullcontext() if has_results else conn.transaction():
         owned = await finish(conn, ledger.runtime_id, results)
         wanted: list[NewJob] = []
         kept: dict[UUID, tuple[list[NewJob], list[NewJob]]] = {}
-        for ended in endings:
-            attempt, ending = ended.attempt, ended.ending
+        for attempt in endings:
+            ending = attempt.ending
             completed, failed = attempt.followers or [], attempt.if_failed or []
             match owned.get(attempt.row.lane_seq):
                 case "completed":
