@@ -78,6 +78,33 @@ async def test_retry_sees_that_the_failure_was_handled_meanwhile(stage: Stage) -
     await handled_meanwhile(stage, nested=False)
 
 
+async def test_failure_waits_for_a_retried_descendant(stage: Stage) -> None:
+    async with scene(stage) as (shop, other):
+
+        @shop.client.workflow(queue="work")
+        async def middle(levels: int) -> None:
+            await (middle.run(levels - 1) if levels > 1 else shop.charge.run(0))
+
+        @shop.client.workflow
+        async def top() -> None:
+            try:
+                await middle.run(2)
+            except awa.ChildFailed:
+                await awa.step(lambda: shop.ran.append("refund"))
+
+        shop.broken = {0}
+        job = await shop.started(top)
+        await drain(shop.client, "work")
+        shop.broken, shop.ran = set(), []
+        assert await outcome(other, (await shop.ids("charge"))[0]) == "moved"
+        for _ in range(2):  # before and after the leader has examined the charge
+            await drain(shop.client, "default")
+            await shop.lead()
+        await drain(shop.client, "work")
+        await shop.result(job)
+        assert shop.ran == ["charge 0", "refund"]
+
+
 async def test_child_that_is_retried_first_is_cancelled_with_its_workflow(stage: Stage) -> None:
     async with scene(stage) as (shop, other):
         job, child = await declined(shop)

@@ -69,28 +69,59 @@ BEGIN
 END $$;
 
 -- Returns the changes of awa.change_jobs, with `skip` for ended children that must not run again.
--- index: finished_jobs primary key; those of awa.closed_steps
+-- index: finished_jobs primary key; those of awa.closed_steps and awa.await_descendants
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.guard_children(p_ids bigint[], p_changes jsonb[]) RETURNS jsonb[]
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    guarded record;
 BEGIN
-    RETURN ARRAY(
-        WITH jobs AS MATERIALIZED (
-            SELECT u.no, u.changes,
-                   CASE WHEN u.changes ->> 'state' NOT IN ('failed', 'cancelled')
-                        THEN (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = u.id)
-                   END AS step
-              FROM (SELECT k.id, k.no, coalesce(k.changes, p_changes[1]) AS changes
-                      FROM unnest(p_ids, p_changes) WITH ORDINALITY k(id, changes, no)) u
-        )
-        SELECT CASE WHEN c.why IS NULL THEN j.changes
-                    ELSE jsonb_build_object('skip', c.why, 'holder', c.workflow_id) END
-          -- A full join is never a nested loop. Each of these steps has a job.
-          FROM jobs j FULL JOIN awa.closed_steps(ARRAY(
-                   SELECT DISTINCT k.step FROM jobs k WHERE k.step IS NOT NULL)) c
-            ON c.step_id = j.step
-         ORDER BY j.no);
+    WITH jobs AS MATERIALIZED (
+        SELECT u.no, u.changes,
+               CASE WHEN u.changes ->> 'state' NOT IN ('failed', 'cancelled')
+                    THEN (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = u.id)
+               END AS step
+          FROM (SELECT k.id, k.no, coalesce(k.changes, p_changes[1]) AS changes
+                  FROM unnest(p_ids, p_changes) WITH ORDINALITY k(id, changes, no)) u
+    )
+    SELECT array_agg(CASE WHEN c.why IS NULL THEN j.changes
+                          ELSE jsonb_build_object('skip', c.why, 'holder', c.workflow_id) END
+                     ORDER BY j.no) AS changes,
+           array_agg(CASE WHEN c.why IS NULL THEN j.step END ORDER BY j.no) AS steps INTO guarded
+      -- A full join is never a nested loop. Each of these steps has a job.
+      FROM jobs j FULL JOIN awa.closed_steps(ARRAY(
+               SELECT DISTINCT k.step FROM jobs k WHERE k.step IS NOT NULL)) c
+        ON c.step_id = j.step;
+    PERFORM awa.await_descendants(p_ids, guarded.steps);
+    RETURN guarded.changes;
+END $$;
+
+-- Keeps the workflows further up from handling the failure of a workflow whose children are about
+-- to run again. Their steps get the chore `await`, which lasts until these children have ended.
+-- index: the primary keys of workflow_steps and finished_jobs
+-- bound: the given rows, and the failed workflows above them
+-- params: arrays of equal length: job, its parent_step (null: leave this job out)
+CREATE OR REPLACE FUNCTION awa.await_descendants(p_ids bigint[], p_steps bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    WITH RECURSIVE steps(id, workflow_id, jobs, is_above) AS (
+        SELECT k.step, (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = k.step),
+               k.jobs, false
+          FROM (SELECT u.step, range_agg(int8range(u.id, u.id + 1)) AS jobs
+                  FROM unnest(p_ids, p_steps) u(id, step) WHERE u.step IS NOT NULL
+                 GROUP BY u.step) k
+        UNION ALL
+        SELECT f.parent_step,
+               (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = f.parent_step),
+               s.jobs, true
+          FROM steps s CROSS JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
+                                            WHERE x.job_id = s.workflow_id OFFSET 0) f
+         WHERE f.state = 'failed'
+    )
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
+    SELECT s.workflow_id, s.id, 'await', range_agg(r) FROM steps s, unnest(s.jobs) r
+     WHERE s.is_above AND s.workflow_id IS NOT NULL GROUP BY s.workflow_id, s.id;
 END $$;
 
 -- Has the leader restore or retry the children of workflows that awa.change_jobs has revived.

@@ -42,9 +42,9 @@ BEGIN
     RETURN done;
 END $$;
 
--- Cancels, restores or retries the next children of these locked chores. Returns how many children
--- it has dealt with.
--- index: workflow_chores primary key
+-- Cancels, restores, retries or awaits the next children of these locked chores. Returns how many
+-- children it has dealt with.
+-- index: the primary keys of workflow_chores and deferred_jobs; those of awa.lane_states_of
 -- bound: p_limit children
 -- Children that are running or locked stay in their chore for another pass, after a wait.
 CREATE OR REPLACE FUNCTION awa.follow_workflows(p_chores bigint[], p_limit int) RETURNS int
@@ -53,13 +53,15 @@ DECLARE
     chunk record;
     to_cancel bigint[];
     to_revive bigint[];
+    to_await bigint[];
     done int;
 BEGIN
-    SELECT array_agg(k.id) AS chores, array_agg(k.job_id) AS jobs,
+    SELECT array_agg(k.id) AS chores, array_agg(k.job_id) AS jobs, array_agg(k.action) AS actions,
            array_agg(k.workflow_id) FILTER (WHERE k.action = 'cancel') AS workflows,
            array_agg(k.job_id) FILTER (WHERE k.action = 'cancel') AS cancelled,
-           array_agg(k.id) FILTER (WHERE k.action <> 'cancel') AS revivals,
-           array_agg(k.job_id) FILTER (WHERE k.action <> 'cancel') AS revived INTO chunk
+           array_agg(k.id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revivals,
+           array_agg(k.job_id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revived,
+           array_agg(k.job_id) FILTER (WHERE k.action = 'await') AS awaited INTO chunk
       FROM (SELECT c.id, c.workflow_id, c.action, j.job_id
               FROM unnest(p_chores) u(id)
              CROSS JOIN LATERAL (SELECT x.* FROM awa.workflow_chores x WHERE x.id = u.id OFFSET 0) c
@@ -73,15 +75,22 @@ BEGIN
     IF chunk.revived IS NOT NULL THEN
         to_revive := awa.revive_children(chunk.revivals, chunk.revived);
     END IF;
+    IF chunk.awaited IS NOT NULL THEN
+        to_await := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
+                           WHERE d.job_id = ANY (chunk.awaited)
+                          UNION ALL
+                          SELECT s.job_id FROM awa.lane_states_of(chunk.awaited) s
+                           WHERE s.state IN ('available', 'running'));
+    END IF;
     WITH parts AS MATERIALIZED (
         SELECT u.id, max(u.job_id) AS last, count(*) FILTER (WHERE NOT u.stays) AS jobs,
                coalesce(range_agg(int8range(u.job_id, u.job_id + 1)) FILTER (WHERE NOT u.stays),
                         '{}') AS dealt_with
           FROM (SELECT k.id, k.job_id,
-                       CASE WHEN k.id IN (SELECT unnest(chunk.revivals))
-                            THEN k.job_id IN (SELECT unnest(to_revive))
-                            ELSE k.job_id IN (SELECT unnest(to_cancel)) END AS stays
-                  FROM unnest(chunk.chores, chunk.jobs) k(id, job_id)) u
+                       CASE k.action WHEN 'cancel' THEN k.job_id IN (SELECT unnest(to_cancel))
+                                     WHEN 'await' THEN k.job_id IN (SELECT unnest(to_await))
+                                     ELSE k.job_id IN (SELECT unnest(to_revive)) END AS stays
+                  FROM unnest(chunk.chores, chunk.jobs, chunk.actions) k(id, job_id, action)) u
          GROUP BY u.id
     ), rest AS MATERIALIZED (
         SELECT p.id, p.last, c.children - p.dealt_with AS children,

@@ -28,6 +28,13 @@ MUTATIONS = (
         (Rewrite(RETRY, "THEN f.parent_step END", "THEN NULL::bigint END"),),
         proofs.test_retry_sees_that_a_workflow_further_up_has_handled_it,
     ),
+    *(
+        Mutation(name, (rewrite,), proofs.test_failure_waits_for_a_retried_descendant)
+        for name, rewrite in {
+            "a retried descendant delays a failure": Rewrite(FAILED, ", 'await'", ""),
+            "a descendant is awaited until it ends": Rewrite(CHORES, "unnest(to_await)", "0"),
+        }.items()
+    ),
     Mutation(
         "the child of a cancelled workflow isn't retried",
         (Rewrite(RETRY, "THEN 'workflow_cancelled'", "THEN NULL"),),
@@ -74,7 +81,7 @@ MUTATIONS = (
     ),
     Mutation(
         "children that are about to be retried count as waiting",
-        (Rewrite(FAILED, "c.action IN ('restore', 'retry')", "false"),),
+        (Rewrite(FAILED, "'restore', 'retry', ", ""),),
         proofs.test_retried_workflow_that_replays_before_the_leader_waits,
     ),
     Mutation(
