@@ -155,6 +155,7 @@ async def test_operator_cannot_write_an_approval_or_start_without_one(
     await ada.sql("UPDATE awa.batch_operations SET wait_until = NULL")
     assert await run_to_end(runner) == 0
     await conn.execute("SELECT awa.grant_role(%s, 'producer')", [bob.name])
+    await conn.execute(f"GRANT EXECUTE ON FUNCTION awa.approve_batch_operation TO {bob.name}")
     with pytest.raises(awa.DatabaseError, match="operator"):
         await bob.sql("SELECT awa.approve_batch_operation(%s)", wanted)
 

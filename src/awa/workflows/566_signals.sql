@@ -24,11 +24,15 @@ BEGIN
     IF coalesce(length(p_name), 0) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'the name of a signal must have 1 to 200 characters, this one has %',
             coalesce(length(p_name), 0) USING ERRCODE = '22023';
+    ELSIF length(p_by) NOT BETWEEN 1 AND 200 THEN
+        RAISE EXCEPTION 'the name of a sender must have 1 to 200 characters, this one has %',
+            length(p_by) USING ERRCODE = '22023';
     ELSIF octet_length(p_payload::text) > 1048576 THEN
         RAISE EXCEPTION 'a payload can have at most 1 MiB, this one has % bytes',
             octet_length(p_payload::text) USING ERRCODE = '22023';
     END IF;
     PERFORM awa.check_name('the name of a signal', p_name);
+    PERFORM awa.check_name('the name of a sender', p_by);
     refused := CASE WHEN state IS NULL THEN 'missing'
                     WHEN state IN ('completed', 'failed', 'cancelled') THEN state
                     WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals g

@@ -23,7 +23,7 @@ BEGIN
                    'REVOKE ALL ON ALL ROUTINES IN SCHEMA awa FROM %1$I;'
                    'GRANT USAGE ON SCHEMA awa TO %1$I', role_name);
     -- A restore without privileges lets everybody call the functions that run as the owner.
-    FOR needed IN SELECT r.name FROM awa.rights_of('producer') r LOOP
+    FOR needed IN SELECT f::regprocedure AS name FROM awa.guarded_functions() f LOOP
         EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', needed.name);
     END LOOP;
     FOR needed IN SELECT r.privilege, r.kind, string_agg(r.name, ', ') AS names
@@ -54,7 +54,10 @@ RETURNS TABLE (privilege text, kind text, name text)
 LANGUAGE sql VOLATILE AS $$
     SELECT 'EXECUTE', 'FUNCTION', p.oid::regprocedure::text FROM pg_proc p
      WHERE p.oid IN (SELECT awa.guarded_functions())
-       AND (p_purpose <> 'viewer' OR p.proname IN ('fleet_name', 'fleet_names'))
+       AND CASE p_purpose
+           WHEN 'viewer' THEN p.proname ~ '^(fleet_name|celery_read)'
+           WHEN 'producer' THEN p.proname ~ '^(fleet_name|celery_|enqueue|send_signal)'
+           ELSE true END
     UNION ALL
     SELECT unnest(CASE
                WHEN c.relname = 'plan_secret' AND p_purpose = 'viewer' THEN '{}'
