@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from awa.apps.demo.accounts import (
-    FAILED_ONCE,
     HANDLED,
     REFUSED,
     Account,
@@ -80,20 +79,14 @@ def test_wrong_total_fails_its_check(
 
 def test_job_that_ran_twice_is_counted_once(tmp_path: Path) -> None:
     first, second = _ledger(tmp_path, "1"), _ledger(tmp_path, "2")
-    first.write(1, 1, HANDLED, "a/b", 100)
-    second.write(1, 2, HANDLED, "a/b", 100)
-    first.write(2, 1, FAILED_ONCE, "a/b", 50)
-    second.write(2, 2, HANDLED, "a/b", 50)
-    second.write(3, 1, REFUSED, "c/d", 10)
+    first.write(1, HANDLED, "a/b", 100)
+    second.write(1, HANDLED, "a/b", 100)
+    second.write(2, HANDLED, "a/b", 50)
+    first.write(3, REFUSED, "c/d", 10)
+    second.write(3, REFUSED, "c/d", 10)
     account = fold(tmp_path)
-    assert (account.handled, account.handled_again, account.refused, account.failed_once) == (
-        2,
-        1,
-        1,
-        1,
-    )
-    (repository,) = account.biggest(5)
-    assert (repository.name, repository.deliveries, repository.bytes) == ("a/b", 2, 150)
+    assert (account.handled, account.handled_again, account.refused) == (2, 1, 1)
+    assert account.biggest(5) == [{"name": "a/b", "deliveries": 2, "bytes": 150}]
 
 
 def _ledger(folder: Path, name: str) -> Ledger:

@@ -1,17 +1,15 @@
 """Compare the database's record of each demo job with the handlers' own records."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-# Handlers write one line per attempt to a file of their worker. If a worker dies between this line
-# and the completion, the job appears twice, because delivery is at-least-once. `fold` counts each
-# job once.
-
+# Handlers write one line per finished job to a file of their worker. If a worker dies between this
+# line and the completion, the line appears twice, because delivery is at-least-once.
 HANDLED: Final = "handled"
-FAILED_ONCE: Final = "failed once"
 REFUSED: Final = "refused"
 
 
@@ -22,74 +20,41 @@ class Ledger:
         path = folder / f"worker-{os.getpid()}.tsv"
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
-    def write(self, job_id: int, attempt: int, ending: str, repository: str, size: int) -> None:
-        """Record an attempt after its work, before the database is informed."""
-        line = f"{job_id}\t{attempt}\t{ending}\t{repository}\t{size}\n"
-        os.write(self._file, line.encode())
-
-
-@dataclass(slots=True)
-class Repository:
-    """The totals of one repository."""
-
-    name: str
-    deliveries: int = 0
-    bytes: int = 0
+    def write(self, job_id: int, ending: str, repository: str, size: int) -> None:
+        """Record a job after its work, before the database is informed."""
+        os.write(self._file, f"{job_id}\t{ending}\t{repository}\t{size}\n".encode())
 
 
 @dataclass(slots=True)
 class Account:
-    """The records of the workers, with each job counted once."""
+    """The records of the workers, with each job counted once. The counters are by repository."""
 
-    repositories: dict[str, Repository] = field(default_factory=dict)
     handled: int = 0
     handled_again: int = 0
     refused: int = 0
-    failed_once: int = 0
-    attempts: int = 0
+    deliveries: Counter[str] = field(default_factory=Counter)
+    bytes: Counter[str] = field(default_factory=Counter)
 
-    def biggest(self, count: int) -> list[Repository]:
+    def biggest(self, count: int) -> list[dict[str, Any]]:
         """Return the repositories with the most deliveries."""
-        ranked = sorted(self.repositories.values(), key=lambda r: (-r.deliveries, r.name))
-        return ranked[:count]
+        ranked = sorted(self.deliveries.items(), key=lambda pair: (-pair[1], pair[0]))[:count]
+        return [{"name": name, "deliveries": n, "bytes": self.bytes[name]} for name, n in ranked]
 
 
 def fold(folder: Path) -> Account:
     """Add up the files of all workers."""
     account = Account()
-    handled: set[int] = set()
-    refused: set[int] = set()
-    failed_once: set[int] = set()
-    for job_id, ending, repository, size in _lines(folder):
-        account.attempts += 1
+    lines = (line for path in folder.glob("worker-*.tsv") for line in path.read_text().splitlines())
+    for line, times in Counter(lines).items():
+        _job_id, ending, repository, size = line.split("\t")
         if ending == REFUSED:
-            refused.add(job_id)
-        elif ending == FAILED_ONCE:
-            failed_once.add(job_id)
-        elif job_id in handled:
-            account.handled_again += 1
+            account.refused += 1
         else:
-            handled.add(job_id)
-            _add(account, repository, size)
-    account.handled, account.refused, account.failed_once = (
-        len(handled),
-        len(refused),
-        len(failed_once),
-    )
+            account.handled += 1
+            account.handled_again += times - 1
+            account.deliveries[repository] += 1
+            account.bytes[repository] += int(size)
     return account
-
-
-def _add(account: Account, repository: str, size: int) -> None:
-    entry = account.repositories.setdefault(repository, Repository(repository))
-    entry.deliveries += 1
-    entry.bytes += size
-
-
-def _lines(folder: Path) -> Iterator[tuple[int, str, str, int]]:
-    for path in sorted(folder.glob("worker-*.tsv")):
-        for line in path.read_text().splitlines():
-            job_id, _attempt, ending, repository, size = line.split("\t")
-            yield int(job_id), ending, repository, int(size)
 
 
 Row: TypeAlias = Mapping[str, Any]
@@ -109,7 +74,6 @@ class DemoTotals:
     move: Row
     priority: Row
     ledger: Account
-    seconds: float = field(default=0.0)
 
     @property
     def rescued(self) -> int:
@@ -126,8 +90,9 @@ def figures(final: DemoTotals) -> list[tuple[str, int, str]]:
     totals, move = final.totals, final.move
     skipped = [
         ("skipped by the move", count, f"reason: {reason}")
-        for reason, count in sorted(_reasons(move, "skipped").items())
+        for reason, count in sorted(_skipped(move).items())
     ]
+    reasons = ", ".join(f"{why} {n:,}" for why, n in sorted(_skipped(final.priority).items()))
     return [
         ("enqueued", final.enqueued, "real webhook deliveries"),
         ("completed", totals["completed"], "verified and counted by repository"),
@@ -137,11 +102,7 @@ def figures(final: DemoTotals) -> list[tuple[str, int, str]]:
         *(skipped or [("skipped by the move", 0, "no job was claimed meanwhile")]),
         ("errored in the move", move["errored"], ""),
         ("reprioritised", final.priority["processed"], "from priority 2 to 1"),
-        (
-            "skipped by that operation",
-            final.priority["skipped"],
-            _named(_reasons(final.priority, "skipped")),
-        ),
+        ("skipped by that operation", final.priority["skipped"], reasons),
         ("rescued", final.rescued, "attempts of the killed worker"),
         ("ran twice", final.ledger.handled_again, "killed before the result was stored"),
     ]
@@ -192,7 +153,7 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
 
 def _adds_up(name: str, row: Row) -> tuple[str, bool]:
     parts = (row["processed"], row["skipped"], row["errored"])
-    by_reason = sum(_reasons(row, "skipped").values())
+    by_reason = sum(_skipped(row).values())
     words = (
         f"the {name} is accounted for: {parts[0]:,} done + {parts[1]:,} skipped + {parts[2]:,} "
         f"errored = {row['total_matched']:,} matched"
@@ -200,9 +161,5 @@ def _adds_up(name: str, row: Row) -> tuple[str, bool]:
     return words, sum(parts) == row["total_matched"] and by_reason == row["skipped"]
 
 
-def _reasons(row: Row, outcome: str) -> dict[str, int]:
-    return dict((row["totals"] or {}).get(outcome) or {})
-
-
-def _named(reasons: Mapping[str, int]) -> str:
-    return ", ".join(f"{reason} {count:,}" for reason, count in sorted(reasons.items()))
+def _skipped(row: Row) -> dict[str, int]:
+    return dict((row["totals"] or {}).get("skipped") or {})

@@ -8,77 +8,32 @@ import asyncio
 import secrets
 import shlex
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Mapping
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import orjson
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.demo import accounts
-from awa.apps.demo.accounts import fold
-from awa.apps.demo.load import (
-    BUSY_REPOSITORY,
-    HEARTBEAT_S,
-    LEDGER_VARIABLE,
-    OWN_QUEUE,
-    PACE_VARIABLE,
-    QUEUE,
-    SECOND_WORKER_PACE_S,
-    SECRET_VARIABLE,
-    STALE_S,
-    URGENT_SENDER,
-    Plan,
-    deliveries,
-    jobs,
-)
-from awa.apps.demo.processes import Child, stop_all
+from awa.apps.demo.load import BUSY_REPOSITORY, PACE_VARIABLE, QUEUE, Plan, deliveries, jobs
+from awa.apps.demo.processes import Children
+from awa.apps.demo.stage import Stage
+from awa.batch.cli.render import operation_page, preview_page
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.core.db import run
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.formatting import duration, quantity, rate
+from awa.toolkit.cli.progress import progress
 
-
-class Meter(Protocol):
-    """Shows the progress of a phase."""
-
-    def at(self, done: int, *, total: int | None = None, **facts: Any) -> None:
-        """Update the progress."""
-
-
-class Stage(Protocol):
-    """Shows the demo. The command line has one version for people and one for programs."""
-
-    def step(self, title: str, words: str) -> None:
-        """Start a chapter, with its purpose."""
-
-    def say(self, words: str) -> None:
-        """Show a sentence."""
-
-    def command(self, words: str) -> None:
-        """Show the command that an operator would use."""
-
-    def meter(self, label: str, total: int | None, unit: str) -> AbstractContextManager[Meter]:
-        """Show progress during the block."""
-
-    def preview(self, preview: Mapping[str, Any]) -> None:
-        """Show what `awa batch-ops preview` prints."""
-
-    def operation(self, row: Mapping[str, Any]) -> None:
-        """Show what `awa batch-ops show` prints."""
-
-    def repositories(self, rows: Sequence[tuple[str, int, int]]) -> None:
-        """Show name, deliveries and bytes of the busiest repositories."""
-
-    def figures(self, rows: Sequence[tuple[str, int, str]]) -> None:
-        """Show the final table: name, number and explanation."""
-
-    def checks(self, checks: Sequence[tuple[str, bool]]) -> None:
-        """Show the final checks, and whether they passed."""
-
-
+OWN_QUEUE: Final = "hello-world"
+URGENT_SENDER: Final = "sender:github"
+# Shorter than usual, so that the killed worker's jobs are rescued soon.
+HEARTBEAT_S: Final = 0.5
+STALE_S: Final = 5.0
+SECOND_WORKER_PACE_S: Final = 0.005
 CHUNK_JOBS: Final = 500
 POLL_INTERVAL_S: Final = 0.2
 # The server may still commit a claim of the killed process.
@@ -93,15 +48,16 @@ class Demo:
     """
 
     def __init__(self, url: str, folder: Path, stage: Stage, plan: Plan) -> None:
-        self._url, self._folder, self._stage, self._plan = url, folder, stage, plan
+        self._folder, self._stage, self._plan = folder, stage, plan
         self._client = AsyncClient(url)
         self._secret = secrets.token_hex(32)
-        self._children: list[Child] = []
+        timing = {"AWA_HEARTBEAT_INTERVAL_S": str(HEARTBEAT_S), "AWA_RUNTIME_STALE_S": str(STALE_S)}
+        self._children = Children(url, self._secret, folder, **timing)
 
     async def play(self) -> bool:
         """Run the demo. Returns whether all checks passed."""
         began = time.monotonic()
-        try:
+        with closing(self._children):
             async with self._client:
                 await self._migrate()
                 await self._enqueue()
@@ -111,8 +67,6 @@ class Demo:
                 held = await self._kill_worker(worker)
                 await self._carry_on()
                 return await self._account(move, priority, held, began)
-        finally:
-            self._stop_children()
 
     async def _migrate(self) -> None:
         self._stage.step(
@@ -136,7 +90,7 @@ class Demo:
         )
         began, done = time.monotonic(), 0
         source = jobs(self._secret.encode(), QUEUE, range(total))
-        with self._stage.meter("Enqueueing", total, "jobs") as meter:
+        with progress(self._stage.out, "Enqueueing", total, "jobs") as meter:
             while chunk := list(islice(source, CHUNK_JOBS)):
                 async with self._client.connection() as conn:
                     done += len(await enqueue_many(conn, chunk))
@@ -144,19 +98,17 @@ class Demo:
         seconds = time.monotonic() - began
         self._stage.say(f"{quantity(done)} in {duration(seconds)}, {rate(done / seconds)}.")
 
-    async def _start(self) -> Child:
+    async def _start(self) -> int:
         self._stage.step(
             "Start a maintenance process and a worker",
             "The maintenance process promotes and rescues jobs and runs batch operations. The "
             "worker checks each signature and counts deliveries by repository. Some attempts "
             "fail on purpose and are retried.",
         )
-        maintenance = self._child("maintenance", ("maintenance", "run"), {})
+        maintenance = self._child("maintenance", "run")
         worker = self._worker(self._plan.first_pace_s)
-        self._stage.say(
-            f"Maintenance is process {maintenance.pid}, the worker is process {worker.pid}."
-        )
-        await self._work_until(round(self._plan.total * WARM_UP_SHARE), "Working")
+        self._stage.say(f"Maintenance is process {maintenance}, the worker is process {worker}.")
+        await self._work_until(round(self._plan.total * WARM_UP_SHARE))
         return worker
 
     async def _move(self) -> dict[str, Any]:
@@ -183,14 +135,13 @@ class Demo:
             "set_priority", {"tag": URGENT_SENDER}, {"priority": 1}, "these are urgent"
         )
 
-    async def _kill_worker(self, worker: Child) -> int:
+    async def _kill_worker(self, worker: int) -> int:
         self._stage.step(
             "Kill the worker",
             "SIGKILL to its whole process group, in the middle of its work.",
         )
-        self._stage.command(f"kill -9 -- -{worker.pid}")
-        worker.kill()
-        self._children.remove(worker)
+        self._stage.command(f"kill -9 -- -{worker}")
+        self._children.kill("worker")
         await asyncio.sleep(SETTLE_S)
         async with self._client.connection() as conn:
             held = int(await run.value(conn, "demo/demo_held"))
@@ -206,8 +157,8 @@ class Demo:
             "It shares nothing with the first one but the database. This one is fast.",
         )
         worker = self._worker(SECOND_WORKER_PACE_S)
-        self._stage.say(f"The new worker is process {worker.pid}.")
-        await self._work_until(self._plan.total, "Working")
+        self._stage.say(f"The new worker is process {worker}.")
+        await self._work_until(self._plan.total)
 
     async def _account(
         self, move: Mapping[str, Any], priority: Mapping[str, Any], held: int, began: float
@@ -218,24 +169,21 @@ class Demo:
         )
         async with self._client.connection() as conn:
             totals = await run.row(conn, "demo/demo_totals")
-            endings = await self._endings()
         assert totals is not None
-        ledger = fold(self._folder)
+        ledger = accounts.fold(self._folder)
         final = accounts.DemoTotals(
             enqueued=self._plan.total,
             forged=self._plan.forged,
             held_when_killed=held,
             totals=totals,
-            endings=endings,
+            endings=await self._endings(),
             move=move,
             priority=priority,
             ledger=ledger,
         )
-        found = ledger.biggest(BIGGEST_REPOSITORIES)
-        self._stage.repositories([(r.name, r.deliveries, r.bytes) for r in found])
-        self._stage.figures(accounts.figures(final))
+        self._stage.repositories(ledger.biggest(BIGGEST_REPOSITORIES))
         checks = accounts.checks(final)
-        self._stage.checks(checks)
+        self._stage.totals(accounts.figures(final), checks)
         self._stage.say(f"The demo took {time.monotonic() - began:.0f} s.")
         return all(holds for _, holds in checks)
 
@@ -245,33 +193,34 @@ class Demo:
         """Preview, submit and watch an operation."""
         options = f"--op-kind {op_kind} --filter {_quoted(filter_)} --spec {_quoted(spec)}"
         self._stage.command(f"awa batch-ops preview {options}")
-        self._stage.preview(await self._client.preview_batch_operation(op_kind, spec, filter_))
+        preview = await self._client.preview_batch_operation(op_kind, spec, filter_)
+        self._stage.page({"preview": preview}, preview_page(preview))
         self._stage.command(f"awa batch-ops submit {options} --yes --watch")
         row = await self._client.submit_batch_operation(op_kind, spec, filter_, reason=reason)
-        with self._stage.meter(op_kind, None, "jobs") as meter:
+        with progress(self._stage.out, op_kind, None, "jobs") as meter:
             while row["state"] not in FINAL_OPERATION_STATES:
                 await asyncio.sleep(POLL_INTERVAL_S)
-                self._check_children()
+                self._children.check()
                 row = await self._client.get_batch_operation(row["id"])
                 accounted = row["processed"] + row["skipped"] + row["errored"]
                 meter.at(accounted, total=row["total_matched"], state=row["state"])
-        self._stage.operation(row)
+        self._stage.page({"operation": row}, operation_page(row))
         self._stage.say(
             f"{row['processed']:,} jobs were changed. {row['skipped']:,} were claimed or finished "
             "first and were skipped."
         )
         return row
 
-    async def _work_until(self, wanted: int, label: str) -> None:
+    async def _work_until(self, wanted: int) -> None:
         """Show progress until this many jobs have ended."""
-        with self._stage.meter(label, self._plan.total, "jobs") as meter:
+        with progress(self._stage.out, "Working", self._plan.total, "jobs") as meter:
             while True:
                 endings = await self._endings()
                 done = sum(endings.get(name, 0) for name in ("completed", "recorded", "failed"))
                 meter.at(done)
                 if done >= wanted:
                     return
-                self._check_children()
+                self._children.check()
                 await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _endings(self) -> dict[str, int]:
@@ -279,32 +228,14 @@ class Demo:
             rows = await run.rows(conn, "demo/demo_progress")
         return {row["outcome"]: row["attempts"] for row in rows}
 
-    def _worker(self, pace_s: float) -> Child:
+    def _worker(self, pace_s: float) -> int:
         widths = [f"--queue={queue}={self._plan.width}" for queue in (QUEUE, OWN_QUEUE)]
         run_it = ("worker", "run", "awa.apps.demo.demo_worker:client", "--roles=worker", *widths)
-        return self._child("worker", run_it, {PACE_VARIABLE: str(pace_s)})
+        return self._child(*run_it, **{PACE_VARIABLE: str(pace_s)})
 
-    def _child(self, name: str, arguments: tuple[str, ...], more: Mapping[str, str]) -> Child:
-        environment = {
-            **more,
-            "AWA_DATABASES": "",
-            "AWA_DATABASE_URL": self._url,
-            "AWA_HEARTBEAT_INTERVAL_S": str(HEARTBEAT_S),
-            "AWA_RUNTIME_STALE_S": str(STALE_S),
-            SECRET_VARIABLE: self._secret,
-            LEDGER_VARIABLE: str(self._folder),
-        }
+    def _child(self, *arguments: str, **environment: str) -> int:
         self._stage.command(shlex.join(["awa", *arguments]) + " &")
-        child = Child(name, arguments, environment, self._folder / f"{name}.log")
-        self._children.append(child)
-        return child
-
-    def _check_children(self) -> None:
-        for child in self._children:
-            child.check()
-
-    def _stop_children(self) -> None:
-        stop_all(self._children)
+        return self._children.start(arguments[0], *arguments, **environment)
 
 
 def _quoted(document: Mapping[str, Any]) -> str:

@@ -7,54 +7,37 @@ from pathlib import Path
 from typing import Any, Final
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.demo.accounts import FAILED_ONCE, HANDLED, REFUSED, Ledger
-from awa.apps.demo.load import (
-    DELIVERY_KEY,
-    LEDGER_VARIABLE,
-    PACE_VARIABLE,
-    SECRET_VARIABLE,
-    SIGNATURE_KEY,
-    Trouble,
-    canonical,
-    deliveries,
-    repository_of,
-    sign,
-    trouble,
-)
+from awa.apps.demo import load
+from awa.apps.demo.accounts import HANDLED, REFUSED, Ledger
+from awa.apps.demo.load import Trouble
 from awa.core.job import Job
 from awa.core.outcome import RetryAfter, TerminalError
 
 BUSY_DELAY_S: Final = 1.0
 
 client = AsyncClient(os.environ["AWA_DATABASE_URL"])
-_secret: Final = os.environ[SECRET_VARIABLE].encode()
-_pace_s: Final = float(os.environ[PACE_VARIABLE])
-_ledger: Final = Ledger(Path(os.environ[LEDGER_VARIABLE]))
+_secret: Final = os.environ[load.SECRET_VARIABLE].encode()
+_pace_s: Final = float(os.environ[load.PACE_VARIABLE])
+_ledger: Final = Ledger(Path(os.environ[load.LEDGER_VARIABLE]))
 
 
 async def handle(job: Job[dict[str, Any]]) -> RetryAfter | None:
     """Check the signature of a delivery, and add it to the statistics of its repository."""
-    body = canonical(job.args)
-    repository = repository_of(job.tags)
-
-    def note(ending: str) -> None:
-        _ledger.write(job.id, job.attempt, ending, repository, len(body))
-
-    signature = str(job.metadata[SIGNATURE_KEY])
-    if not hmac.compare_digest(signature, sign(body, _secret)):
-        note(REFUSED)
+    body = load.canonical(job.args)
+    repository = load.repository_of(job.tags)
+    signature = str(job.metadata[load.SIGNATURE_KEY])
+    if not hmac.compare_digest(signature, load.sign(body, _secret)):
+        _ledger.write(job.id, REFUSED, repository, len(body))
         raise TerminalError("the signature doesn't match the body")
-    match trouble(job.metadata[DELIVERY_KEY]) if job.attempt == 1 else Trouble.NONE:
+    match load.trouble(job.metadata[load.DELIVERY_KEY]) if job.attempt == 1 else Trouble.NONE:
         case Trouble.FAILS_ONCE:
-            note(FAILED_ONCE)
             raise ConnectionError("the statistics store did not respond")
         case Trouble.BUSY:
-            note(FAILED_ONCE)
             return RetryAfter(BUSY_DELAY_S)
     await asyncio.sleep(_pace_s)  # a real handler would wait for a service here
-    note(HANDLED)
+    _ledger.write(job.id, HANDLED, repository, len(body))
     return None
 
 
-for _kind in sorted({delivery.kind for delivery in deliveries()}):
+for _kind in sorted({delivery.kind for delivery in load.deliveries()}):
     client.task(dict, kind=_kind)(handle)

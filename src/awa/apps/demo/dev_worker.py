@@ -1,14 +1,19 @@
 """The worker of `awa dev`: the handlers of the demo, two schedules and a workflow."""
 
+import asyncio
+from datetime import timedelta
 from typing import Any, Final
 
 from awa.apps.demo.demo_worker import client
-from awa.apps.demo.load import WORKED_QUEUE
-from awa.apps.demo.release_worker import release  # noqa: F401 -- registers the workflow
+from awa.apps.demo.load import QUEUE
 from awa.core.job import Job
 from awa.core.logs import Log
+from awa.workflows.calls import receive, sleep, step
+from awa.workflows.gather import gather
 
 KIND: Final = "measure_backlog"
+TEST_FILES: Final = 60
+WORK_S: Final = 0.5
 
 log = Log("awa.dev")
 
@@ -20,20 +25,54 @@ async def measure_backlog(job: Job[dict[str, Any]]) -> None:
         log.info("for %s: %s jobs wait in %s", job.args["for"], row["available"], row["queue"])
 
 
-client.periodic(
-    "backlog-each-minute",
-    "* * * * *",
-    {"for": "the chart"},
-    kind=KIND,
-    queue=WORKED_QUEUE,
-    priority=1,
-)
+_OPTIONS: Final[dict[str, Any]] = {"kind": KIND, "queue": QUEUE, "priority": 1}
+client.periodic("backlog-each-minute", "* * * * *", {"for": "the chart"}, **_OPTIONS)
 client.periodic(
     "backlog-on-workdays",
     "30 8 * * 1-5",
     {"for": "the morning mail"},
-    kind=KIND,
-    queue=WORKED_QUEUE,
-    priority=1,
     timezone="Europe/Berlin",
+    **_OPTIONS,
 )
+
+
+def list_platforms() -> list[str]:
+    """Return the platforms of a release."""
+    return ["linux", "macos"]
+
+
+@client.task(queue=QUEUE, priority=1)
+async def build(version: str, platform: str) -> str:
+    """Return the name of a package."""
+    await asyncio.sleep(WORK_S)
+    return f"shop-{version}-{platform}.tar.gz"
+
+
+@client.task(queue=QUEUE)
+async def run_tests(package: str, file: int) -> None:
+    """Take as long as a file of tests."""
+    await asyncio.sleep(WORK_S)
+
+
+@client.task(queue=QUEUE, priority=1)
+async def publish(packages: list[str]) -> int:
+    """Return the number of packages."""
+    await asyncio.sleep(WORK_S)
+    return len(packages)
+
+
+async def prepare(version: str, platform: str) -> str:
+    """Build and test one package. Each call is a branch of the workflow."""
+    package = await build.run(version, platform)
+    await gather(run_tests.run(package, file) for file in range(TEST_FILES))
+    return package
+
+
+@client.workflow(queue=QUEUE, priority=1)
+async def release(version: str) -> int:
+    """Publish a release after its tests and an approval."""
+    platforms = await step(list_platforms)
+    packages = await gather(prepare(version, platform) for platform in platforms)
+    await receive("approved", timeout=timedelta(days=3))
+    await sleep(5)
+    return await publish.run(packages)

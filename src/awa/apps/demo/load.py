@@ -8,14 +8,12 @@ import gzip
 import hashlib
 import hmac
 import math
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import cache
 from importlib.resources import files
-from itertools import count, islice
 from typing import Any, Final
 
 import orjson
@@ -56,10 +54,6 @@ class Delivery:
     args_json: bytes
     signature_input: bytes
 
-    @property
-    def repository(self) -> str:
-        return repository_of(self.tags)
-
 
 def trouble(number: int) -> Trouble:
     """Return what is wrong with a delivery: 1 in 1,000 fails, 2 in 200 are retried."""
@@ -90,13 +84,13 @@ def sign(body: bytes, secret: bytes) -> str:
     return "sha256=" + hmac.new(secret, body, hashlib.sha256).hexdigest()
 
 
-def jobs(secret: bytes, queue: str, numbers: range) -> Iterator[NewJob]:
+def jobs(secret: bytes, queue: str, numbers: Iterable[int]) -> Iterator[NewJob]:
     """Yield the jobs of these delivery numbers, which repeat the data file."""
-    signed = [_signed(delivery, secret) for delivery in deliveries()]
-    forged = [_signed(delivery, _WRONG_SECRET) for delivery in deliveries()]
+    signed = [(one, sign(one.signature_input, secret)) for one in deliveries()]
     for number in numbers:
-        source = forged if trouble(number) is Trouble.FORGED else signed
-        delivery, signature = source[number % len(source)]
+        delivery, signature = signed[number % len(signed)]
+        if trouble(number) is Trouble.FORGED:
+            signature = sign(delivery.signature_input, _WRONG_SECRET)
         options = {
             "kind": delivery.kind,
             "queue": queue,
@@ -118,28 +112,16 @@ def _delivery(line: bytes) -> Delivery:
     return Delivery(document["kind"], tuple(document["tags"]), orjson.dumps(body), canonical(body))
 
 
-def _signed(delivery: Delivery, secret: bytes) -> tuple[Delivery, str]:
-    return delivery, sign(delivery.signature_input, secret)
-
-
 SECRET_VARIABLE: Final = "AWA_DEMO_SECRET"
 LEDGER_VARIABLE: Final = "AWA_DEMO_LEDGER"
 PACE_VARIABLE: Final = "AWA_DEMO_PACE_S"
 
 QUEUE: Final = "webhooks"
-OWN_QUEUE: Final = "hello-world"
 BUSY_REPOSITORY: Final = "repo:Codertocat/Hello-World"
-URGENT_SENDER: Final = "sender:github"
-
-# Shorter than usual, so that the killed worker's jobs are rescued soon.
-HEARTBEAT_S: Final = 0.5
-STALE_S: Final = 5.0
-
 
 # The time that the first worker would need for everything. Most jobs still wait when they are
 # moved, whatever the size of the demo and the speed of the machine.
 FIRST_WORKER_S: Final = 50.0
-SECOND_WORKER_PACE_S: Final = 0.005
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +153,6 @@ class Plan:
         return self.rounds * sum(tag in delivery.tags for delivery in deliveries())
 
 
-WORKED_QUEUE: Final = QUEUE
 WAITING_QUEUE: Final = "backlog"
 WORKED_JOBS: Final = 1_000
 WAITING_JOBS: Final = 2_000
@@ -187,7 +168,7 @@ async def seed(conn: Connection, secret: str) -> int:
     if await run.value(conn, "demo/any_job"):
         return 0
     now = datetime.now(UTC)
-    worked = list(jobs(secret.encode(), WORKED_QUEUE, range(WORKED_JOBS)))
+    worked = list(jobs(secret.encode(), QUEUE, range(WORKED_JOBS)))
     others = range(WORKED_JOBS, WORKED_JOBS + WAITING_JOBS + SCHEDULED_JOBS)
     waiting = list(jobs(secret.encode(), WAITING_QUEUE, others))
     for number, job in enumerate(waiting):
@@ -196,7 +177,7 @@ async def seed(conn: Connection, secret: str) -> int:
         else:
             job.options["run_at"] = now + timedelta(minutes=5 * (number - WAITING_JOBS + 1))
     async with conn.transaction():
-        await dead_letters.enable(conn, WORKED_QUEUE, enabled=True)
+        await dead_letters.enable(conn, QUEUE, enabled=True)
         await enqueue_many(conn, worked)
         await enqueue_many(conn, waiting)
     return len(worked) + len(waiting)
@@ -205,28 +186,8 @@ async def seed(conn: Connection, secret: str) -> int:
 MEAN_JOBS: Final = 8
 SWING_JOBS: Final = 6
 SWING_S: Final = 240.0
-# Deliveries are signed in batches.
-ROUND_JOBS: Final = 1_000
-
-
-class Load:
-    """An endless load, which varies over time."""
-
-    def __init__(self, secret: str) -> None:
-        self._deliveries = _endless(secret.encode())
-
-    async def enqueue_some(self, conn: Connection, now_s: float | None = None) -> int:
-        """Add the jobs that are due now. Returns how many."""
-        some = list(islice(self._deliveries, due(time.time() if now_s is None else now_s)))
-        await enqueue_many(conn, some)
-        return len(some)
 
 
 def due(now_s: float) -> int:
     """Return how many jobs to add now: between 2 and 14."""
     return MEAN_JOBS + round(SWING_JOBS * math.sin(2 * math.pi * now_s / SWING_S))
-
-
-def _endless(secret: bytes) -> Iterator[NewJob]:
-    for first in count(0, ROUND_JOBS):
-        yield from jobs(secret, WORKED_QUEUE, range(first, first + ROUND_JOBS))

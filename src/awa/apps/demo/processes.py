@@ -8,11 +8,11 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
+from awa.apps.demo.load import LEDGER_VARIABLE, SECRET_VARIABLE
 from awa.core.errors import AwaError
 
 STOP_TIMEOUT_S: Final = 20.0
@@ -30,69 +30,60 @@ sys.exit(main())
 """
 
 
-class Child:
-    """A process that runs an `awa` command."""
+class Children:
+    """The processes of one database. `folder` receives their logs and the handlers' records."""
 
-    def __init__(
-        self, name: str, arguments: Sequence[str], environment: Mapping[str, str], log: Path
-    ) -> None:
-        self.name = name
-        self.log = log
-        with log.open("ab") as file:
-            self._process = _launch(arguments, environment, file)
+    def __init__(self, url: str, secret: str, folder: Path, **environment: str) -> None:
+        self._folder = folder
+        self._environment = os.environ | environment
+        self._environment |= {
+            "AWA_DATABASES": "",
+            "AWA_DATABASE_URL": url,
+            SECRET_VARIABLE: secret,
+            LEDGER_VARIABLE: str(folder),
+        }
+        self._running: dict[str, subprocess.Popen[bytes]] = {}
 
-    @property
-    def pid(self) -> int:
-        return self._process.pid
+    def log(self, name: str) -> Path:
+        """Return the file with the output of a process."""
+        return self._folder / f"{name}.log"
 
-    def running(self) -> bool:
-        return self._process.poll() is None
+    def start(self, name: str, *arguments: str, **environment: str) -> int:
+        """Run an `awa` command, and return its process id."""
+        with self.log(name).open("ab") as log:
+            self._running[name] = subprocess.Popen(
+                [sys.executable, "-c", _BOOT, *arguments],
+                env=self._environment | environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        return self._running[name].pid
 
-    def kill(self) -> None:
-        """Send SIGKILL to the process and its own child processes."""
+    def kill(self, name: str) -> None:
+        """Send SIGKILL to a process and its own child processes."""
+        process = self._running.pop(name)
         with suppress(ProcessLookupError):
-            os.killpg(self.pid, signal.SIGKILL)
-        self._process.wait()
-
-    def ask_to_stop(self) -> None:
-        """Send SIGTERM."""
-        if self.running():
-            self._process.terminate()
-
-    def wait(self) -> None:
-        """Wait until it has ended. Sends SIGKILL if that takes too long."""
-        try:
-            self._process.wait(STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            self.kill()
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
 
     def check(self) -> None:
-        """Raise an error with the end of its log if it has ended by itself."""
-        if not self.running():
-            lines = self.log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
-            raise AwaError(
-                f"the {self.name} process ended unexpectedly with exit code "
-                f"{self._process.returncode}",
-                hint="the end of its log:\n" + "\n".join(f"  {line}" for line in lines),
-            )
+        """Raise an error with the end of its log if a process has ended by itself."""
+        for name, process in self._running.items():
+            if process.poll() is not None:
+                lines = self.log(name).read_text(errors="replace").splitlines()[-_LOG_LINES:]
+                raise AwaError(
+                    f"the {name} process ended unexpectedly with exit code {process.returncode}",
+                    hint="the end of its log:\n" + "\n".join(f"  {line}" for line in lines),
+                )
 
-
-def stop_all(children: Sequence[Child]) -> None:
-    """Stop several processes at the same time."""
-    for child in children:
-        child.ask_to_stop()
-    for child in children:
-        child.wait()
-
-
-def _launch(
-    arguments: Sequence[str], environment: Mapping[str, str], log: IO[bytes]
-) -> subprocess.Popen[bytes]:
-    return subprocess.Popen(
-        [sys.executable, "-c", _BOOT, *arguments],
-        env={**os.environ, **environment},
-        stdin=subprocess.DEVNULL,
-        stdout=log,
-        stderr=log,
-        start_new_session=True,
-    )
+    def close(self) -> None:
+        """Stop all processes at the same time, and kill those that take too long."""
+        for process in self._running.values():
+            process.terminate()
+        for name, process in list(self._running.items()):
+            try:
+                process.wait(STOP_TIMEOUT_S)
+            except subprocess.TimeoutExpired:
+                self.kill(name)
