@@ -10,16 +10,7 @@ TEXT = 4.5
 SHAPE = 3.0
 THEMES = ("light", "dark")
 LEVELS = ("ok", "warn", "bad", "info")
-STATES = (
-    "scheduled",
-    "available",
-    "running",
-    "completed",
-    "retryable",
-    "failed",
-    "cancelled",
-    "waiting",
-)
+STATES = ("scheduled", "cancelled", "waiting")  # the others have the colours of levels
 SURFACES = ("bg", "surface", "raised", "sunken", "hover")
 TEXTS = [
     *((text, on) for text in ("text", "text-2", "muted") for on in SURFACES),

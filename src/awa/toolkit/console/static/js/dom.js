@@ -1,4 +1,4 @@
-// Helpers for the DOM and for requests to the API.
+// Helpers for the DOM.
 
 export const $ = (selector, root = document) => root.querySelector(selector);
 export const $$ = (selector, root = document) => [...root.querySelectorAll(selector)];
@@ -33,27 +33,3 @@ export const say = (text) => {
 };
 
 export const root = () => document.documentElement.dataset.root ?? "";
-
-export class ApiError extends Error {
-  constructor(status, { code, message, fields, hint, details } = {}) {
-    super(message ?? `the server returned status ${status}`);
-    Object.assign(this, { status, code, fields: fields ?? [], hint, details });
-  }
-}
-
-// `path` starts with "/api/". Returns the JSON, or throws ApiError.
-export const api = async (path, { method = "GET", body, signal } = {}) => {
-  const headers = { Accept: "application/json" };
-  if (body !== undefined) headers["Content-Type"] = "application/json";
-  if (method !== "GET") headers["X-CSRF-Token"] = $('meta[name="csrf-token"]')?.content ?? "";
-  const response = await fetch(root() + path, {
-    method,
-    headers,
-    signal,
-    credentials: "same-origin",
-    body: body === undefined ? undefined : JSON.stringify(body),
-  });
-  const result = await response.json().catch(() => ({}));
-  if (!response.ok) throw new ApiError(response.status, result.error);
-  return result;
-};
