@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
+from awa.core.checks import JOB_ID_MAX
 from awa.core.db import reading, run
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import walk
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import Split, compile_filter
+from awa.core.query.sql import compile_filter
 from awa.jobs import read as jobs
 from tests.fixtures.engine import World
 from tests.fixtures.refusals import fields
@@ -113,26 +114,16 @@ async def test_page_reads_no_further_than_its_last_job(world: World) -> None:
     ids = await world.enqueue(30, kind="wanted")
     await world.finish(await world.claim(10))
     await world.enqueue(30, kind="other")
-    split = Split.of(JobFilter.parse({"kind": "wanted"}))
-    found = {}
-    for limit in (5, 20, 25):
-        predicate = compile_filter(JobFilter.parse({"kind": "wanted"}))
-        found[limit] = await walk.page_down_to_waiting(
-            world.conn,
-            predicate.sql,
-            {**predicate.params, **split.params},
-            places=split.places.sql,
-            raw=split.raw.sql,
-            limit=limit,
-        )
-    seen = {
-        limit: ([row["id"] for row in one.rows], one.to_id) for limit, one in found.items() if one
-    }
+    given = JobFilter.parse({"kind": "wanted"})
+    found = {limit: walk.Walk(world.conn, given, limit, JOB_ID_MAX) for limit in (5, 20, 25)}
+    for one in found.values():
+        assert await one.down_to_waiting()
+    seen = {limit: ([row["id"] for row in one.rows], one.below) for limit, one in found.items()}
     assert seen[5] == (ids[:24:-1], ids[25])
     assert seen[20] == (ids[:9:-1], ids[10])
     # Fewer jobs wait than the page wants, so it has read down to the oldest waiting one.
     assert seen[25] == (ids[:9:-1], ids[10])
-    assert {one.waiting for one in found.values() if one} == {20}
+    assert {one.waiting for one in found.values()} == {20}
 
 
 @pytest.mark.parametrize("given", [{}, {"kinds": ["mail", "sms"]}], ids=str)
@@ -205,5 +196,5 @@ async def test_completed_jobs_are_found_if_cursors_have_passed_moved_jobs(
     assert await world.advance() == 1
     wanted = {"state": "completed"}
     assert await all_pages(world, wanted, 2) == await truth(world, wanted) == ids[4::-1]
-    passed = await walk.newest_passed(world.conn)
+    passed = await walk.newest_passed(world.conn, compile_filter(JobFilter()))
     assert passed == ids[4]

@@ -9,11 +9,12 @@ from typing import Any
 import psycopg
 
 import awa
-from awa.core.db.pool import connection, open_pool
+from awa.core.db.pool import connection
 from awa.core.query.filter import JobFilter
 from awa.jobs import read as jobs
 from awa.monitoring import service as monitoring
 from awa.queues import read as queues
+from tests.fixtures.pools import open_pool
 
 JOBS = 200
 

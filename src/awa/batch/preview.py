@@ -155,7 +155,8 @@ async def preview(
         findings=operation.spec.findings,
     )
     costs = [
-        {"field": cost.field, "cost": cost.cost, "note": cost.note} for cost in predicate.costs
+        {"field": name, "cost": one.cost, "note": one.note}
+        for name, one in predicate.conditions.items()
     ]
     order = await _order_warnings(conn, found)
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))

@@ -3,9 +3,11 @@ ValidationError.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, Protocol, TypeVar
 
 from awa.core.errors import ValidationError, invalid_field
+
+T_co = TypeVar("T_co", covariant=True)
 
 QUEUE_NAME_MAX_CHARS: Final = 200
 KIND_MAX_CHARS: Final = 200
@@ -38,19 +40,53 @@ JOB_ID_MAX: Final = 2**63 - 1
 FILTER_IDS_MAX_COUNT: Final = 100_000
 
 
-def check_queue(name: object, *, field: str = "queue") -> str:
-    """Check a queue name: text, not blank, at most 200 characters, no control characters."""
-    return _check_name(name, field, QUEUE_NAME_MAX_CHARS)
+class Check(Protocol[T_co]):
+    """A check. `field` replaces the usual name of the value in errors."""
+
+    def __call__(self, value: object, /, *, field: str = ...) -> T_co: ...
 
 
-def check_kind(name: object, *, field: str = "kind") -> str:
-    """Check the name of a kind. The rules are those of queue names."""
-    return _check_name(name, field, KIND_MAX_CHARS)
+def _name_check(usual: str, max_chars: int) -> Check[str]:
+    """Return the check of a name: text that isn't blank and has no control characters."""
+
+    def check(name: object, *, field: str = usual) -> str:
+        if not isinstance(name, str):
+            raise _wrong_type(field, "a string", name)
+        if not name.strip():
+            raise invalid_field(field, "must not be empty")
+        if len(name) > max_chars:
+            raise invalid_field(field, f"at most {max_chars} characters, got {len(name)}")
+        if name != name.strip():
+            raise invalid_field(field, f"must not begin or end with white space, got {name!r}")
+        if name.isprintable():
+            return name
+        if any(ord(char) < 32 or ord(char) == 127 for char in name):
+            raise invalid_field(field, f"must not contain control characters, got {name!r}")
+        _refuse_surrogates(field, name)
+        return name
+
+    return check
 
 
-def check_tag(tag: object, *, field: str = "tags") -> str:
-    """Check a tag. The rules are those of queue names."""
-    return _check_name(tag, field, TAG_MAX_CHARS)
+def _number_check(usual: str, lowest: int, highest: int) -> Check[int]:
+    return lambda value, *, field=usual: check_whole_number(value, field, lowest, highest)
+
+
+check_queue = _name_check("queue", QUEUE_NAME_MAX_CHARS)
+check_kind = _name_check("kind", KIND_MAX_CHARS)
+check_tag = _name_check("tags", TAG_MAX_CHARS)
+check_dlq_reason = _name_check("reason", TAG_MAX_CHARS)  # filters select by it, as by a tag
+check_ordering_key = _name_check("ordering_key", ORDERING_KEY_MAX_CHARS)
+check_concurrency_key = _name_check("concurrency_key", CONCURRENCY_KEY_MAX_CHARS)
+check_idempotency_key = _name_check("idempotency_key", IDEMPOTENCY_KEY_MAX_CHARS)
+check_actor = _name_check("actor", ACTOR_MAX_CHARS)  # an API token or a database role
+
+check_priority = _number_check("priority", PRIORITY_FIRST, PRIORITY_LAST)
+check_max_attempts = _number_check("max_attempts", 1, MAX_ATTEMPTS_MAX)
+check_concurrency_limit = _number_check("concurrency_limit", 1, CONCURRENCY_LIMIT_MAX)
+check_shards = _number_check("shards", 1, ENQUEUE_SHARDS_MAX)
+check_rows_per_second = _number_check("max_rows_per_second", 1, ROWS_PER_SECOND_MAX)
+check_page = _number_check("limit", 1, PAGE_MAX_ROWS)
 
 
 def check_tags(tags: object, *, field: str = "tags") -> list[str]:
@@ -63,46 +99,6 @@ def check_tags(tags: object, *, field: str = "tags") -> list[str]:
     if len(checked) > TAGS_MAX_COUNT:
         raise invalid_field(field, f"at most {TAGS_MAX_COUNT} tags, got {len(checked)}")
     return checked
-
-
-def check_priority(priority: object, *, field: str = "priority") -> int:
-    """Check a priority, 1 (first) to 4."""
-    return check_whole_number(priority, field, PRIORITY_FIRST, PRIORITY_LAST)
-
-
-def check_rows_per_second(rate: object, *, field: str = "max_rows_per_second") -> int:
-    """Check how many rows a batch operation may change per second."""
-    return check_whole_number(rate, field, 1, ROWS_PER_SECOND_MAX)
-
-
-def check_max_attempts(attempts: object, *, field: str = "max_attempts") -> int:
-    """Check a number of attempts, 1 to 1000."""
-    return check_whole_number(attempts, field, 1, MAX_ATTEMPTS_MAX)
-
-
-def check_shards(shards: object, *, field: str = "shards") -> int:
-    """Check a number of shards, 1 to 64."""
-    return check_whole_number(shards, field, 1, ENQUEUE_SHARDS_MAX)
-
-
-def check_ordering_key(key: object, *, field: str = "ordering_key") -> str:
-    """Check an ordering key."""
-    return _check_name(key, field, ORDERING_KEY_MAX_CHARS)
-
-
-def check_concurrency_key(key: object, *, field: str = "concurrency_key") -> str:
-    """Check a concurrency key."""
-    return _check_name(key, field, CONCURRENCY_KEY_MAX_CHARS)
-
-
-def check_concurrency_limit(limit: object, *, field: str = "concurrency_limit") -> int:
-    """Check how many jobs of a concurrency key may run at once, 1 to 1000."""
-    return check_whole_number(limit, field, 1, CONCURRENCY_LIMIT_MAX)
-
-
-def check_actor(actor: object, *, field: str = "actor") -> str:
-    """Check the name of an actor: an API token or a database role."""
-    return _check_name(actor, field, ACTOR_MAX_CHARS)
 
 
 def check_reason(reason: object, *, field: str = "reason") -> str | None:
@@ -119,16 +115,6 @@ def check_reason(reason: object, *, field: str = "reason") -> str | None:
     return reason.strip() or None
 
 
-def check_idempotency_key(key: object, *, field: str = "idempotency_key") -> str:
-    """Check the key that identifies repeated submissions."""
-    return _check_name(key, field, IDEMPOTENCY_KEY_MAX_CHARS)
-
-
-def check_page(limit: object, *, field: str = "limit") -> int:
-    """Check the number of rows of one page."""
-    return check_whole_number(limit, field, 1, PAGE_MAX_ROWS)
-
-
 def check_whole_number(value: object, field: str, lowest: int, highest: int) -> int:
     """Check an integer within limits. True and 1.0 aren't integers."""
     if isinstance(value, bool) or not isinstance(value, int):
@@ -138,23 +124,6 @@ def check_whole_number(value: object, field: str, lowest: int, highest: int) -> 
     return value
 
 
-def _check_name(name: object, field: str, max_chars: int) -> str:
-    if not isinstance(name, str):
-        raise _wrong_type(field, "a string", name)
-    if not name.strip():
-        raise invalid_field(field, "must not be empty")
-    if len(name) > max_chars:
-        raise invalid_field(field, f"at most {max_chars} characters, got {len(name)}")
-    if name != name.strip():
-        raise invalid_field(field, f"must not begin or end with white space, got {name!r}")
-    if name.isprintable():
-        return name
-    if any(ord(char) < 32 or ord(char) == 127 for char in name):
-        raise invalid_field(field, f"must not contain control characters, got {name!r}")
-    _refuse_surrogates(field, name)
-    return name
-
-
 def _refuse_surrogates(field: str, text: str) -> None:
     # JSON can contain half of a surrogate pair, which can't be stored as UTF-8.
     if any(0xD800 <= ord(char) <= 0xDFFF for char in text):
@@ -162,13 +131,5 @@ def _refuse_surrogates(field: str, text: str) -> None:
 
 
 def _wrong_type(field: str, expected: str, seen: object) -> ValidationError:
-    return invalid_field(field, f"expected {expected}, got {_named(seen)}")
-
-
-def _named(seen: object) -> str:
-    return "nothing" if seen is None else f"{type(seen).__name__} {seen!r}"
-
-
-def check_dlq_reason(reason: object) -> str:
-    """Check why a job is a dead letter. Filters select by it, so it has the form of a tag."""
-    return check_tag(reason, field="reason")
+    got = "nothing" if seen is None else f"{type(seen).__name__} {seen!r}"
+    return invalid_field(field, f"expected {expected}, got {got}")

@@ -64,7 +64,7 @@ def _check_template(template: str) -> None:
         )
 
 
-class _Fields(Mapping[str, Any]):
+class _Fields:
     """The fields of arguments of any type."""
 
     def __init__(self, args: object) -> None:
@@ -74,9 +74,3 @@ class _Fields(Mapping[str, Any]):
         if isinstance(self._args, Mapping):
             return self._args[name]
         return getattr(self._args, name)
-
-    def __iter__(self) -> Any:
-        return iter(())
-
-    def __len__(self) -> int:
-        return 0

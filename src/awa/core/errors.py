@@ -162,6 +162,11 @@ def invalid_field(field: str, message: str, *, hint: str | None = None) -> Valid
     return ValidationError(f"{field}: {message}", hint=hint, fields=[FieldProblem(field, message)])
 
 
+def shortened(text: str, max_chars: int) -> str:
+    """Return a text, or its start and an ellipsis."""
+    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
+
+
 def invalid_fields(what: str, problems: Iterable[FieldProblem]) -> ValidationError:
     """Return a ValidationError about several fields of one object, such as "filter" or "spec"."""
     listed = tuple(problems)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, Literal, Self
 
+from awa.core.errors import shortened
 from awa.core.states import JobState
 
 BRIEF_MAX_CHARS: Final = 120
@@ -175,21 +176,6 @@ def number(value: float | None) -> str:
     return f"{int(value):,}"
 
 
-def compact(value: float | None) -> str:
-    """Format a number for small spaces: 12.3k."""
-    if value is None:
-        return DASH
-    for size, letter in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
-        if abs(value) >= size:
-            shown = value / size
-            return (
-                f"{shown:.0f}{letter}"
-                if shown >= 100
-                else f"{shown:.1f}".rstrip("0").rstrip(".") + letter
-            )
-    return number(value)
-
-
 def age(seconds: float | None) -> str:
     """Return a rounded duration, or "now" for less than a second."""
     return "now" if seconds is not None and round(abs(seconds)) < 1 else span(seconds)
@@ -308,15 +294,11 @@ def brief(value: Any) -> str:
     else:
         pairs = islice(value.items(), BRIEF_MAX_CHARS // 4)
         text = " ".join(f"{name}={_short_json(one)}" for name, one in pairs)
-    return _cut(" ".join(text[: 2 * BRIEF_MAX_CHARS].splitlines()), BRIEF_MAX_CHARS)
+    return shortened(" ".join(text[: 2 * BRIEF_MAX_CHARS].splitlines()), BRIEF_MAX_CHARS)
 
 
 def _short_json(value: Any) -> str:
-    return _cut(json.dumps(value, ensure_ascii=False, default=str), BRIEF_MAX_CHARS // 2)
-
-
-def _cut(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
+    return shortened(json.dumps(value, ensure_ascii=False, default=str), BRIEF_MAX_CHARS // 2)
 
 
 def with_login(actor: str, login: str | None) -> str:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from pydantic import AfterValidator
 from pydantic_core import PydanticCustomError
 
-from awa.core.errors import FieldProblem, ValidationError, nearest
+from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
 
 SEEN_MAX_CHARS: Final = 60
 
@@ -33,6 +33,11 @@ _EXPECTED: Final = {
 }
 
 
+def refused(message: str) -> PydanticCustomError:
+    """Return the error of a validator, whose message is shown as it is."""
+    return PydanticCustomError("awa", "{message}", {"message": message})
+
+
 def checked_by(check: Callable[[Any], object]) -> AfterValidator:
     """Validate a field with a function of `awa.core.checks`, and report its message."""
 
@@ -40,9 +45,7 @@ def checked_by(check: Callable[[Any], object]) -> AfterValidator:
         try:
             return check(value)
         except ValidationError as error:
-            raise PydanticCustomError(
-                "awa", "{message}", {"message": error.fields[0].message}
-            ) from None
+            raise refused(error.fields[0].message) from None
 
     return AfterValidator(validate)
 
@@ -131,9 +134,5 @@ def _path(location: tuple[int | str, ...]) -> str:
 
 
 def _seen(value: object) -> str:
-    if value is None:
-        return "null"
-    shown = repr(value)
-    if len(shown) > SEEN_MAX_CHARS:
-        shown = shown[: SEEN_MAX_CHARS - 1] + "…"
-    return f"{type(value).__name__} {shown}"
+    shown = shortened(repr(value), SEEN_MAX_CHARS)
+    return "null" if value is None else f"{type(value).__name__} {shown}"

@@ -16,18 +16,14 @@ from typing import Any, Final, Self
 
 from awa.core.errors import FieldProblem, ValidationError
 
-MINUTES_DEFAULT: Final = 60.0
-DRIFT_PERCENT_DEFAULT: Final = 1.0
-DRIFT_JOBS_DEFAULT: Final = 10
-
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
     """The lifetime of plan tokens, and how much the number of their jobs may change."""
 
-    minutes: float = MINUTES_DEFAULT
-    drift_percent: float = DRIFT_PERCENT_DEFAULT
-    drift_jobs: int = DRIFT_JOBS_DEFAULT
+    minutes: float = 60.0
+    drift_percent: float = 1.0
+    drift_jobs: int = 10
 
     def tolerance(self, planned: int) -> int:
         """Return how many more or fewer jobs are accepted.

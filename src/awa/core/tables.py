@@ -28,17 +28,9 @@ class Format:
     rows: Callable[[Rows, Sequence[str]], bytes]
 
 
-def _csv_head(names: Sequence[str]) -> bytes:
-    return _csv([map(_cell, names)])
-
-
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
     cells = (map(row.__getitem__, names) for row in rows)
     return _csv([one if type(one) in _PLAIN else _cell(one) for one in row] for row in cells)
-
-
-def _ndjson_head(_names: Sequence[str]) -> bytes:
-    return b""
 
 
 def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:
@@ -67,7 +59,9 @@ def _cell(value: object) -> object:
     return value.isoformat() if isinstance(value, datetime) else value
 
 
-CSV: Final = Format("csv", "text/csv; charset=utf-8", _csv_head, _csv_rows)
+CSV: Final = Format(
+    "csv", "text/csv; charset=utf-8", lambda names: _csv([map(_cell, names)]), _csv_rows
+)
 """RFC 4180 with a header. No cell is a formula."""
-NDJSON: Final = Format("ndjson", "application/x-ndjson", _ndjson_head, _ndjson_rows)
+NDJSON: Final = Format("ndjson", "application/x-ndjson", lambda _: b"", _ndjson_rows)
 """One JSON object per line."""

@@ -25,7 +25,6 @@ from awa.core.payload import encode, kind_of
 from awa.core.prepare import task_of
 from awa.core.query import walk
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import compile_filter
 from awa.core.states import JobState
 from awa.core.task import Tasks
 
@@ -102,17 +101,10 @@ async def _jobs(
 
 async def _in_state(conn: Connection, wanted: Mapping[str, Any], state: JobState) -> list[Job[Any]]:
     """Return all jobs in this state, up to a limit that no test should reach."""
-    predicate = compile_filter(JobFilter.parse({**wanted, "state": state}))
+    given = JobFilter.parse({**wanted, "state": state})
     jobs: list[Job[Any]] = []
     while len(jobs) < SCAN_MAX_JOBS:
-        rows = await walk.read_jobs(
-            conn,
-            predicate.sql,
-            predicate.params,
-            limit=PAGE_MAX_ROWS,
-            before_id=jobs[-1].id if jobs else None,
-            state=state,
-        )
+        rows = await walk.read_jobs(conn, given, PAGE_MAX_ROWS, jobs[-1].id if jobs else None)
         jobs += [job_from_row(_parsed(row)) for row in rows]
         if len(rows) < PAGE_MAX_ROWS:
             break

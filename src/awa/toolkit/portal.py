@@ -55,14 +55,14 @@ class Portal:
     @contextmanager
     def entered(self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Use an async context manager in a `with` block."""
-        entered = self.run(_enter(manager))
+        entered = self.run(manager.__aenter__())
         try:
             yield entered
         except BaseException as error:
-            if not self.run(_leave(manager, error)):
+            if not self.run(manager.__aexit__(type(error), error, error.__traceback__)):
                 raise
         else:
-            self.run(_leave(manager, None))
+            self.run(manager.__aexit__(None, None, None))
 
     def close(self) -> None:
         """Stop the event loop and wait for its thread."""
@@ -147,16 +147,6 @@ def _serve(started: Future[asyncio.AbstractEventLoop], used: object) -> None:
         loop.run_until_complete(loop.shutdown_asyncgens())
     finally:
         loop.close()
-
-
-async def _enter(manager: AbstractAsyncContextManager[T]) -> T:
-    return await manager.__aenter__()
-
-
-async def _leave(manager: AbstractAsyncContextManager[Any], error: BaseException | None) -> bool:
-    if error is None:
-        return bool(await manager.__aexit__(None, None, None))
-    return bool(await manager.__aexit__(type(error), error, error.__traceback__))
 
 
 async def _let_cancelled_tasks_end() -> None:

@@ -29,7 +29,7 @@ LEADER = """
 import asyncio, sys
 from uuid import UUID
 from awa.core.settings import Settings
-from awa.core.db.pool import open_pool
+
 from awa.apps.maintenance.maintenance import Maintenance
 
 async def main(url, runtime_id, ttl_s):

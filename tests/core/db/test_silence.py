@@ -11,9 +11,10 @@ from psycopg.conninfo import make_conninfo
 
 import awa
 from awa.core.db import listener, run, silence
-from awa.core.db.pool import connect, connection, open_pool
+from awa.core.db.pool import connect, connection
 from awa.core.db.run import Connection
 from tests.core.db.test_lost_connections import fill
+from tests.fixtures.pools import open_pool
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="needs TCP_INFO"),

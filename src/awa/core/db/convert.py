@@ -5,6 +5,7 @@ counts. After an error, nothing has changed. Jobs keep their ids, positions, att
 Rights from `awa.grant_role` are kept. Others must be granted again.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -64,12 +65,14 @@ async def convert_to_lanes(
             )
         await run.script(conn, "db/grant_again")
         await run.script(conn, "db/drop_aside")
-    return _summary(after)
+    by_state: Counter[str] = Counter()
+    for row in after:
+        by_state[row["state"]] += row["jobs"]
+    return Converted(by_state.total(), dict(by_state))
 
 
 async def _refuse_if_at_work(conn: Connection, stale_s: float) -> None:
-    found = await run.row(conn, "db/in_the_way", {"stale_s": stale_s})
-    assert found is not None
+    (found,) = await run.rows(conn, "db/in_the_way", {"stale_s": stale_s})
     words = {
         "runtimes": ("live runtimes", "stop every worker and every awa maintenance run"),
         "running": ("running jobs", "wait until they end or are rescued, or cancel them"),
@@ -92,10 +95,3 @@ def _differing(before: list[Row], after: list[Row]) -> str:
     return "; ".join(
         f"{'/'.join(k)}: {old.get(k, 0)} before, {new.get(k, 0)} after" for k in wrong[:5]
     )
-
-
-def _summary(rows: list[Row]) -> Converted:
-    by_state: dict[str, int] = {}
-    for row in rows:
-        by_state[row["state"]] = by_state.get(row["state"], 0) + row["jobs"]
-    return Converted(sum(by_state.values()), by_state)

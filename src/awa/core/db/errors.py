@@ -23,12 +23,7 @@ from awa.core.errors import (
 )
 
 RUNTIME_GONE = "AW001"  # SQLSTATE of awa.claim for a runtime that is not alive
-TRANSIENT = (
-    pg.SerializationFailure,
-    pg.DeadlockDetected,
-    pg.LockNotAvailable,
-    pg.QueryCanceled,
-)
+# Serialization failure, deadlock, lock timeout and statement timeout.
 TRY_AGAIN_STATES: Final = frozenset({"40001", "40P01", "55P03", "57014"})
 # Data, constraints, cardinality, external routines, triggers, limits and raised errors.
 BAD_ROW_CLASSES: Final = frozenset({"21", "22", "23", "27", "38", "39", "44", "54", "P0"})
@@ -74,7 +69,7 @@ class mapped_errors:  # noqa: N801 (every statement uses it, and a class is fast
 def is_transient(error: BaseException) -> bool:
     """Return whether the same statement may succeed if it is repeated at once."""
     cause = error if isinstance(error, psycopg.Error) else error.__cause__
-    return isinstance(cause, TRANSIENT)
+    return isinstance(cause, psycopg.Error) and cause.sqlstate in TRY_AGAIN_STATES
 
 
 def is_lost_connection(error: BaseException) -> bool:
@@ -157,7 +152,10 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
         case psycopg.Error() if error.sqlstate == RUNTIME_GONE:
             return RuntimeGone(_first_line(error))
         case psycopg.Error() if _login_failed(error):
-            return _refused_login()
+            return DatabaseError(
+                "the database refused the user name or password",
+                hint="check the user and the password in the database URL",
+            )
         case psycopg.Error() if _was_cut_off(error):
             cause = _without_secrets(_first_line(error))
             return unknown_outcome(f"lost the connection to the database: {cause}")
@@ -206,13 +204,6 @@ def _login_failed(error: psycopg.Error) -> bool:
         return isinstance(error, pg.InvalidPassword | pg.InvalidAuthorizationSpecification)
     message = str(error)
     return "authentication failed" in message or "no password supplied" in message
-
-
-def _refused_login() -> DatabaseError:
-    return DatabaseError(
-        "the database refused the user name or password",
-        hint="check the user and the password in the database URL",
-    )
 
 
 def _first_line(error: Exception) -> str:

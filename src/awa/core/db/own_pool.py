@@ -97,10 +97,9 @@ class OwnPool(AsyncConnectionPool[Connection]):
 
     async def reconnect_failed(self) -> None:
         """Start again while callers wait. Otherwise they wouldn't notice the server's return."""
-        async with self._lock:
-            # A caller that has given up stays in the queue, with an error.
-            if not self.closed and any(caller.error is None for caller in self._waiting):
-                self._maybe_grow_pool()
+        # A caller that has given up stays in the queue, with an error.
+        if not self.closed and any(caller.error is None for caller in self._waiting):
+            await self.check()  # which also lets the pool grow
 
     async def _connect(
         self,
@@ -155,7 +154,7 @@ class FailFastPool(OwnPool):
 
     async def reconnect_failed(self) -> None:
         """Fail the waiting callers, unless a connection in use can serve them later."""
-        while self._waiting and not self._nconns:
+        while self._waiting and not self.get_stats()["pool_size"]:
             await self._waiting.popleft().fail(PoolTimeout())
 
 

@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
@@ -97,7 +96,7 @@ def make_pool(
     fail_fast: bool = False,
     connect_timeout_s: float | None = None,
 ) -> OwnPool:
-    """Return a closed pool. Open it with `open_pool` or `pool.open()`.
+    """Return a closed pool. Open it with `start` or `open`.
 
     `prepare` lets the driver prepare statements. Don't use it behind a pooler in transaction mode.
     `private` means that only Awa's own statements use the pool, so it can have a safe search_path.
@@ -135,28 +134,6 @@ async def _configure(
     backend_start_s[conn] = session["start_s"]
     if session["isolation"] not in READ_COMMITTED:
         run.needs_transaction.add(conn)
-
-
-@asynccontextmanager
-async def open_pool(
-    url: str,
-    *,
-    min_size: int = 1,
-    max_size: int = 10,
-    timeout_s: float = POOL_TIMEOUT_S,
-    prepare: bool = False,
-) -> AsyncIterator[Pool]:
-    """Open a pool and test a connection, so that errors come from the server and not from the
-    pool's timeout.
-    """
-    pool = make_pool(
-        url, min_size=min_size, max_size=max_size, timeout_s=timeout_s, prepare=prepare
-    )
-    try:
-        await pool.start()
-        yield pool
-    finally:
-        await pool.close()
 
 
 class connection:  # noqa: N801 (every job uses it, and a class is faster than a generator)

@@ -113,10 +113,4 @@ async def clock(conn: Connection) -> datetime:
 
 def clock_query() -> Query[datetime]:
     """Return the query for the database's time."""
-
-    def convert(rows: list[Row]) -> datetime:
-        now = only(rows)["now"]
-        assert isinstance(now, datetime)
-        return now
-
-    return Query("db/now", {}, convert)
+    return Query("db/now", {}, lambda rows: only(rows)["now"])

@@ -36,7 +36,7 @@ def _transaction(conn: Connection) -> AbstractAsyncContextManager[object]:
 
 async def rows(conn: Connection, name: str, params: Params | None = None) -> list[Row]:
     """Return all rows of a statement as dictionaries. Raises AwaError."""
-    return await rows_of(conn, _named(name), params)
+    return await rows_of(conn, catalog.text(name), params)
 
 
 async def row(conn: Connection, name: str, params: Params | None = None) -> Row | None:
@@ -55,7 +55,7 @@ async def count(conn: Connection, name: str, params: Params | None = None) -> in
     """Return how many rows a statement changed."""
     with mapped_errors():
         async with _transaction(conn):
-            cursor = await conn.execute(_named(name), params)
+            cursor = await conn.execute(catalog.text(name), params)
             return cursor.rowcount
 
 
@@ -71,7 +71,7 @@ async def tuples(
     """Return all rows as tuples. Faster than `rows`."""
     with mapped_errors():
         async with _transaction(conn), conn.cursor(binary=binary, row_factory=tuple_row) as cursor:
-            await cursor.execute(_named(name), params)
+            await cursor.execute(catalog.text(name), params)
             return await cursor.fetchall()
 
 
@@ -86,7 +86,7 @@ async def frequent_tuples(conn: Connection, name: str, params: Params) -> Sequen
     kept = vars(conn).setdefault("_awa_cursors", {})
     with mapped_errors():
         cursor = kept.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
-        await cursor.execute(_named(name), params)
+        await cursor.execute(catalog.text(name), params)
         found: list[tuple[Any, ...]] = await cursor.fetchall()
     if len(found) <= KEPT_MAX_ROWS:
         kept[name] = cursor
@@ -142,7 +142,3 @@ def in_transaction(conn: Connection) -> bool:
 def statement(name: str) -> sql.SQL:
     """Return a statement as a template, to compose it with a compiled filter."""
     return sql.SQL(catalog.text(name))
-
-
-def _named(name: str) -> str:
-    return catalog.text(name)

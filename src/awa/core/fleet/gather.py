@@ -7,7 +7,6 @@ A single database is a set of one with the name `SOLE`, and its errors are raise
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
@@ -15,7 +14,6 @@ from contextlib import (
     asynccontextmanager,
     contextmanager,
     nullcontext,
-    suppress,
 )
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar
@@ -27,10 +25,12 @@ from awa.core.waiting import end_tasks
 if TYPE_CHECKING:
     from awa.core.db.errors import mapped_errors
     from awa.core.db.run import Connection
+    from awa.core.db.silence import disconnect
     from awa.core.settings import Settings
 else:
     mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
     Connection = lazy.hint("awa.core.db.run", "Connection")
+    disconnect = lazy.name("awa.core.db.silence", "disconnect")
     Settings = lazy.name("awa.core.settings", "Settings")
 
 T = TypeVar("T")
@@ -224,8 +224,7 @@ async def _ping(conn: Connection, timeout_s: float) -> None:
 
     def cut() -> None:
         timer.cancel()
-        with suppress(OSError), socket.socket(fileno=socket.dup(conn.fileno())) as line:
-            line.shutdown(socket.SHUT_RDWR)
+        disconnect(conn)
 
     timer = asyncio.get_running_loop().call_later(timeout_s, cut)
     try:

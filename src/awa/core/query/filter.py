@@ -26,7 +26,7 @@ from awa.core.checks import (
     TAG_MAX_CHARS,
 )
 from awa.core.errors import FieldProblem, invalid_fields
-from awa.core.pydantic_errors import checked_by, field_problems
+from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
 from awa.core.states import JobState
@@ -52,9 +52,9 @@ def _clean_text(value: object) -> object:
     """Reject text that PostgreSQL can't store. Other types are left to the type check."""
     if isinstance(value, str):
         if not value.strip():
-            raise PydanticCustomError("awa", "must not be empty")
+            raise refused("must not be empty")
         if re.search(r"[\x00\ud800-\udfff]", value):
-            raise PydanticCustomError("awa", "must not contain NUL characters or lone surrogates")
+            raise refused("must not contain NUL characters or lone surrogates")
     return value
 
 
@@ -63,44 +63,33 @@ def aware_datetime(value: object) -> datetime:
     try:
         return read_time(value)
     except InvalidTime as error:
-        raise PydanticCustomError("awa", "{problem}", {"problem": str(error)}) from None
+        raise refused(str(error)) from None
 
 
 def _state(value: object) -> object:
-    if isinstance(value, str):
-        try:
-            return JobState(value.strip().lower())
-        except ValueError:
-            pass
-    raise PydanticCustomError(
-        "awa",
-        "expected one of {states}, got {seen}",
-        {"states": ", ".join(JobState), "seen": repr(value)},
-    )
+    if isinstance(value, str) and (name := value.strip().lower()) in list(JobState):
+        return JobState(name)
+    raise refused(f"expected one of {', '.join(JobState)}, got {value!r}")
 
 
 def _json_container(value: object) -> object:
     if not isinstance(value, dict | list):
-        raise PydanticCustomError(
-            "awa", "expected a JSON object or list, got {seen}", {"seen": type(value).__name__}
-        )
+        raise refused(f"expected a JSON object or list, got {type(value).__name__}")
     try:
         text = json.dumps(value, allow_nan=False, ensure_ascii=False).encode()
         orjson.dumps(value)  # as the driver does, which rejects integers beyond 64 bits
     except (TypeError, ValueError, RecursionError) as problem:
-        raise PydanticCustomError(
-            "awa", "is not valid JSON: {why}", {"why": str(problem)}
-        ) from None
+        raise refused(f"is not valid JSON: {problem}") from None
     if b"\\u0000" in text:
-        raise PydanticCustomError("awa", "must not contain NUL characters")
+        raise refused("must not contain NUL characters")
     if len(text) > ARGS_CONTAINS_MAX_BYTES:
-        raise PydanticCustomError("awa", f"at most {ARGS_CONTAINS_MAX_BYTES} bytes of JSON")
+        raise refused(f"at most {ARGS_CONTAINS_MAX_BYTES} bytes of JSON")
     level: list[Any] = [value]
     for _ in range(ARGS_CONTAINS_MAX_LEVELS):
         parts = (one.values() if isinstance(one, dict) else one for one in level)
         level = [one for part in parts for one in part if isinstance(one, dict | list)]
     if level:
-        raise PydanticCustomError("awa", f"is nested deeper than {ARGS_CONTAINS_MAX_LEVELS} levels")
+        raise refused(f"is nested deeper than {ARGS_CONTAINS_MAX_LEVELS} levels")
     return value
 
 

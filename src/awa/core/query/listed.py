@@ -9,11 +9,12 @@ from collections.abc import Mapping
 from decimal import Decimal
 from functools import cached_property
 from hashlib import sha256
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 from uuid import UUID
 
 import orjson
-from pydantic_core import PydanticCustomError
+
+from awa.core.pydantic_errors import refused
 
 LIST_MAX_COUNT: Final = 100_000
 # More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.
@@ -94,22 +95,22 @@ def check_args_in(given: object) -> ArgsIn:
     if isinstance(given, ArgsIn):
         return given
     if not isinstance(given, Mapping) or set(given) not in ({"path", "values"}, {"path", "list"}):
-        _refuse(f"expected an object such as {EXAMPLE}")
+        raise refused(f"expected an object such as {EXAMPLE}")
     path = given["path"].removeprefix("$.") if isinstance(given["path"], str) else ""
     if len(path) > PATH_MAX_CHARS or not _PATH.fullmatch(path):
-        _refuse("path: expected the name of an argument, such as order_id or customer.id")
+        raise refused("path: expected the name of an argument, such as order_id or customer.id")
     if "values" in given:
         return ArgsIn(path=path, values=_values(given["values"]))
     if not (isinstance(given["list"], str) and re.fullmatch(NAME_PATTERN, given["list"])):
-        _refuse("list: expected the name of a stored list; pass your own list as values")
+        raise refused("list: expected the name of a stored list; pass your own list as values")
     return ArgsIn(path=path, list=given["list"])
 
 
 def _values(given: object) -> list[str | float]:
     if not isinstance(given, list | tuple | set | frozenset | range):
-        _refuse(f"values: expected a list, got {type(given).__name__}")
+        raise refused(f"values: expected a list, got {type(given).__name__}")
     if len(given) > LIST_MAX_COUNT:
-        _refuse(f"at most {LIST_MAX_COUNT:,} values, got {len(given):,}; split the list")
+        raise refused(f"at most {LIST_MAX_COUNT:,} values, got {len(given):,}; split the list")
     return [_value(value, at) for at, value in enumerate(given)]
 
 
@@ -119,15 +120,11 @@ def _value(value: object, at: int) -> str | float:
     if isinstance(value, str):
         if 0 < len(value) <= VALUE_MAX_CHARS and not _UNSTORABLE.search(value):
             return value
-        _refuse(f"values[{at}]: expected 1 to {VALUE_MAX_CHARS} characters, without NUL")
+        raise refused(f"values[{at}]: expected 1 to {VALUE_MAX_CHARS} characters, without NUL")
     if isinstance(value, bool) or not isinstance(value, int | float):
-        _refuse(f"values[{at}]: expected a string or a number, got {type(value).__name__}")
+        raise refused(f"values[{at}]: expected a string or a number, got {type(value).__name__}")
     if abs(value) < FLOAT_EXACT_MAX:
         return value
     if not (isinstance(value, int) and abs(value) < 10 ** (VALUE_MAX_CHARS - 1)):
-        _refuse(f"values[{at}]: the number is too large to be exact; pass it as a string")
+        raise refused(f"values[{at}]: the number is too large to be exact; pass it as a string")
     return str(value)  # some JSON parsers would round it
-
-
-def _refuse(problem: str) -> NoReturn:
-    raise PydanticCustomError("awa", "{problem}", {"problem": problem})

@@ -98,7 +98,7 @@ def parse(text: str, *, now: datetime) -> Search:
     given = meaning.filter()
     if given is None:
         raise _refused(text, meaning.problems)
-    return Search(text, given, tuple(meaning.chip(term, given) for term in meaning.taken))
+    return Search(text, given, tuple(map(meaning.chip, meaning.taken)))
 
 
 class _Wrong(Exception):
@@ -160,27 +160,31 @@ class _Meaning:
                 self._add_problem(term, f"{term.word.name}: {_in_words(problem.message)}")
             return None
 
-    def chip(self, term: SearchTerm, given: JobFilter) -> Chip:
+    def chip(self, term: SearchTerm) -> Chip:
         """Return the term with the meaning of its fields."""
         frozen, fields = term.text, _fields_of(term, self.now)
         if fields != _fields_of(term, self.now + timedelta(days=1)):  # it depends on the time
             frozen = write(fields)
         text = ", ".join(phrases(JobFilter.model_construct(**fields)))
         if frozen != term.text and duration(_only(term)) is not None:
-            text = f"{_age_words(term)} ({text})"
+            side = "more" if term.operator.startswith(">") else "less"
+            text = f"{side} than {_only(term)} ago ({text})"
         return Chip(term.start, term.end, term.text, term.word.name, text, frozen)
 
     def _add_problem(self, term: SearchTerm, message: str, instead: str | None = None) -> None:
         self.problems.append(Problem(term.start, term.end, term.text, message, instead))
 
 
-def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
+def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:  # noqa: C901 -- a case each
     """Return the filter fields that a term sets."""
     match term.word.takes:
         case "names":
             return _names(term)
-        case "ids" | "list":
-            return _listed(term)
+        case "ids":
+            return {"ids": _ids(term)}
+        case "list":
+            path, equals, name = _only(term).rpartition("=")
+            return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
         case "values":
             return _values(term)
         case "state":
@@ -199,13 +203,6 @@ def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
             return {"args_contains": term.json}
         case "workflow":
             return _workflow(term)
-
-
-def _listed(term: SearchTerm) -> dict[str, Any]:
-    if term.word.takes == "ids":
-        return {"ids": _ids(term)}
-    path, equals, name = _only(term).rpartition("=")
-    return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
 
 
 def _workflow(term: SearchTerm) -> dict[str, Any]:
@@ -279,17 +276,9 @@ def _state(term: SearchTerm) -> dict[str, Any]:
 
 def _count(term: SearchTerm) -> dict[str, Any]:
     number = _whole(term, _only(term))
-    match term.operator:
-        case ">=":
-            return {"attempt_gte": number}
-        case ">":
-            return {"attempt_gte": number + 1}
-        case "<":
-            return {"attempt_lt": number}
-        case "<=":
-            return {"attempt_lt": number + 1}
-        case _:
-            return {"attempt_gte": number, "attempt_lt": number + 1}
+    if term.operator:
+        return _bound("attempt", term.operator, number, 1)
+    return {"attempt_gte": number, "attempt_lt": number + 1}
 
 
 def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
@@ -319,22 +308,13 @@ def _age(term: SearchTerm, now: datetime) -> dict[str, Any]:
     return _bound(TIMES.get(term.word.name, "created_at"), mirrored, now - age)
 
 
-def _bound(name: str, operator: str, moment: datetime) -> dict[str, Any]:
-    """Convert a comparison. The filter knows only >= and <, and times have microseconds, so this is
-    exact.
-    """
+def _bound(name: str, operator: str, value: Any, step: Any = _TICK) -> dict[str, Any]:
+    """Convert a comparison to >= or <. `step` is the distance to the next possible value."""
+    side = "gte" if operator.startswith(">") else "lt"
     try:
-        match operator:
-            case ">=":
-                return {f"{name}_gte": moment}
-            case ">":
-                return {f"{name}_gte": moment + _TICK}
-            case "<":
-                return {f"{name}_lt": moment}
-            case _:
-                return {f"{name}_lt": moment + _TICK}
+        return {f"{name}_{side}": value + step if operator in (">", "<=") else value}
     except OverflowError:
-        raise _Wrong(f"{moment.isoformat()} is out of range") from None
+        raise _Wrong(f"{value.isoformat()} is out of range") from None
 
 
 def _needs_operator(term: SearchTerm, value: str) -> None:
@@ -351,11 +331,6 @@ def _whole(term: SearchTerm, text: str) -> int:
     if not _WHOLE.fullmatch(text):
         raise _Wrong(f"{term.word.name}: expected a whole number, got {text!r}")
     return int(text)
-
-
-def _age_words(term: SearchTerm) -> str:
-    older = term.operator.startswith(">")
-    return f"{'more' if older else 'less'} than {_only(term)} ago"
 
 
 def _twice(term: SearchTerm, before: SearchTerm) -> str:

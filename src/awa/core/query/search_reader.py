@@ -6,11 +6,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from awa.core.errors import nearest
+from awa.core.errors import nearest, shortened
 from awa.core.json import STRICT, Unfaithful
 from awa.core.query.search_words import BY_NAME, NEARBY, WORDS, Word, quoted
 
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
+_BLANK: Final = re.compile(r"\s+")
+_VALUE: Final = re.compile(r"\S+")
+_ITEM: Final = re.compile(r"[^\s,]+")
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
@@ -59,7 +62,7 @@ class Unreadable(Exception):
 
 def words_of(text: str) -> Iterator[SearchTerm | Problem]:
     """Yield the terms of a search, in order."""
-    at = _blank(text, 0)
+    at = _end_of(_BLANK, text, 0)
     while at < len(text):
         try:
             found: SearchTerm | Problem = _word(text, at)
@@ -67,7 +70,7 @@ def words_of(text: str) -> Iterator[SearchTerm | Problem]:
             written = text[at : problem.end]
             found = Problem(at, problem.end, written, problem.message, problem.instead)
         yield found
-        at = _blank(text, found.end)
+        at = _end_of(_BLANK, text, found.end)
 
 
 def _word(text: str, start: int) -> SearchTerm:
@@ -134,7 +137,7 @@ def _without_name(written: str, end: int) -> Unreadable:
             f"{written!r} needs a field; to find a job by its id, write id:{written}",
             f"id:{written}",
         )
-    shown = written if len(written) <= 60 else written[:59] + "…"
+    shown = shortened(written, 60)
     if written.startswith('"'):
         return Unreadable(
             end,
@@ -175,7 +178,7 @@ def _values(word: Word, text: str, at: int) -> tuple[tuple[Value, ...], int]:
             at += starred
             values.append(Value(content, quoted=True, starred=starred))
         else:
-            end = _end_of_value(text, at, commas=word.listed)
+            end = _end_of(_ITEM if word.listed else _VALUE, text, at)
             if end > at:
                 plain = text[at:end]
                 starred = word.listed and plain.endswith("*")
@@ -203,15 +206,11 @@ def _string(text: str, at: int) -> tuple[str, int]:
     try:
         content, end = STRICT.raw_decode(text, at)
     except ValueError as problem:
-        why = _quote_problem(text, at, problem)
+        why = f'quoted values follow the rules of JSON strings (\\" and \\\\): {problem}'
+        if '"' not in text[at + 1 :]:
+            why = "the closing quotation mark is missing"
         raise Unreadable(len(text), why) from None
     return str(content), end
-
-
-def _quote_problem(text: str, at: int, problem: ValueError) -> str:
-    if '"' not in text[at + 1 :]:
-        return "the closing quotation mark is missing"
-    return f'quoted values follow the rules of JSON strings (\\" and \\\\): {problem}'
 
 
 def _json(text: str, at: int) -> tuple[Any, int]:
@@ -234,12 +233,6 @@ def _json(text: str, at: int) -> tuple[Any, int]:
     return found, end
 
 
-def _end_of_value(text: str, at: int, *, commas: bool) -> int:
-    while at < len(text) and not text[at].isspace() and not (commas and text[at] == ","):
-        at += 1
-    return at
-
-
 def _end_of_word(text: str, at: int) -> int:
     """Return the end of an invalid term: the next space outside quotes."""
     inside = False
@@ -250,7 +243,5 @@ def _end_of_word(text: str, at: int) -> int:
     return at
 
 
-def _blank(text: str, at: int) -> int:
-    while at < len(text) and text[at].isspace():
-        at += 1
-    return at
+def _end_of(pattern: re.Pattern[str], text: str, at: int) -> int:
+    return found.end() if (found := pattern.match(text, at)) else at

@@ -5,6 +5,8 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final
 
+from awa.core.errors import shortened
+from awa.core.formatting import plural
 from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.listed import key_of, length_of
 from awa.core.query.search_words import NO_IDS, TEXTS, instant, quoted, word
@@ -40,38 +42,41 @@ def sentence(given: JobFilter | Mapping[str, Any], error: str | None = None) -> 
 
 def phrases(given: JobFilter | Mapping[str, Any], error: str | None = None) -> tuple[str, ...]:
     """Return each field in words. `error` is a message to show instead of a fingerprint."""
-    fields = given.given() if isinstance(given, JobFilter) else JobFilter.parse(given).given()
+    fields = JobFilter.parse(given).given()
     found = {name: _phrase(name, value) for name, value in fields.items()}
     if error:
-        found["error_fingerprint"] = f"whose last error is like “{_short(error)}”"
+        found["error_fingerprint"] = (
+            f"whose last error is like “{shortened(error, SHOWN_MAX_CHARS)}”"
+        )
     return tuple(found.values())
 
 
 def _phrase(name: str, value: Any) -> str:
     match name:
         case "queue" | "queues":
-            return f"in the queue {_either(value)}"
+            return f"in the queue {_list_text(value)}"
         case "kind" | "kinds":
-            return f"of the kind {_either(value)}"
+            return f"of the kind {_list_text(value)}"
         case _ if name in _PHRASES:
-            return _PHRASES[name].format(_short(str(value)))
+            return _PHRASES[name].format(shortened(str(value), SHOWN_MAX_CHARS))
         case "ids" | "ids_in" | "args_in":
             return _of_list(name, value)
         case "is_workflow":
             return "that are workflows" if value else "that aren't workflows"
         case "tags_any":
-            return f"with the tag {_either(value)}"
+            return f"with the tag {_list_text(value)}"
         case "tags_all":
             return f"with the tags {_list_text(value, 'and')}"
         case "tags_none":
-            return f"without the tag {_either(value)}"
+            return f"without the tag {_list_text(value)}"
         case "state" | "states":
-            return f"that are {_either(value).replace('_', ' ')}"
+            return f"that are {_list_text(value).replace('_', ' ')}"
         case "attempt_gte" | "attempt_lt":
             bound = "at least" if name == "attempt_gte" else "fewer than"
-            return f"with {bound} {value} {_attempts(value)} started"
+            return f"with {bound} {value} {plural('attempt', value)} started"
         case "args_contains":
-            return f"whose arguments contain {_short(json.dumps(value, ensure_ascii=False))}"
+            text = json.dumps(value, ensure_ascii=False)
+            return f"whose arguments contain {shortened(text, SHOWN_MAX_CHARS)}"
         case _:
             return _bound_text(name, value)
 
@@ -97,7 +102,7 @@ def _ids(value: list[int]) -> str:
         return "with an id from an empty list"
     if len(value) > SHOWN_MAX_VALUES:
         return f"with one of {len(value):,} given ids"
-    return f"with the id {_either([str(one) for one in value])}"
+    return f"with the id {_list_text([str(one) for one in value])}"
 
 
 def _of_list(name: str, value: Any) -> str:
@@ -106,29 +111,18 @@ def _of_list(name: str, value: Any) -> str:
     count = length_of(value["list"]) if "list" in value else len(value["values"])
     if "list" in value or not 0 < count <= SHOWN_MAX_VALUES:
         return f"whose argument {value['path']} is one of {count:,} given values"
-    values = _either([key_of(one) for one in value["values"]])
-    return f"whose argument {value['path']} is {_short(values)}"
+    values = _list_text([key_of(one) for one in value["values"]])
+    return f"whose argument {value['path']} is {shortened(values, SHOWN_MAX_CHARS)}"
 
 
-def _attempts(count: int) -> str:
-    return "attempt" if count == 1 else "attempts"
-
-
-def _either(value: str | list[str]) -> str:
-    return value if isinstance(value, str) else _list_text(value, "or")
-
-
-def _list_text(values: list[str], word: str) -> str:
+def _list_text(given: str | list[str], word: str = "or") -> str:
+    values = [given] if isinstance(given, str) else given
     if len(values) > SHOWN_MAX_VALUES:
         rest = len(values) - SHOWN_MAX_VALUES
         return f"{', '.join(values[:SHOWN_MAX_VALUES])} {word} {rest:,} more"
     if len(values) == 1:
         return values[0]
     return f"{', '.join(values[:-1])} {word} {values[-1]}"
-
-
-def _short(text: str) -> str:
-    return text if len(text) <= SHOWN_MAX_CHARS else text[: SHOWN_MAX_CHARS - 1] + "…"
 
 
 def write(given: JobFilter | Mapping[str, Any]) -> str:
@@ -138,7 +132,7 @@ def write(given: JobFilter | Mapping[str, Any]) -> str:
 
 def normal(given: JobFilter | Mapping[str, Any]) -> JobFilter:
     """Return an equivalent filter, with a single tag in `tag` and several in `tags_all`."""
-    fields = (given if isinstance(given, JobFilter) else JobFilter.parse(given)).given()
+    fields = JobFilter.parse(given).given()
     tags = [fields.pop("tag")] if "tag" in fields else []
     tags = list(dict.fromkeys([*tags, *fields.pop("tags_all", ())]))
     if len(tags) == 1:

@@ -26,41 +26,31 @@ class Condition:
     """The condition of a field, and its cost."""
 
     text: str
-    cost: Cost
-    note: str
-
-
-@dataclass(frozen=True, slots=True)
-class FieldCost:
-    """The cost of a field, as shown by a preview."""
-
-    field: str
-    cost: Cost
-    note: str
+    cost: Cost = "scan"
+    note: str = "no index; each job that matches the other fields is checked"
 
 
 @dataclass(frozen=True, slots=True)
 class Predicate:
-    """A filter as SQL for the alias `j`, with parameters and costs."""
+    """A filter as SQL for the alias `j`, with its parameters and the condition of each field."""
 
     sql: sql.Composable
     params: dict[str, Any]
-    costs: tuple[FieldCost, ...]
+    conditions: dict[str, Condition]
 
     @property
     def cost(self) -> Cost:
         """Return `index` if at least one field reduces the rows to read."""
-        return "index" if any(field.cost == "index" for field in self.costs) else "scan"
+        return "index" if any(one.cost == "index" for one in self.conditions.values()) else "scan"
 
     @property
     def asks_for_places_only(self) -> bool:
         """Return whether the place of a job is enough to evaluate the filter, without its row."""
-        return all(field.field in PLACE_FIELDS for field in self.costs)
+        return self.conditions.keys() <= PLACE_FIELDS
 
 
 PLACE_FIELDS: Final = frozenset({"ids", "queue", "queues", "priority", "state", "states"})
 
-_EACH_ROW: Final = "no index; each job that matches the other fields is checked"
 _ERRORS: Final = "reads the errors of each row that the other fields leave"
 _ARGS: Final = "parses the arguments of each row that the other fields leave, unless they are large"
 _FAILED_AT: Final = (
@@ -84,28 +74,28 @@ def _dead_letter(column: str, comparison: str) -> Condition:
 
 # One condition per field. %(f_NAME)s is the value.
 CONDITIONS: Final[dict[str, Condition]] = {
-    "kind": Condition("j.kind = %(f_kind)s", "scan", _EACH_ROW),
+    "kind": Condition("j.kind = %(f_kind)s"),
     "queue": Condition("j.queue = %(f_queue)s", "index", "reads the lanes of this queue"),
     "ids": Condition("j.id = ANY (%(f_ids)s::bigint[])", "index", "one look-up per id"),
-    "tag": Condition("%(f_tag)s::text = ANY (j.tags)", "scan", _EACH_ROW),
+    "tag": Condition("%(f_tag)s::text = ANY (j.tags)"),
     "state": Condition("j.state = %(f_state)s", "index", "reads the place of this state"),
-    "created_at_gte": Condition("j.created_at >= %(f_created_at_gte)s", "scan", _EACH_ROW),
-    "created_at_lt": Condition("j.created_at < %(f_created_at_lt)s", "scan", _EACH_ROW),
-    "kinds": Condition("j.kind = ANY (%(f_kinds)s::text[])", "scan", _EACH_ROW),
-    "kind_prefix": Condition("starts_with(j.kind, %(f_kind_prefix)s)", "scan", _EACH_ROW),
+    "created_at_gte": Condition("j.created_at >= %(f_created_at_gte)s"),
+    "created_at_lt": Condition("j.created_at < %(f_created_at_lt)s"),
+    "kinds": Condition("j.kind = ANY (%(f_kinds)s::text[])"),
+    "kind_prefix": Condition("starts_with(j.kind, %(f_kind_prefix)s)"),
     "queues": Condition(
         "j.queue = ANY (%(f_queues)s::text[])", "index", "reads the lanes of these queues"
     ),
     "priority": Condition(
         "j.priority = %(f_priority)s::smallint", "index", "reads the lanes of this priority"
     ),
-    "tags_any": Condition("j.tags && %(f_tags_any)s::text[]", "scan", _EACH_ROW),
-    "tags_all": Condition("j.tags @> %(f_tags_all)s::text[]", "scan", _EACH_ROW),
-    "tags_none": Condition("NOT j.tags && %(f_tags_none)s::text[]", "scan", _EACH_ROW),
-    "attempt_gte": Condition("j.attempt >= %(f_attempt_gte)s", "scan", _EACH_ROW),
-    "attempt_lt": Condition("j.attempt < %(f_attempt_lt)s", "scan", _EACH_ROW),
-    "run_at_gte": Condition("j.run_at >= %(f_run_at_gte)s", "scan", _EACH_ROW),
-    "run_at_lt": Condition("j.run_at < %(f_run_at_lt)s", "scan", _EACH_ROW),
+    "tags_any": Condition("j.tags && %(f_tags_any)s::text[]"),
+    "tags_all": Condition("j.tags @> %(f_tags_all)s::text[]"),
+    "tags_none": Condition("NOT j.tags && %(f_tags_none)s::text[]"),
+    "attempt_gte": Condition("j.attempt >= %(f_attempt_gte)s"),
+    "attempt_lt": Condition("j.attempt < %(f_attempt_lt)s"),
+    "run_at_gte": Condition("j.run_at >= %(f_run_at_gte)s"),
+    "run_at_lt": Condition("j.run_at < %(f_run_at_lt)s"),
     "finalized_at_gte": Condition(
         "j.finalized_at >= %(f_finalized_at_gte)s", "index", "by the time at which jobs ended"
     ),
@@ -126,18 +116,14 @@ CONDITIONS: Final[dict[str, Condition]] = {
     ),
     # Unlike an array, an object is searched quickly in every plan.
     "args_in": Condition(f"%(f_args_in)s::jsonb ? {ARG_KEY}", "scan", _ARGS),
-    "ids_in": Condition(_IN_LIST.format("ids_in", "j.id::text"), "scan", _EACH_ROW),
+    "ids_in": Condition(_IN_LIST.format("ids_in", "j.id::text")),
     "large_args": Condition("true", "scan", "also parses large arguments, which is slow"),
     "states": Condition("j.state = ANY (%(f_states)s::text[])", "index", "reads their places"),
     "tag_prefix": Condition(
-        "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, %(f_tag_prefix)s))",
-        "scan",
-        _EACH_ROW,
+        "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, %(f_tag_prefix)s))"
     ),
     "text": Condition(
-        "array_to_string(ARRAY[j.kind, j.queue] || j.tags, ' ') ILIKE ALL (%(f_text)s::text[])",
-        "scan",
-        _EACH_ROW,
+        "array_to_string(ARRAY[j.kind, j.queue] || j.tags, ' ') ILIKE ALL (%(f_text)s::text[])"
     ),
     # A dead letter also matches the fingerprint that an earlier version stored with it.
     "error_fingerprint": Condition(
@@ -147,17 +133,13 @@ CONDITIONS: Final[dict[str, Condition]] = {
         "scan",
         _ERRORS,
     ),
-    "failed_at_gte": Condition(f"{_FAILED_AT} >= %(f_failed_at_gte)s", "scan", _EACH_ROW),
-    "failed_at_lt": Condition(f"{_FAILED_AT} < %(f_failed_at_lt)s", "scan", _EACH_ROW),
+    "failed_at_gte": Condition(f"{_FAILED_AT} >= %(f_failed_at_gte)s"),
+    "failed_at_lt": Condition(f"{_FAILED_AT} < %(f_failed_at_lt)s"),
     "dlq_reason": _dead_letter("reason", "= %(f_dlq_reason)s"),
     "dlq_at_gte": _dead_letter("dlq_at", ">= %(f_dlq_at_gte)s"),
     "dlq_at_lt": _dead_letter("dlq_at", "< %(f_dlq_at_lt)s"),
-    "workflow_id": Condition(
-        "j.id <@ (SELECT awa.descendants(%(f_workflow_id)s::bigint))", "scan", _EACH_ROW
-    ),
-    "is_workflow": Condition(
-        "((j.metadata ? '_awa_workflow') IS TRUE) = %(f_is_workflow)s", "scan", _EACH_ROW
-    ),
+    "workflow_id": Condition("j.id <@ (SELECT awa.descendants(%(f_workflow_id)s::bigint))"),
+    "is_workflow": Condition("((j.metadata ? '_awa_workflow') IS TRUE) = %(f_is_workflow)s"),
 }
 
 # A deferred job that became due since the scan is available now, and still selected.
@@ -188,11 +170,11 @@ def compile_filter(
     """
     refuse_hidden_fields(given)
     if given.matches_nothing():
-        note = FieldCost("ids", "index", "no id was given, so nothing matches")
-        return Predicate(sql.SQL("false"), {}, (note,))
+        nothing = Condition("false", "index", "no id was given, so nothing matches")
+        return Predicate(sql.SQL(nothing.text), {}, {"ids": nothing})
     parts: list[sql.Composable] = [sql.SQL("true")]
     params: dict[str, Any] = {}
-    costs: list[FieldCost] = []
+    conditions: dict[str, Condition] = {}
     for name, value in given.given().items():
         if name == "ids" and not ids:
             continue
@@ -210,8 +192,8 @@ def compile_filter(
         params[f"f_{name}"] = _parameter(name, value)
         if recheck and name == "states" and _DEFERRED.intersection(value):
             params["f_states"] = [*value, JobState.AVAILABLE]
-        costs.append(FieldCost(name, condition.cost, condition.note))
-    return Predicate(sql.SQL(" AND ").join(parts), params, tuple(costs))
+        conditions[name] = condition
+    return Predicate(sql.SQL(" AND ").join(parts), params, conditions)
 
 
 def _with_stored_values(text: str) -> str:
@@ -281,9 +263,9 @@ class Split:
             if name != "state":
                 (lane if name in LANE_FIELDS else row)[name] = value
         return cls(
-            compile_filter(_filter(lane)),
-            compile_filter(_filter(row)),
-            compile_filter(_filter({name: row[name] for name in row.keys() & RAW_FIELDS})),
+            _compiled(lane),
+            _compiled(row),
+            _compiled({name: row[name] for name in row.keys() & RAW_FIELDS}),
             _queues(given.queue, given.queues),
             given.priority,
         )
@@ -305,6 +287,6 @@ def _queues(one: str | None, several: Sequence[str] | None) -> list[str] | None:
     return [one] if several is None or one in several else []
 
 
-def _filter(fields: dict[str, Any]) -> JobFilter:
+def _compiled(fields: dict[str, Any]) -> Predicate:
     # The values are from a valid filter.
-    return JobFilter.model_construct(_fields_set=set(fields), **fields)
+    return compile_filter(JobFilter.model_construct(_fields_set=set(fields), **fields))

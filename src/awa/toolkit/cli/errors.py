@@ -8,7 +8,7 @@ import os
 import re
 import sys
 import traceback
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from shutil import get_terminal_size
 from textwrap import fill
 from typing import Any, Final
@@ -67,7 +67,7 @@ class ErrorReport:
     status: int
     hint: str | None = None
     fields: tuple[dict[str, str], ...] = ()
-    details: dict[str, Any] | None = field(default=None)
+    details: dict[str, Any] | None = None
 
     def as_error_object(self) -> dict[str, Any]:
         """Return the error as the HTTP API does."""
@@ -96,7 +96,10 @@ def report_error(error: BaseException, *, as_json: bool, debug: bool) -> int:
     if debug and not isinstance(error, KeyboardInterrupt | Interrupted | ReportedError):
         traceback.print_exception(error, file=sys.stderr)
     report = describe(error)
-    text = _json_text(report) if as_json else _plain_text(report)
+    if as_json:
+        text = orjson.dumps(report.as_error_object(), default=str).decode()
+    else:
+        text = _plain_text(report)
     _write(without_passwords(text))
     return report.status
 
@@ -121,7 +124,9 @@ def describe(error: BaseException) -> ErrorReport:
         case OSError() if error.filename:
             message = f"{error.filename}: {error.strerror or error}."
             return ErrorReport("os", message, FAILED)
-    return _of_unexpected(error)
+    message = f"unexpected error: {type(error).__name__}: {error}"
+    hint = "run it again with --debug to see the traceback"
+    return ErrorReport("internal", message, FAILED, hint)
 
 
 def _of_awa(error: AwaError) -> ErrorReport:
@@ -144,11 +149,8 @@ def _of_usage(error: typer.TyperException) -> ErrorReport:
     status = WRONG_INPUT if error.exit_code == 2 else FAILED
     message = error.format_message().replace("\n", " ").replace(": Value error, ", ": ")
     words = message.strip() or f"{command} needs a command"
-    return ErrorReport("usage", _sentence(words + _nearest(words, context)), status, _help(command))
-
-
-def _help(command: str) -> str:
-    return f"for all options, run: {command} --help"
+    hint = f"for all options, run: {command} --help"
+    return ErrorReport("usage", _sentence(words + _nearest(words, context)), status, hint)
 
 
 def _nearest(words: str, context: Any) -> str:
@@ -164,15 +166,6 @@ def _of_missing_module(name: str) -> ErrorReport:
     extra = "server" if is_for_server else "reload" if name == "watchfiles" else None
     hint = f"install it: pip install 'awa-jobs[{extra}]'" if extra else f"install {name}"
     return ErrorReport("missing", f"The package {name!r} is not installed.", FAILED, hint)
-
-
-def _of_unexpected(error: BaseException) -> ErrorReport:
-    return ErrorReport(
-        "internal",
-        f"unexpected error: {type(error).__name__}: {error}",
-        FAILED,
-        "run it again with --debug to see the traceback",
-    )
 
 
 def _sentence(text: str) -> str:
@@ -197,10 +190,6 @@ def _plain_text(report: ErrorReport) -> str:
     if report.hint:
         lines.append(f"Hint: {_hint(report.hint)}")
     return "\n".join(lines)
-
-
-def _json_text(report: ErrorReport) -> str:
-    return orjson.dumps(report.as_error_object(), default=str).decode()
 
 
 def _write(text: str) -> None:

@@ -7,7 +7,7 @@ The rate is measured over the last few seconds.
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.table import Column as TableColumn
@@ -20,18 +20,6 @@ from awa.toolkit.cli.output import Output
 JSON_EVERY_S: Final = 1.0
 PLAIN_EVERY_S: Final = 5.0
 RATE_WINDOW_S: Final = 5.0
-
-
-class Bar(Protocol):
-    """Receives progress reports. They can be frequent, because the display is throttled."""
-
-    def at(
-        self, done: int, *, total: int | None = None, label: str | None = None, **facts: Any
-    ) -> None:
-        """Report how much is done, optionally with a new label.
-
-        Facts are added to the JSON line.
-        """
 
 
 class Rate:
@@ -57,24 +45,25 @@ class Rate:
 
 
 @contextmanager
-def progress(out: Output, label: str, total: int | None, unit: str) -> Iterator[Bar]:
+def progress(out: Output, label: str, total: int | None, unit: str) -> Iterator["Bar"]:
     """Show progress during the block."""
-    if out.as_json:
-        yield _Lines(out, label, total, unit)
-    elif out.is_terminal:
-        with _terminal_bar(out, label, total, unit) as bar:
-            yield bar
-    else:
-        lines = _Lines(out, label, total, unit)
-        yield lines
+    if not out.is_terminal:
+        yield Bar(out, label, total, unit)
+        return
+    columns: list[ProgressColumn] = [TextColumn("  {task.description}"), BarColumn(bar_width=None)]
+    with Progress(*columns, _Figures(unit), console=out.console, expand=True) as drawing:
+        drawing.add_task(label, total=total, rate=0.0, left=None)
+        yield Bar(out, label, total, unit, drawing)
 
 
-class _Lines:
-    """Writes JSON every second, or plain lines every five seconds."""
+class Bar:
+    """Receives progress reports. They can be frequent, because the display is throttled."""
 
-    def __init__(self, out: Output, label: str, total: int | None, unit: str) -> None:
+    def __init__(
+        self, out: Output, label: str, total: int | None, unit: str, drawing: Progress | None = None
+    ) -> None:
         self._out, self._label, self._total, self._unit = out, label, total, unit
-        self._doing = label
+        self._drawing = drawing
         self._every_s = JSON_EVERY_S if out.as_json else PLAIN_EVERY_S
         self._rate = Rate()
         self._next = time.monotonic() + self._every_s
@@ -82,15 +71,31 @@ class _Lines:
     def at(
         self, done: int, *, total: int | None = None, label: str | None = None, **facts: Any
     ) -> None:
+        """Report how much is done, optionally with a new label.
+
+        Facts are added to the JSON line.
+        """
         now = time.monotonic()
-        self._doing = label or self._label
         self._total = total if total is not None else self._total
         self._rate.add(now, done)
-        if now >= self._next:
+        if self._drawing is not None:
+            self._draw(self._drawing, done, label or self._label)
+        elif now >= self._next:
             self._next = now + self._every_s
-            self._write(done, facts)
+            self._write(done, label or self._label, facts)
 
-    def _write(self, done: int, facts: dict[str, Any]) -> None:
+    def _draw(self, drawing: Progress, done: int, doing: str) -> None:
+        ended = done == self._total
+        drawing.update(
+            drawing.task_ids[0],
+            description=doing,
+            completed=done,
+            total=self._total,
+            rate=self._rate.average_per_second() if ended else self._rate.per_second(),
+            left=self._rate.left_s(done, self._total),
+        )
+
+    def _write(self, done: int, doing: str, facts: dict[str, Any]) -> None:
         per_s, left = self._rate.per_second(), self._rate.left_s(done, self._total)
         if self._out.as_json:
             line = {
@@ -104,41 +109,11 @@ class _Lines:
             }
             self._out.json({"progress": line})
         elif self._total is None and not done:
-            self._out.say(f"  {self._doing}")
+            self._out.say(f"  {doing}")
         else:
             total = "" if self._total is None else f" of {self._total:,}"
-            words = f"  {self._doing}: {done:,}{total} {self._unit}, {rate(per_s)}"
+            words = f"  {doing}: {done:,}{total} {self._unit}, {rate(per_s)}"
             self._out.say(words + ("" if left is None else f", {format_span(left)} left"))
-
-
-@contextmanager
-def _terminal_bar(out: Output, label: str, total: int | None, unit: str) -> Iterator[Bar]:
-    columns: list[ProgressColumn] = [TextColumn("  {task.description}"), BarColumn(bar_width=None)]
-    with Progress(*columns, _Figures(unit), console=out.console, expand=True) as drawing:
-        task = drawing.add_task(label, total=total, rate=0.0, left=None)
-        yield _TerminalBar(drawing, task, label, total)
-
-
-class _TerminalBar:
-    def __init__(self, drawing: Progress, task: Any, label: str, total: int | None) -> None:
-        self._drawing, self._task, self._label, self._total = drawing, task, label, total
-        self._rate = Rate()
-
-    def at(
-        self, done: int, *, total: int | None = None, label: str | None = None, **facts: Any
-    ) -> None:
-        del facts  # only in JSON lines
-        self._total = total if total is not None else self._total
-        self._rate.add(time.monotonic(), done)
-        ended = done == self._total
-        self._drawing.update(
-            self._task,
-            description=label or self._label,
-            completed=done,
-            total=self._total,
-            rate=self._rate.average_per_second() if ended else self._rate.per_second(),
-            left=self._rate.left_s(done, self._total),
-        )
 
 
 class _Figures(ProgressColumn):

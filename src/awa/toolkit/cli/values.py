@@ -85,7 +85,7 @@ _EXAMPLES = {"--filter": '{"queue": "default"}', "--spec": '{"priority": 1}'}
 
 def aware_time(text: str | None, option: str) -> datetime | None:
     """Return an ISO 8601 time, which must have a UTC offset."""
-    return None if text is None else _time(text, option, dates=False)
+    return None if text is None else time_or_date(text, option, dates=False)
 
 
 def future_time(text: str, option: str, now: datetime) -> datetime:
@@ -97,12 +97,8 @@ def future_time(text: str, option: str, now: datetime) -> datetime:
         raise wrong(option, f"{option}: {error.problem}", hint) from None
 
 
-def time_or_date(text: str, option: str) -> datetime:
-    """Return an ISO 8601 time with a UTC offset, or the start of a day in UTC."""
-    return _time(text, option, dates=True)
-
-
-def _time(text: str, option: str, *, dates: bool) -> datetime:
+def time_or_date(text: str, option: str, *, dates: bool = True) -> datetime:
+    """Return an ISO 8601 time with a UTC offset or, with `dates`, the start of a day in UTC."""
     try:
         return read_time(text, dates=dates)
     except InvalidTime as error:

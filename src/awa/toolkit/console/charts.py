@@ -18,6 +18,7 @@ from awa.core.formatting import number
 WIDTH: Final = 600
 HEIGHT: Final = 100
 MARK_MAX_EVENTS: Final = 10
+_GRID: Final = Markup("".join(f'<path class="grid-line" d="M0 {y}H600"/>' for y in (0, 50, 100)))
 _STEPS: Final = (1, 1.2, 1.6, 2, 2.4, 3, 4, 5, 6, 8, 10)
 
 Values = Sequence[float | None]
@@ -73,32 +74,14 @@ def area(
         Markup('<g class="{}">{}</g>').format(one.colour, _shape(one.values, top, HEIGHT))
         for one in series
     )
-    body = _grid() + lines + _columns(instants, series, format_value) + _marks(instants, marks)
-    return _framed(
-        body, label, [format_value(top), format_value(top / 2), format_value(0)], _times(instants)
-    )
-
-
-def columns(
-    instants: Sequence[datetime], values: Values, *, label: str, format_value: FormatValue = number
-) -> Markup:
-    """Draw a column for each value, from zero."""
-    top = axis_top(max((value for value in values if value is not None), default=0))
-    step = WIDTH / max(1, len(values))
-    bars = Markup("").join(
-        Markup('<rect class="column" x="{}" y="{}" width="{}" height="{}"/>').format(
-            _n(index * step + step * 0.1),
-            _n(HEIGHT * (1 - value / top)),
-            _n(step * 0.8),
-            _n(HEIGHT * value / top),
-        )
-        for index, value in enumerate(values)
-        if value
-    )
-    body = _grid() + bars + _columns(instants, [Series("", values)], format_value)
-    return _framed(
-        body, label, [format_value(top), format_value(top / 2), format_value(0)], _times(instants)
-    )
+    body = _GRID + lines + _columns(instants, series, format_value) + _marks(instants, marks)
+    scale = [format_value(value) for value in (top, top / 2, 0)]
+    return Markup(
+        '<div class="chart"><div class="chart-y" aria-hidden="true">{}</div>'
+        '<svg class="plot" viewBox="0 0 600 100" preserveAspectRatio="none" role="img" '
+        'aria-label="{}">{}</svg>'
+        '<div class="chart-x" aria-hidden="true">{}</div></div>'
+    ).format(_spans(scale), label, body, _spans(_times(instants)))
 
 
 def axis_top(highest: float) -> float:
@@ -109,23 +92,8 @@ def axis_top(highest: float) -> float:
     return next(step * size for step in (*_STEPS, 20) if step * size >= highest * (1 - 1e-9))
 
 
-def _framed(body: Markup, label: str, scale: Sequence[str], times: Sequence[str]) -> Markup:
-    return Markup(
-        '<div class="chart"><div class="chart-y" aria-hidden="true">{}</div>'
-        '<svg class="plot" viewBox="0 0 600 100" preserveAspectRatio="none" role="img" '
-        'aria-label="{}">{}</svg>'
-        '<div class="chart-x" aria-hidden="true">{}</div></div>'
-    ).format(_spans(scale), label, body, _spans(times))
-
-
 def _spans(texts: Sequence[str]) -> Markup:
     return Markup("").join(Markup("<span>{}</span>").format(text) for text in texts)
-
-
-def _grid() -> Markup:
-    return Markup("").join(
-        Markup('<path class="grid-line" d="M0 {}H600"/>').format(y) for y in (0, 50, 100)
-    )
 
 
 def _columns(

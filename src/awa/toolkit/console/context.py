@@ -102,11 +102,6 @@ def new_rule_url(request: Request, text: str = "", *, action: str, **words: obje
     return url_for(request, "/rules/new", q=f"{_text(words)} {text}".strip(), action=action)
 
 
-def is_plain_name(name: str) -> bool:
-    """Return whether a name can be part of a path."""
-    return bool(_PLAIN_NAME.fullmatch(name))
-
-
 def _text(words: dict[str, object]) -> str:
     return " ".join(
         search_words.word(name, value) for name, value in words.items() if _is_given(value)
@@ -119,22 +114,6 @@ def _is_given(value: object) -> bool:
 
 THEME_COOKIE: Final = "awa_theme"
 THEMES: Final = ("system", "light", "dark")
-SHEETS: Final = tuple(
-    f"css/{name}.css"
-    for name in (
-        "tokens",
-        "base",
-        "frame",
-        "components",
-        "notices",
-        "forms",
-        "tables",
-        "figures",
-        "pages",
-        "operations",
-        "workflows",
-    )
-)
 # The navigation: the page's key, its path and its label.
 PAGES: Final = (
     ("overview", "/", "Overview"),
@@ -170,7 +149,6 @@ def page_context(request: Request) -> dict[str, Any]:
         "is_fleet": bool(served(request).members),
         "unreachable": unreachable(request),
         "sort": sort_of(request),
-        "sheets": SHEETS,
         **_links(request),
     }
 

@@ -4,8 +4,9 @@ Values are escaped, and a missing variable is an error.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, unquote
@@ -15,24 +16,7 @@ from fastapi.responses import HTMLResponse
 from jinja2 import ChoiceLoader, Environment, FileSystemLoader, PrefixLoader, StrictUndefined
 from markupsafe import Markup, escape
 
-from awa.core.formatting import (
-    DASH,
-    age,
-    bounded,
-    brief,
-    counted,
-    duration,
-    limit_words,
-    milliseconds,
-    number,
-    plural,
-    quantity,
-    rate,
-    share,
-    size,
-    span,
-    with_login,
-)
+from awa.core import formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
 
@@ -49,28 +33,14 @@ def set_notice(request: Request, response: Response, text: str) -> None:
         COOKIE,
         quote(text[:TEXT_MAX_CHARS]),
         max_age=KEPT_S,
-        path=_path(request),
+        path=database_url(request, None, "/"),
         secure=request.url.scheme == "https",
         httponly=True,
         samesite="lax",
     )
 
 
-def notice_of(request: Request) -> str | None:
-    """Return the notice for this page."""
-    return unquote(request.cookies.get(COOKIE, ""))[:TEXT_MAX_CHARS] or None
-
-
-def clear_notice(request: Request, response: Response) -> None:
-    """Delete the notice after it was shown."""
-    response.delete_cookie(COOKIE, path=_path(request))
-
-
-def _path(request: Request) -> str:
-    return database_url(request, None, "/")
-
-
-# Icons. Each has a text next to it, or in a label.
+# Icons are hidden from screen readers. Each has a text next to it, or in a label.
 
 # States have different shapes, for people who can't distinguish the colours.
 _STROKES: Final = {
@@ -128,11 +98,6 @@ _STROKES: Final = {
 }  # fmt: skip
 
 
-def icon(name: str) -> Markup:
-    """Return an icon, hidden from screen readers."""
-    return _DRAWN[name]
-
-
 _FRAME: Final = (
     '<svg class="icon" viewBox="0 0 16 16" width="16" height="16" fill="none" stroke="currentColor"'
     ' stroke-width="1.5" stroke-linecap="round" stroke-linejoin="round" aria-hidden="true" '
@@ -153,7 +118,7 @@ def ago(at: datetime | None, now: datetime, *, style: str = "relative") -> Marku
     `style="clock"` shows the time of day, `style="date"` the day and the time, both in UTC.
     """
     if at is None:
-        return DASH
+        return formatting.DASH
     exact = exact_instant(at)
     if style == "relative":
         shown, kind = relative(at, now), ' data-relative=""'
@@ -181,7 +146,7 @@ def relative(at: datetime, now: datetime) -> str:
         return "now"
     if abs(seconds) >= 60 * 86_400:
         return f"{at.astimezone(UTC):%Y-%m-%d}"
-    text = age(seconds)
+    text = formatting.age(seconds)
     return f"{text} ago" if seconds > 0 else f"in {text}"
 
 
@@ -199,28 +164,25 @@ def sentence(text: str) -> str:
     return f"{text[:1].upper()}{text[1:]}" + ("" if text.endswith((".", "?", "!", ":")) else ".")
 
 
-def pretty(value: Any) -> str:
-    """Format JSON with line breaks."""
-    return json.dumps(value, indent=2, ensure_ascii=False, default=str)
-
-
-FILTERS: Final = {
-    "pretty": pretty,
+FILTERS: Final[dict[str, Callable[..., Any]]] = {
+    "ago": lambda at, style="relative": ago(at, datetime.now(UTC), style=style),
+    "pretty": partial(json.dumps, indent=2, ensure_ascii=False, default=str),
+    "limit_words": formatting.limit_words,
     "sentence": sentence,
-    "num": number,
-    "age": age,
-    "span": span,
-    "duration": duration,
-    "ms": milliseconds,
-    "bytes": size,
-    "rate": rate,
-    "pct": share,
-    "plural": plural,
-    "quantity": quantity,
-    "with_login": with_login,
-    "counted": counted,
-    "bounded": bounded,
-    "brief": brief,
+    "num": formatting.number,
+    "age": formatting.age,
+    "span": formatting.span,
+    "duration": formatting.duration,
+    "ms": formatting.milliseconds,
+    "bytes": formatting.size,
+    "rate": formatting.rate,
+    "pct": formatting.share,
+    "plural": formatting.plural,
+    "quantity": formatting.quantity,
+    "with_login": formatting.with_login,
+    "counted": formatting.counted,
+    "bounded": formatting.bounded,
+    "brief": formatting.brief,
     "broken": broken,
     "sorted_by": sorted_by,
     "time_of_day": time_of_day,
@@ -264,11 +226,12 @@ def render(
     A request with `part` in the query updates an open page. It doesn't show the notice, which is
     kept for the next complete page.
     """
-    notice = None if "part" in request.query_params else notice_of(request)
+    cookie = "" if "part" in request.query_params else request.cookies.get(COOKIE, "")
+    notice = unquote(cookie)[:TEXT_MAX_CHARS] or None
     body = fragment(request, template, done=notice, **given)
     response = HTMLResponse(body, status, headers={**PAGE_HEADERS, **(headers or {})})
     if notice:
-        clear_notice(request, response)
+        response.delete_cookie(COOKIE, path=database_url(request, None, "/"))
     return response
 
 
@@ -277,34 +240,19 @@ def fragment(request: Request, template: str, **given: Any) -> str:
     return environment().get_template(template).render({**page_context(request), **given})
 
 
-def _ago(at: datetime | None, style: str = "relative") -> Markup | str:
-    return ago(at, datetime.now(UTC), style=style)
-
-
-def _make_loader() -> ChoiceLoader:
+@cache
+def environment() -> Environment:
     """Load shared templates by their path, and those of a feature as `feature/name.html`."""
     features = {path.parent.name: FileSystemLoader(path) for path in _PACKAGE.glob("*/templates")}
     shared = FileSystemLoader(Path(__file__).with_name("templates"))
-    return ChoiceLoader([shared, PrefixLoader(features)])
-
-
-def _make_environment() -> Environment:
     made = Environment(
-        loader=_make_loader(),
+        loader=ChoiceLoader([shared, PrefixLoader(features)]),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
         auto_reload=False,
     )
-    made.filters.update(FILTERS, ago=_ago, limit_words=limit_words)
-    made.globals["icon"] = icon
+    made.filters.update(FILTERS)
+    made.globals["icon"] = _DRAWN.__getitem__
     return made
-
-
-_ENVIRONMENT: Final = _make_environment()
-
-
-def environment() -> Environment:
-    """Return the template environment."""
-    return _ENVIRONMENT

@@ -8,6 +8,7 @@ reference in the response. It may contain hosts, users or statements.
 import math
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import orjson
@@ -19,7 +20,7 @@ from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
 
 from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, Failure, classify
-from awa.core.errors import AwaError, DatabaseError, FieldProblem, invalid_fields
+from awa.core.errors import AwaError, DatabaseError, FieldProblem, invalid_fields, shortened
 from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
 
@@ -73,8 +74,6 @@ STATUS_OF_CODE: Mapping[str, int] = {
 }
 # Failures that are caused by the data or our SQL, so that repeating the request is useless.
 _NOT_RETRIABLE = frozenset({Failure.BAD_ROW, Failure.PERMANENT})
-# The details of these errors are for the log only.
-_PUBLIC_MESSAGES = {"database": "the database is not available"}
 _CODE_OF_STATUS = {
     400: "invalid",
     404: "not_found",
@@ -116,10 +115,11 @@ def problem(
     headers: Mapping[str, str] | None = None,
 ) -> Response:
     """Build an error response."""
+    short = partial(shortened, max_chars=TEXT_MAX_CHARS)  # they may repeat what the client has sent
     shown = [
-        {"field": _short(one.field), "message": _short(one.message)} for one in fields[:FIELDS_MAX]
+        {"field": short(one.field), "message": short(one.message)} for one in fields[:FIELDS_MAX]
     ]
-    error: dict[str, Any] = {"code": code, "message": _short(message), "fields": shown}
+    error: dict[str, Any] = {"code": code, "message": short(message), "fields": shown}
     if hint:
         error["hint"] = hint
     if details:
@@ -128,23 +128,17 @@ def problem(
     return Response(body, status, headers=dict(headers or {}), media_type="application/json")
 
 
-def _short(text: str) -> str:
-    """Shorten a value that the client has sent."""
-    return text if len(text) <= TEXT_MAX_CHARS else text[: TEXT_MAX_CHARS - 1] + "…"
-
-
 def of_awa_error(error: AwaError) -> Response:
     """Return the response for an AwaError."""
     status = STATUS_OF_CODE.get(error.code)
     if status is None or (isinstance(error, DatabaseError) and classify(error) in _NOT_RETRIABLE):
         return of_unexpected(error)
     message, hint = error.message, error.hint
-    if error.code in _PUBLIC_MESSAGES and not (error.details or {}).get("retryable"):
-        reference = _log_database_error(error)
-        message, hint = (
-            _PUBLIC_MESSAGES[error.code],
-            f"see the server's log, reference {reference}",
-        )
+    if error.code == "database" and not (error.details or {}).get("retryable"):
+        reference = secrets.token_hex(4)
+        log.warning("%s [%s]: %s", error.code, reference, error.message)
+        message = "the database is not available"
+        hint = f"see the server's log, reference {reference}"
         if (error.details or {}).get("outcome_unknown"):
             hint = f"{UNKNOWN_OUTCOME_HINT}; {hint}"
     return problem(
@@ -160,13 +154,10 @@ def of_awa_error(error: AwaError) -> Response:
 
 def of_unexpected(error: BaseException) -> Response:
     """Return the response for an internal error. Log and response contain the same reference."""
-    reference = _log_internal_error(error)
-    return problem(
-        500,
-        "internal",
-        "internal server error",
-        hint=f"see the server's log, reference {reference}",
-    )
+    reference = secrets.token_hex(4)
+    log.error("unexpected error [%s]", reference, exc_info=error)
+    hint = f"see the server's log, reference {reference}"
+    return problem(500, "internal", "internal server error", hint=hint)
 
 
 async def _response(request: Request, error: Exception) -> Response:
@@ -198,15 +189,3 @@ def _headers_for(status: int, details: Mapping[str, Any]) -> dict[str, str]:
     if status in {429, 503}:
         return {"Retry-After": str(math.ceil(details.get("retry_after_s", RETRY_AFTER_S)))}
     return {}
-
-
-def _log_internal_error(error: BaseException) -> str:
-    reference = secrets.token_hex(4)
-    log.error("unexpected error [%s]", reference, exc_info=error)
-    return reference
-
-
-def _log_database_error(error: AwaError) -> str:
-    reference = secrets.token_hex(4)
-    log.warning("%s [%s]: %s", error.code, reference, error.message)
-    return reference

@@ -37,14 +37,13 @@ def local_path(request: HTTPConnection, path: str) -> str:
     return root_path(request) + path
 
 
-def safe_next(request: HTTPConnection, given: str | None, default: str = "/") -> str:
-    """Return the page after a login: `given` if it is a path of this application, otherwise
-    `default`.
+def safe_next(request: HTTPConnection, given: str | None) -> str:
+    """Return the page after a login: `given` if it is a path of this application, or else "/".
 
     Rejects backslashes, tabs and line breaks, because browsers interpret them, and everything that
     could be another host.
     """
-    fallback = local_path(request, default)
+    fallback = local_path(request, "/")
     if given is None or len(given) > NEXT_MAX_CHARS or not given.isprintable() or "\\" in given:
         return fallback
     if given.startswith("//"):
