@@ -45,7 +45,6 @@ TEST_SETTINGS = {
 
 # Awa's own time limits. A slow machine would hit them and get partial results.
 PATIENCE = {
-    "awa.apps.server.app.CONNECTION_WAIT_S": 60.0,
     "awa.toolkit.http.context.CONNECTION_WAIT_S": 60.0,
     "awa.toolkit.http.context.LOCK_WAIT_MAX_MS": 60_000,
     "awa.toolkit.http.context.STATEMENT_MAX_MS": 60_000,

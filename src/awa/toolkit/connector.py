@@ -59,11 +59,14 @@ class _Loop:
         self.attached: dict[object, Any] = {}
         self._lifetime = _close_with_its_loop(ref(self))
 
-    async def open(self) -> None:
+    async def open(self, *, wait: bool) -> None:
         if self.pool.closed and not self.has_opened:  # the application closes what it has opened
             self.has_opened = True
             await anext(self._lifetime)
-        if isinstance(self.pool, own_pool.OwnPool) and self.pool.closed:
+        if not wait:
+            with mapped_errors():
+                await self.pool.open(wait=False)
+        elif isinstance(self.pool, own_pool.OwnPool) and self.pool.closed:
             await self.pool.start()
         elif self.pool.closed:
             # The pool itself would only report a timeout, for example after a wrong password.
@@ -176,14 +179,17 @@ class Connector:
         made: T = attached.get(create) or attached.setdefault(create, create(*args))
         return made
 
-    async def open(self) -> None:
-        """Connect on this event loop. Raises DatabaseError with the server's reason."""
+    async def open(self, *, wait: bool = True) -> None:
+        """Connect on this event loop. Raises DatabaseError with the server's reason.
+
+        Without `wait`, the pool connects in the background, so the database may be down.
+        """
         for module in _FOR_ENQUEUES:
             lazy.load(module)
         state = self._here()
         async with state.opening:
             if not self.closed and not state.is_open:
-                await state.open()
+                await state.open(wait=wait)
             if self.closed:  # perhaps while it was connecting
                 await state.close()
                 raise invalid_field("client", "is closed", hint="make a new one")

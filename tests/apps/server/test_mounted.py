@@ -12,6 +12,7 @@ from starlette.applications import Starlette
 from starlette.routing import Mount
 
 from awa.asgi import create_app as create_console
+from awa.core.settings import Settings
 from awa.toolkit.http.paths import BelowPath
 from tests.fixtures.api import AS_LOCAL, LOCAL, MOVE, TOKENS, local_app
 
@@ -51,6 +52,12 @@ async def test_host_application_can_open_and_close_the_mounted_app(database_url:
         pool = await awa.state.served.pool()
         assert (await client.get(f"{BASE}/readyz")).status_code == 200
     assert pool.closed
+
+
+async def test_pools_of_the_app_have_the_configured_size(database_url: str) -> None:
+    served = local_app({"eu": database_url}, settings=Settings(pool_max_size=7)).state.served
+    assert (await served.members["eu"].pool()).max_size == 7
+    await served.close()
 
 
 async def test_cookie_is_limited_to_the_mount_path(database_url: str) -> None:

@@ -25,7 +25,6 @@ async def test_unknown_queue_returns_404(console: Visitor) -> None:
 async def test_unreachable_database_returns_503(
     visit: Visit, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.apps.server.app.CONNECTION_WAIT_S", 1.0)
     monkeypatch.setattr("awa.toolkit.http.context.CONNECTION_WAIT_S", 1.0)
     app = local_app("postgresql://nobody:secret@127.0.0.1:1/none?connect_timeout=1")
     page = await visit(app=app).get("/queues", status=503)

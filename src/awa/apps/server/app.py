@@ -6,7 +6,7 @@ and returns 503 until it is back.
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import cache, partial
+from functools import cache
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from starlette.exceptions import HTTPException
@@ -19,7 +19,7 @@ from awa.batch.pages import lists, missing, new, undo
 from awa.batch.pages import operation as pages
 from awa.callbacks import api as callbacks
 from awa.core.callback import Signer
-from awa.core.db.pool import Pool, connection_string, make_pool
+from awa.core.db.pool import Pool, Url
 from awa.core.errors import AwaError
 from awa.core.settings import VERSION, Settings
 from awa.cron import api as cron
@@ -37,12 +37,13 @@ from awa.rules import api as rules
 from awa.rules import pages as rules_pages
 from awa.timeline import api as timeline
 from awa.timeline import pages as timeline_pages
+from awa.toolkit.connector import Connector
 from awa.toolkit.console import assets
 from awa.toolkit.console.pages import error_page, wants_page
 from awa.toolkit.http import errors, openapi
 from awa.toolkit.http.access import Access
 from awa.toolkit.http.admission import authenticate
-from awa.toolkit.http.context import CONNECTION_WAIT_S, ServerContext
+from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.errors import response_to
 from awa.toolkit.http.middleware import Envelope
 from awa.toolkit.http.origin import host_name
@@ -50,7 +51,6 @@ from awa.toolkit.http.paths import SelectDatabase
 from awa.toolkit.http.tokens import TokenTable, tokens_from_environment
 from awa.workflows import api as workflows
 
-POOL_MAX_SIZE = 10
 _API = (
     # Routes are tried in order. Unauthenticated ones come first, so they are the cheapest to match.
     *session_api.ROUTERS,
@@ -92,7 +92,7 @@ _CALLBACKS_ONLY = (callbacks.response_router, monitoring.alive)
 
 
 def create_app(
-    database: Pool | str | Mapping[str, Pool | str],
+    database: Pool | Url | Mapping[str, Pool | Url],
     *,
     tokens: TokenTable | None = None,
     read_only: bool = False,
@@ -155,7 +155,7 @@ def _routes(callbacks_only: bool) -> Sequence[BaseRoute]:
 
 
 def _served(
-    database: Pool | str | Mapping[str, Pool | str],
+    database: Pool | Url | Mapping[str, Pool | Url],
     access: Access,
     settings: Settings,
     name: str | None = None,
@@ -163,22 +163,9 @@ def _served(
     if isinstance(database, Mapping):
         members = {name: _served(one, access, settings, name) for name, one in database.items()}
         return ServerContext(access, settings, members=members)
-    if not isinstance(database, str):
-        return ServerContext(access, settings, given_pool=database, name=name)
-    connection_string(database)  # so that an invalid URL is an error at startup
-    make = partial(_make_pool, database, fail_fast=name is not None)
-    return ServerContext(access, settings, make_pool=make, name=name)
-
-
-def _make_pool(url: str, *, fail_fast: bool) -> Pool:
-    return make_pool(
-        url,
-        min_size=1,
-        max_size=POOL_MAX_SIZE,
-        timeout_s=CONNECTION_WAIT_S,
-        private=True,
-        fail_fast=fail_fast,
-    )
+    connector = Connector(database, settings=settings)
+    connector.private, connector.fail_fast = True, name is not None
+    return ServerContext(access, settings, connector, name=name)
 
 
 @asynccontextmanager

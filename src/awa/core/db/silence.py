@@ -15,7 +15,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 import psycopg
@@ -83,7 +83,8 @@ async def _is_lost(conn: Connection, probe: Connection, suspected_s: float) -> b
 class ServerWatch:
     """Disconnects a waiting connection if its server doesn't respond to a new one either."""
 
-    def __init__(self, conn: Connection, conninfo: str, interval_s: float) -> None:
+    def __init__(self, conn: Connection, conninfo: Any, interval_s: float) -> None:
+        """`conninfo` is that of the pool: a string, or an async function that returns one."""
         self.has_given_up = False
         self._conn, self._conninfo, self._interval_s = conn, conninfo, interval_s
         # Most connections are returned before this, and a timer costs less than a task.
@@ -107,7 +108,8 @@ class ServerWatch:
 
     async def _times_out(self) -> bool:
         try:
-            await (await psycopg.AsyncConnection.connect(self._conninfo)).close()
+            conninfo = await self._conninfo() if callable(self._conninfo) else self._conninfo
+            await (await psycopg.AsyncConnection.connect(conninfo)).close()
         except psycopg.Error as problem:  # a refusal, such as "too many clients", is a response
             return isinstance(problem, psycopg.errors.ConnectionTimeout)
         return False

@@ -129,9 +129,9 @@ def _is_planted(folder: Path) -> bool:
     return is_foreign and bool(folder.parent.stat().st_mode & S_IWOTH)
 
 
-def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[str, str]:
-    """Return the URLs by name. Raises ValidationError."""
-    urls: dict[str, str] = {}
+def check_databases(pairs: Iterable[tuple[object, T]], field: str) -> dict[str, T | str]:
+    """Return each URL, or function for one, by name. Raises ValidationError."""
+    urls: dict[str, T | str] = {}
     for name, url in pairs:
         if not isinstance(name, str) or not _NAME.fullmatch(name):
             raise invalid_field(
@@ -143,22 +143,23 @@ def check_databases(pairs: Iterable[tuple[object, object]], field: str) -> dict[
             raise invalid_field(field, "the name all is reserved for the whole fleet")
         if name in urls:
             raise invalid_field(field, f"{name} is given more than once")
-        if not isinstance(url, str) or not url.strip():
-            raise invalid_field(field, f"{name} needs a URL such as postgresql://host/database")
-        try:
-            connection_string(url.strip())
-        except ValidationError as error:
-            raise invalid_field(
-                field,
-                error.message.replace("the database URL", f"the URL of {name}"),
-                hint=error.hint,
-            ) from None
-        urls[name] = url.strip()
+        urls[name] = url if callable(url) else _checked_url(name, url, field)
     if not 1 <= len(urls) <= FLEET_MAX_DATABASES:
         raise invalid_field(
             field, f"expected 1 to {FLEET_MAX_DATABASES} databases, got {len(urls)}"
         )
     return urls
+
+
+def _checked_url(name: str, url: object, field: str) -> str:
+    if not isinstance(url, str) or not url.strip():
+        raise invalid_field(field, f"{name} needs a URL such as postgresql://host/database")
+    try:
+        connection_string(url)
+    except ValidationError as error:
+        message = error.message.replace("the database URL", f"the URL of {name}")
+        raise invalid_field(field, message, hint=error.hint) from None
+    return url.strip()
 
 
 def choose(databases: Mapping[str, T], name: object) -> T:

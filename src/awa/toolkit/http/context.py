@@ -6,7 +6,7 @@ informed about their start.
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any, Self
@@ -25,6 +25,7 @@ from awa.core.masking import Mask, masking
 from awa.core.query.remarks import KNOWN_MAX_ROWS, NewNames
 from awa.core.settings import Settings
 from awa.core.waiting import wait
+from awa.toolkit.connector import Connector
 from awa.toolkit.http.access import Access, Caller
 from awa.toolkit.http.paths import MEMBER_PATH
 from awa.toolkit.http.shares import Shares, Use, shares_for
@@ -53,15 +54,14 @@ class NeedsDatabase(ValidationError):
 
 @dataclass(slots=True)
 class ServerContext:
-    """The context of an app. `make_pool` creates its own pool, if it has one.
+    """The context of an app.
 
-    The context of a fleet has no pool, but a context for each of its `members`.
+    The context of a fleet has no `connector`, but a context for each of its `members`.
     """
 
     access: Access
     settings: Settings
-    given_pool: Pool | None = None
-    make_pool: Callable[[], Pool] | None = None
+    connector: Connector | None = None
     live: WatchRegistry = field(default_factory=WatchRegistry)
     recent: Recent = field(default_factory=Recent)
     throttle: Throttle = field(default_factory=Throttle)
@@ -73,32 +73,24 @@ class ServerContext:
     """The name of a member."""
     problem: str | None = None
     """Why a member couldn't be used when it was last checked."""
-    _own: Pool | None = None
-    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def pool(self) -> Pool:
         """Return the open pool, without waiting for a connection, so that the server starts without
         its database.
         """
-        if self.members:
+        if self.connector is None:
             raise NeedsDatabase.among(self.members)
-        if self.given_pool is not None:
-            return self.given_pool
-        assert self.make_pool is not None, "a pool is given, or a way to make one"
-        async with self._opening:
-            if self._own is None:
-                own = self.make_pool()
-                await own.open(wait=False)
-                self._own = own
-        return self._own
+        if not self.connector.is_open:
+            await self.connector.open(wait=False)
+        return self.connector.pool
 
     async def close(self) -> None:
         """End the event streams, and close the app's own pool."""
         ending, self.live = self.live, WatchRegistry()
         await ending.close()
-        own, self._own = self._own, None
-        if own is not None:
-            await own.close()
+        if self.connector is not None:
+            await self.connector.close()
+            self.connector.reopen()  # tests start an application many times
         await asyncio.gather(*(member.close() for member in self.members.values()))
 
     def reading(self, use: Use = Use.READ) -> AbstractAsyncContextManager[Connection]:
