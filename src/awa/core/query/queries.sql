@@ -75,7 +75,7 @@ SELECT t.name, greatest(sum(t.jobs), 0)::bigint AS jobs  -- see awa.erase_comple
 -- Returns a page of jobs, newest first, from the places that can hold them.
 -- index: those of the places
 -- bound: max_rows
--- params: max_rows and those of the places; {places} are pages of places/…, joined by UNION ALL
+-- params: max_rows and those of the places; {places} are pages of query/places, joined by UNION ALL
 -- Reads a page of each place, then merges them. A filter by state leaves out places,
 -- so that a search for failed jobs doesn't read millions of completed ones.
 SELECT {columns}
@@ -90,6 +90,17 @@ k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.max_attempts,
        unless_large(k.metadata, per_row) AS metadata, k.errors,
        k.run_at, k.created_at, k.ready_at, k.attempted_at, k.finalized_at, k.deadline_at,
        k.runtime_id, k.enqueue_shard, k.progress
+
+
+-- name: waiting_columns
+-- The {waiting_columns} of awa.lane_places, for an available job's entry r in the lane l.
+r.job_id AS id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt, r.max_attempts,
+       r.args, coalesce(r.tags, '{}') AS tags,
+       coalesce(r.metadata - '_awa_progress', '{}') AS metadata, coalesce(r.errors, '[]') AS errors,
+       coalesce(r.run_at, r.created_at) AS run_at, r.created_at, r.ready_at,
+       NULL::timestamptz AS attempted_at, NULL::timestamptz AS finalized_at,
+       NULL::timestamptz AS deadline_at, NULL::uuid AS runtime_id, l.enqueue_shard,
+       r.metadata -> '_awa_progress' AS progress
 
 
 -- name: newest_passed
@@ -122,27 +133,24 @@ SELECT max(r.job_id) AS newest
 -- Returns the next range of ids for a search: from the highest id below another, over a number of
 -- rows.
 -- index: ready_entries (job_id) backwards; primary keys of deferred_jobs and finished_jobs
--- params: before_id (null: from the newest), rows, lanes, deferred, finished (booleans: which
---         places)
+-- params: before_id, rows, lanes, deferred, finished (booleans: which places)
 -- Measured in rows, because most ids don't exist, while a job that was moved often has many rows.
 -- `newest` is null if there is nothing below, `least` if there are fewer rows.
 SELECT max(p.newest) AS newest, max(p.least) AS least
   FROM (SELECT max(k.job_id) AS newest, CASE WHEN count(*) = %(rows)s
                THEN min(k.job_id) END AS least
           FROM (SELECT r.job_id FROM awa.ready_entries r
-                 WHERE %(lanes)s AND r.job_id < coalesce(%(before_id)s::bigint, 9223372036854775807)
+                 WHERE %(lanes)s AND r.job_id < %(before_id)s::bigint
                  ORDER BY r.job_id DESC LIMIT %(rows)s) k
         UNION ALL
         SELECT max(k.job_id), CASE WHEN count(*) = %(rows)s THEN min(k.job_id) END
           FROM (SELECT d.job_id FROM awa.deferred_jobs d
-                 WHERE %(deferred)s AND d.job_id < coalesce(%(before_id)s::bigint,
-                                                            9223372036854775807)
+                 WHERE %(deferred)s AND d.job_id < %(before_id)s::bigint
                  ORDER BY d.job_id DESC LIMIT %(rows)s) k
         UNION ALL
         SELECT max(k.job_id), CASE WHEN count(*) = %(rows)s THEN min(k.job_id) END
           FROM (SELECT f.job_id FROM awa.finished_jobs f
-                 WHERE %(finished)s AND f.job_id < coalesce(%(before_id)s::bigint,
-                                                            9223372036854775807)
+                 WHERE %(finished)s AND f.job_id < %(before_id)s::bigint
                  ORDER BY f.job_id DESC LIMIT %(rows)s) k) p
 
 
@@ -153,11 +161,10 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 --         those of the places
 -- bound: reads up to jobs + 1 waiting jobs and passed_max + 1 claimed ones. If there are more,
 --        there is no page, and `to_id` is null.
--- params: before_id (null: from the newest), max_rows, jobs, passed_max, lane_queues and
---         lane_priority (null: all lanes), and those of the filter, for the alias j: {predicate} is
---         the whole filter, {places} the part that depends only on the lane, and {raw} the part
---         that depends only on the job's row in the lane. count_first: don't evaluate an expensive
---         filter if there are too many jobs.
+-- params: before_id, max_rows, jobs, passed_max, lane_queues and lane_priority (null: all lanes),
+--         and those of the filter, for the alias j: {predicate} is the whole filter, {places} the
+--         part that depends only on the lane, and {raw} the part that depends only on the job's row
+--         in the lane. count_first: don't evaluate an expensive filter if there are too many jobs.
 -- Each row has `to_id`, the lowest id that the search has covered, and `waiting`, the
 -- number of matching jobs in lanes. One row with a null id if none matches. Useful where operations
 -- moved jobs often, so that each id has many rows. Claimed jobs are before their lane's cursor, and
@@ -175,7 +182,7 @@ WITH walked AS MATERIALIZED (
 ), found AS MATERIALIZED (
     SELECT w.looked, w.oldest, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
-                  WHERE k.id < coalesce(%(before_id)s::bigint, 9223372036854775807)
+                  WHERE k.id < %(before_id)s::bigint
                   ORDER BY k.id DESC LIMIT %(max_rows)s) AS ids
       FROM walked w
 ), down AS MATERIALIZED (
@@ -183,11 +190,11 @@ WITH walked AS MATERIALIZED (
       FROM (SELECT CASE WHEN cardinality(f.ids) >= %(max_rows)s THEN f.ids[%(max_rows)s]
                         ELSE f.oldest END AS to_id
               FROM found f WHERE f.looked <= %(jobs)s) k
-     WHERE k.to_id < coalesce(%(before_id)s::bigint, 9223372036854775807)
+     WHERE k.to_id < %(before_id)s::bigint
 ), heads AS MATERIALIZED (
     SELECT j.lane_id, j.passed_below FROM awa.lane_passed j WHERE {places}
 ), passed AS MATERIALIZED (
-    SELECT j.id, j.id >= d.to_id AND j.id < coalesce(%(before_id)s::bigint, 9223372036854775807)
+    SELECT j.id, j.id >= d.to_id AND j.id < %(before_id)s::bigint
        AND {raw} AS matches
       FROM down d CROSS JOIN heads h CROSS JOIN LATERAL (
            SELECT e.job_id AS id, e.kind, e.args, coalesce(e.tags, '{{}}') AS tags,
@@ -202,16 +209,7 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
                THEN (SELECT d.to_id FROM down d) END AS to_id) d
   LEFT JOIN LATERAL (
        SELECT u.*
-         FROM ((SELECT w.id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt,
-                       r.max_attempts, r.args,
-                       coalesce(r.tags, '{{}}') AS tags,
-                       coalesce(r.metadata - '_awa_progress', '{{}}') AS metadata,
-                       coalesce(r.errors, '[]') AS errors,
-                       coalesce(r.run_at, r.created_at) AS run_at, r.created_at, r.ready_at,
-                       NULL::timestamptz AS attempted_at,
-                       NULL::timestamptz AS finalized_at, NULL::timestamptz AS deadline_at,
-                       NULL::uuid AS runtime_id, l.enqueue_shard,
-                       r.metadata -> '_awa_progress' AS progress
+         FROM ((SELECT {waiting_columns}
                   FROM (SELECT unnest(f.ids) AS id FROM found f) w
                  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = w.id
                                       ORDER BY e.lane_seq DESC LIMIT 1) r
@@ -224,50 +222,25 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
                  LIMIT %(max_rows)s)
                UNION ALL
                (SELECT j.* FROM awa.deferred_places j
-                 WHERE j.id >= d.to_id AND j.id < coalesce(%(before_id)s::bigint,
-                                                           9223372036854775807) AND {predicate}
+                 WHERE j.id >= d.to_id AND j.id < %(before_id)s::bigint AND {predicate}
                  ORDER BY j.id DESC LIMIT %(max_rows)s)
                UNION ALL
                (SELECT j.* FROM awa.finished_places j
-                 WHERE j.id >= d.to_id AND j.id < coalesce(%(before_id)s::bigint,
-                                                           9223372036854775807) AND {predicate}
+                 WHERE j.id >= d.to_id AND j.id < %(before_id)s::bigint AND {predicate}
                  ORDER BY j.id DESC LIMIT %(max_rows)s)) u
         WHERE d.to_id IS NOT NULL
         ORDER BY u.id DESC LIMIT %(max_rows)s) k ON true
  ORDER BY k.id DESC
 
 
--- name: places_deferred
--- Matching deferred jobs. {predicate} is a compiled filter for the alias j.
--- index: deferred_jobs primary key, backwards
+-- name: places
+-- Matching jobs in one {place}: awa.lane_places (waiting, running and completed jobs),
+-- awa.deferred_places or awa.finished_places. {predicate} is a compiled filter for the alias j.
+-- index: ready_entries (job_id), or the primary key of deferred_jobs or finished_jobs, backwards
 -- bound: max_rows, and what the filter leaves out between them
--- params: before_id (null: from the newest), from_id (the least), max_rows, and those of the filter
-(SELECT j.* FROM awa.deferred_places j
-  WHERE j.id < coalesce(%(before_id)s::bigint, 9223372036854775807) AND j.id >= %(from_id)s::bigint
-    AND {predicate}
-  ORDER BY j.id DESC LIMIT %(max_rows)s)
-
-
--- name: places_finished
--- Matching jobs in finished_jobs. {predicate} is a compiled filter for the alias j.
--- index: finished_jobs primary key, backwards
--- bound: max_rows, and what the filter leaves out between them
--- params: before_id (null: from the newest), from_id (the least), max_rows, and those of the filter
-(SELECT j.* FROM awa.finished_places j
-  WHERE j.id < coalesce(%(before_id)s::bigint, 9223372036854775807) AND j.id >= %(from_id)s::bigint
-    AND {predicate}
-  ORDER BY j.id DESC LIMIT %(max_rows)s)
-
-
--- name: places_lanes
--- Matching jobs in lanes: waiting, running and completed. {predicate} is a compiled filter for the
--- alias j.
--- index: ready_entries (job_id), backwards
--- bound: max_rows, and what the filter leaves out between them
--- params: before_id (null: from the newest), from_id (the least), max_rows, and those of the filter
-(SELECT j.* FROM awa.lane_places j
-  WHERE j.id < coalesce(%(before_id)s::bigint, 9223372036854775807) AND j.id >= %(from_id)s::bigint
-    AND {predicate}
+-- params: before_id, from_id (the least), max_rows, and those of the filter
+(SELECT j.* FROM {place} j
+  WHERE j.id < %(before_id)s::bigint AND j.id >= %(from_id)s::bigint AND {predicate}
   ORDER BY j.id DESC LIMIT %(max_rows)s)
 
 
@@ -275,7 +248,7 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 -- Matching running jobs. {predicate} is a compiled filter for the alias j.
 -- index: as awa.open_attempts, then ready_entries (job_id)
 -- bound: the open attempts of all runtimes
--- params: before_id (null: from the newest), max_rows, and those of the filter
+-- params: before_id, max_rows, and those of the filter
 (SELECT j.* FROM awa.lane_places j
   WHERE j.id = ANY (ARRAY(
             SELECT r.job_id
@@ -284,8 +257,7 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
              CROSS JOIN LATERAL (SELECT e.job_id FROM awa.ready_entries e
                                   WHERE e.lane_id = o.lane_id AND e.lane_seq = o.lane_seq
                                  OFFSET 0) r
-             WHERE NOT t.settled AND r.job_id < coalesce(%(before_id)s::bigint,
-                                                         9223372036854775807)))
+             WHERE NOT t.settled AND r.job_id < %(before_id)s::bigint))
     AND {predicate}
   ORDER BY j.id DESC LIMIT %(max_rows)s)
 
@@ -297,8 +269,8 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 --         deferred_jobs primary key
 -- bound: reads up to jobs + 1 rows. If `looked` is greater than jobs, some were not read, and the
 --        page must not be used.
--- params: before_id (null: from the newest), max_rows, jobs, lane_queues and lane_priority (null:
---         all lanes), and those of the filter: {predicate} over alias j
+-- params: before_id, max_rows, jobs, lane_queues and lane_priority (null: all lanes), and those of
+--         the filter: {predicate} over alias j
 WITH walked AS MATERIALIZED (
     SELECT count(*) AS looked, coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
       FROM (SELECT j.id, {predicate} AS hit
@@ -307,21 +279,14 @@ WITH walked AS MATERIALIZED (
 ), found AS MATERIALIZED (
     SELECT w.looked, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
-                  WHERE k.id < coalesce(%(before_id)s::bigint, 9223372036854775807)
+                  WHERE k.id < %(before_id)s::bigint
                   ORDER BY k.id DESC LIMIT %(max_rows)s) AS ids
       FROM walked w
 )
 SELECT f.looked, f.waiting, {columns}
   FROM found f
   LEFT JOIN LATERAL (
-       SELECT p.id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt, r.max_attempts,
-              r.args, coalesce(r.tags, '{{}}') AS tags,
-              coalesce(r.metadata - '_awa_progress', '{{}}') AS metadata,
-              coalesce(r.errors, '[]') AS errors, coalesce(r.run_at, r.created_at) AS run_at,
-              r.created_at, r.ready_at, NULL::timestamptz AS attempted_at,
-              NULL::timestamptz AS finalized_at,
-              NULL::timestamptz AS deadline_at, NULL::uuid AS runtime_id, l.enqueue_shard,
-              r.metadata -> '_awa_progress' AS progress
+       SELECT {waiting_columns}
          FROM unnest(f.ids) p(id)
         CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = p.id
                              ORDER BY e.lane_seq DESC LIMIT 1) r

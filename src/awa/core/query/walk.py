@@ -60,7 +60,18 @@ PLACES: Final[Mapping[JobState | None, tuple[str, ...]]] = {
 
 
 def _page(name: str, **parts: sql.Composable) -> sql.Composed:
-    return run.statement(name).format(columns=run.statement("query/listed_columns"), **parts)
+    return run.statement(name).format(
+        columns=run.statement("query/listed_columns"),
+        waiting_columns=run.statement("query/waiting_columns"),
+        **parts,
+    )
+
+
+def _place(name: str, predicate: Predicate) -> sql.Composed:
+    if name == "running":
+        return run.statement("query/places_running").format(predicate=predicate.sql)
+    view = sql.Identifier("awa", f"{name.removesuffix('s')}_places")
+    return run.statement("query/places").format(place=view, predicate=predicate.sql)
 
 
 async def jobs_in_range(
@@ -73,7 +84,7 @@ async def jobs_in_range(
     from_id: int,
 ) -> list[Row]:
     """Return the newest jobs of these places with ids from `from_id` to below `before_id`."""
-    pages = [run.statement(f"query/places_{one}").format(predicate=predicate.sql) for one in where]
+    pages = [_place(name, predicate) for name in where]
     statement = _page("query/list_jobs", places=sql.SQL("\nUNION ALL\n").join(pages))
     more = {"before_id": before_id, "from_id": from_id, "max_rows": limit}
     return await run.rows_of(conn, statement, predicate.params | more)
@@ -87,7 +98,8 @@ async def next_range(
 
     Both are 0 if there is no job. The second is 1 if there are fewer rows.
     """
-    params = {name: name in where for name in EVERYWHERE} | {"before_id": before_id, "rows": rows}
+    below = JOB_ID_MAX if before_id is None else before_id
+    params = {name: name in where for name in EVERYWHERE} | {"before_id": below, "rows": rows}
     (found,) = await run.rows(conn, "query/next_stretch", params)
     newest = int(found["newest"] or 0)
     return newest, int(found["least"] or min(1, newest))

@@ -17,14 +17,11 @@ const RETRY_EVENTS_MS = 30_000;
 const AWAY_AFTER_FAILURES = 3;
 
 const listeners = new Set();
-export const onSwap = (listener) => {
-  listeners.add(listener);
-  return () => listeners.delete(listener);
-};
+export const onSwap = (listener) => listeners.add(listener);
 
 const isHeld = (part) =>
   $$("input.reason", part).some((field) => field.value) ||
-  part.matches(":has(dialog[open], [data-menu][open], .pick input:checked)") ||
+  part.matches(":has([data-menu][open], .pick input:checked)") ||
   (part.contains(document.activeElement) &&
     document.activeElement.matches("input, select, textarea"));
 
@@ -103,14 +100,13 @@ class Live {
 
   listen() {
     const source = (this.source = new EventSource(this.events));
-    const sign = () => {
-      clearTimeout(this.pollTimer);
-      this.show("live");
-      this.soon();
-    };
     source.onopen = () => {
       clearTimeout(this.pollTimer);
       this.show("live");
+    };
+    const sign = () => {
+      source.onopen();
+      this.soon();
     };
     for (const type of ["message", "overview", "progress", "transition", "done", "gone"]) {
       source.addEventListener(type, sign);

@@ -1,7 +1,7 @@
 // Behaviour of all pages.
 
 import { startCopying } from "./copy.js";
-import { $, $$, on, onAny } from "./dom.js";
+import { $, $$, on } from "./dom.js";
 import { onSwap, startLive } from "./live.js";
 import { startTheme } from "./theme.js";
 import { startTimes } from "./times.js";
@@ -46,11 +46,6 @@ const startForms = () => {
   });
 };
 
-// Send the form when the selection changes. Without scripts there is a button.
-const startAutoSubmit = () => {
-  onAny("change", "[data-submits]", (_event, field) => field.form.requestSubmit());
-};
-
 // Only scrollable tables need to be focusable.
 const startTables = () => {
   const look = (wrap) => {
@@ -70,5 +65,4 @@ startCopying();
 startMenus();
 startSearchKey();
 startForms();
-startAutoSubmit();
 startLive();
