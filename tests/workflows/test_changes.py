@@ -176,6 +176,19 @@ async def test_step_that_is_no_longer_reached_is_logged(app, caplog):
     assert "without its recorded step mail#1" in caplog.text
 
 
+@pytest.mark.parametrize("keeps_name", [True, False])
+async def test_renamed_step_runs_again_unless_its_old_name_is_kept(app, keeps_name):
+    def write_note(text):
+        app.sent.append(text)
+
+    def note(text):
+        write_note(text)
+
+    await app.start(lambda app: awa.step(app.note, "paid"))
+    assert await app.deploy(lambda _: awa.step(note if keeps_name else write_note, "paid")) is None
+    assert app.sent == ["paid"] * (1 if keeps_name else 2)
+
+
 async def test_retry_after_a_timeout_waits_again(app, client, caplog):
     await app.start(lambda app: awa.receive("approved", timeout=3600))
     for _ in range(2):
