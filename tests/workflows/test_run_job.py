@@ -70,3 +70,19 @@ async def test_exception_fails_a_child(outcome, text):
 async def test_missing_outcome_is_named(children, text):
     with pytest.raises(AssertionError, match=text):
         await run_job(client, order.draft([6]), children=children, signals={"approved": 1})
+
+
+async def test_fan_out_in_several_chunks_keeps_its_order_and_failures(offline, monkeypatch):
+    monkeypatch.setattr("awa.workflows.gather.CHUNK_CALLS", 2)
+
+    @offline.task
+    def invert(n: int) -> float:
+        return 1 / n
+
+    @offline.workflow
+    async def flow() -> list[float | None]:
+        found = await awa.gather(map(invert.run, [0, 1, 2, 0, 4]), return_exceptions=True)
+        return [None if isinstance(one, awa.ChildFailed) else one for one in found]
+
+    ran = await run_job(offline, flow, children={invert: lambda n: 1 / n})
+    assert ran.returned == [None, 1, 0.5, None, 0.25]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Any, Final, Generic, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
@@ -25,8 +24,6 @@ from awa.workflows.values import Reader, combined, digest_of, result_reader
 
 T_co = TypeVar("T_co", covariant=True)
 
-# After this many calls, a fan-out lets the event loop run.
-CHUNK_CALLS: Final = 1_000
 # The children of a larger fan-out get traces of their own, with a link.
 TRACED_MAX_CHILDREN: Final = 100
 NOT_DETERMINISTIC: Final = (
@@ -43,7 +40,7 @@ class Child(Generic[T_co]):
     The key is fixed when the call is made, so it doesn't matter which branch awaits it first.
     """
 
-    __slots__ = ("__weakref__", "is_named", "job", "name", "number", "place", "task")
+    __slots__ = ("__weakref__", "is_named", "job", "key", "name", "number", "place", "task")
 
     def __init__(
         self,
@@ -56,6 +53,7 @@ class Child(Generic[T_co]):
         path, name = replay.branch.path, step or task.kind
         self.task, self.is_named = task, step is not None
         self.name, self.number = path + name, replay.branch.next_number(name)
+        self.key = f"{self.name}#{self.number}"
         self.job: NewJob | None = None
         self.place = replay.covering(self.name, self.number)
         for alias in () if self.is_named else task.aliases:
@@ -76,11 +74,6 @@ class Child(Generic[T_co]):
             remedy = problem.hint or "correct the call"
             replay.refuse(f"step {self.key} can't start: {problem.message}", remedy)
 
-    @property
-    def key(self) -> str:
-        """The name of the step."""
-        return f"{self.name}#{self.number}"
-
     def __bool__(self) -> NoReturn:  # noqa: PLE0304 -- a call as a condition lacks its `await`
         current_replay(f"step {self.key}").refuse_unawaited(self.key)
 
@@ -97,7 +90,7 @@ class Child(Generic[T_co]):
             start(replay, [self])
         if not have_ended(replay, [self]):
             replay.suspend()
-        (result,) = await results_of(replay, [self])
+        (result,) = results_of(replay, [self])
         if isinstance(result, ChildFailed):
             raise result
         value: T_co = result
@@ -226,7 +219,7 @@ def _how_ended(replay: Replay, entry: Entry) -> _Ended | None:
     return _Ended(entry.child_ids(), failures, Entry(entry.key + OUTCOME, "handled", value=value))
 
 
-async def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
+def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
     """Return the result of each ended call, or its ChildFailed."""
     results: list[Any] = []
     unhandled: dict[str, Entry | None] = {}
@@ -246,8 +239,6 @@ async def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
         else:
             text = replay.journal.results.get(job_id)
             results.append(None if text is None else _read(replay, call, text))
-        if len(results) % CHUNK_CALLS == 0:
-            await asyncio.sleep(0)
     if unhandled:
         replay.note_failure(filter(None, unhandled.values()))
     return results

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Coroutine, Iterable
-from typing import Any, Literal, TypeVar, overload
+from typing import Any, Final, Literal, TypeVar, overload
 
 from awa.core.outcome import Decision
 from awa.workflows.calls import Call
-from awa.workflows.children import CHUNK_CALLS, Child, have_ended, results_of, start
+from awa.workflows.children import Child, have_ended, results_of, start
 from awa.workflows.definition import CURRENT_REPLAY
 from awa.workflows.errors import ChildFailed, Suspended
 from awa.workflows.journal import Entry
@@ -18,6 +18,9 @@ A = TypeVar("A")
 B = TypeVar("B")
 C = TypeVar("C")
 D = TypeVar("D")
+
+# After this many calls, a fan-out lets the event loop run.
+CHUNK_CALLS: Final = 1_000
 
 
 @overload
@@ -128,7 +131,11 @@ async def _run(replay: Replay, items: list[Any]) -> tuple[list[Any], list[Any]]:
         replay.suspend()
     replay.branch.unhandled += unhandled
     replay.branch.latest = max(one.latest for one in (replay.branch, *branches.values()))
-    results = await results_of(replay, children)
+    results: list[Any] = []
+    for first in range(0, len(children), CHUNK_CALLS):
+        if first:
+            await asyncio.sleep(0)
+        results += results_of(replay, children[first : first + CHUNK_CALLS])
     errors = [result for result in results if type(result) is ChildFailed] + errors
     if others:
         of_children = iter(results)

@@ -30,6 +30,9 @@ from awa.workflows.definition import Workflow
 CACHED_MAX_FUNCTIONS: Final = 2_048
 ERROR_MAX_CHARS: Final = 4_000
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_SEQUENCES: Final = (list, tuple)
+_MAPPINGS: Final = (dict, Mapping)  # the first is much faster to check
+_KEY: Final = itemgetter(0)
 _OUTCOMES: Final = (RetryAfter, Snooze, Cancel, WaitForCallback)
 # What functions like `uuid4` and `datetime.now` return. They have no annotations.
 _TAG: Final = "_awa_type"
@@ -53,11 +56,12 @@ def _canonical(value: Any) -> object:
     """
     if type(value) in _SCALARS:
         return value
-    if isinstance(value, list | tuple):
+    if isinstance(value, _SEQUENCES):
         return [_canonical(item) for item in value]
-    if isinstance(value, Mapping):
+    if isinstance(value, _MAPPINGS):
         pairs = [(ascii(_canonical(key)), _canonical(item)) for key, item in value.items()]
-        return sorted(pairs, key=itemgetter(0))
+        pairs.sort(key=_KEY)
+        return pairs
     if isinstance(value, set | frozenset):
         return sorted(ascii(_canonical(item)) for item in value)
     if isinstance(value, Enum):
