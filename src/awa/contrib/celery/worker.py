@@ -182,8 +182,13 @@ class CeleryClient(AsyncClient):
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind, sent.args = KEY, tuple(call)
         begun: list[None] = []
+
+        def begin() -> object:
+            begun.append(None)
+            return asyncio.gather()
+
         try:
-            report = await in_process(attempt, task, sent, partial(begun.append, None), kills=True)
+            report = await in_process(attempt, task, sent, begin, kills=True)
         except TimeoutError:
             if not begun:
                 raise
