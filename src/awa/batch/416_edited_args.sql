@@ -19,16 +19,18 @@ BEGIN
         p_value := awa.json_with(coalesce(old, '{}'), p_path[2:], p_value);
         IF p_value IS NULL THEN RETURN NULL; END IF;
     END IF;
-    -- Without escapes, a field's name that occurs only once in the text can only be its key.
-    -- Replacing the text after it takes no query.
-    IF type_ = 'object' AND p_value IS NOT NULL AND strpos(p_doc::text, chr(92)) = 0 THEN
-        old := p_doc -> name;
+    -- Without escapes, a field's name that occurs only once in the text can only be its key, and
+    -- one that doesn't occur is new. Changing the text takes no query, which pays for short ones.
+    IF type_ = 'object' AND p_value IS NOT NULL AND pg_column_size(p_doc) <= 2000
+       AND strpos(p_doc::text, chr(92)) = 0 THEN
         pieces := string_to_array(p_doc::text, '"' || name || '"');
     END IF;
-    IF cardinality(pieces) = 2 AND starts_with(pieces[2], ':' || old::text)
-       AND name ~ '^[[:alnum:]_]' THEN
+    old := CASE WHEN cardinality(pieces) = 2 THEN p_doc -> name END;
+    IF starts_with(pieces[2], ':' || old::text) AND name ~ '^[[:alnum:]_]' THEN
         members := concat(pieces[1], '"', name, '":', p_value,
                           substr(pieces[2], length(old::text) + 2));
+    ELSIF cardinality(pieces) = 1 AND pieces[1] LIKE '{"%}' THEN
+        members := concat(left(pieces[1], -1), ',', to_json(name), ':', p_value, '}');
     ELSIF type_ = 'object' THEN
         SELECT string_agg(to_json(e.key)::text || ':'
                           || CASE e.key WHEN name THEN p_value ELSE e.value END::text, ','),

@@ -18,7 +18,8 @@ CREATE OR REPLACE FUNCTION awa.edit_jobs(
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET work_mem = '32MB' AS $$  -- so that a chunk's arguments aren't written to a temporary file
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
@@ -30,9 +31,11 @@ BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.prefer_lz4();  -- also for the items, which the caller writes
     SELECT * INTO steps FROM awa.edit_steps(p_spec);
+    -- `to_json` and `|| '{}'` decompress a value once, instead of wherever it is used.
     WITH old AS NOT MATERIALIZED (
         SELECT r.job_id, r.ctid AS address, r.lane_id, r.lane_seq, r.slot, g.queue,
-               'available' AS state, r.attempt, r.kind, r.args, r.unique_key, r.concurrency_key
+               'available' AS state, r.attempt, r.kind, to_json(r.args) AS args, r.unique_key,
+               r.concurrency_key
           FROM (SELECT k.*, l.queue FROM awa.ranges_of(p_lanes, p_seqs, p_slots) k
                   JOIN awa.lanes l USING (lane_id) OFFSET 0) g
          CROSS JOIN LATERAL (SELECT e.ctid, e.* FROM awa.ready_entries e
@@ -40,15 +43,18 @@ BEGIN
                                 AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
                               ORDER BY e.lane_seq OFFSET 0) r
         UNION ALL
-        (SELECT d.job_id, d.ctid, NULL, NULL, NULL, d.queue, d.state, d.attempt, d.kind, d.args,
-                d.unique_key, d.concurrency_key
+        (SELECT d.job_id, d.ctid, NULL, NULL, NULL, d.queue, d.state, d.attempt, d.kind,
+                to_json(d.args), d.unique_key, d.concurrency_key
            FROM awa.deferred_jobs d WHERE d.job_id = ANY (outside) ORDER BY d.job_id)
         UNION ALL
-        (SELECT f.job_id, f.ctid, NULL, NULL, NULL, f.queue, f.state, f.attempt, f.kind, f.args,
-                f.unique_key, f.concurrency_key
+        (SELECT f.job_id, f.ctid, NULL, NULL, NULL, f.queue, f.state, f.attempt, f.kind,
+                to_json(f.args), f.unique_key, f.concurrency_key
            FROM awa.finished_jobs f WHERE f.job_id = ANY (outside) ORDER BY f.job_id)
     ), new AS MATERIALIZED (
-        SELECT e.*,
+        SELECT e.job_id, e.address, e.lane_id, e.lane_seq, e.slot, e.queue, e.state, e.attempt,
+               e.unique_key, e.concurrency_key, e.new_args,
+               jsonb_build_object('args', e.args::text, 'digest', awa.args_digest(e.new_args))
+                   AS before,
                coalesce(decode(e.undone ->> 'unique_key', 'hex'),
                         CASE WHEN p_undo_of IS NULL
                              THEN awa.edited_recipe(e.unique_key, e.kind, e.args, e.new_args) END,
@@ -71,7 +77,8 @@ BEGIN
                                                  steps.new_values) END AS new_args
                   FROM old o
                   -- A full join is never a nested loop. Each of these items has its job.
-                  FULL JOIN (SELECT x.job_id, x.before, x.attempt FROM awa.batch_operation_items x
+                  FULL JOIN (SELECT x.job_id, x.before || '{}' AS before, x.attempt
+                               FROM awa.batch_operation_items x
                               WHERE x.operation_id = p_undo_of AND x.job_id = ANY (p_ids)
                               ORDER BY x.job_id) i ON i.job_id = o.job_id
                 OFFSET 0) e
@@ -106,13 +113,10 @@ BEGIN
                    array_agg(n.attempt) AS attempts,
                    array_agg(CASE WHEN n.new_recipe <> n.unique_key
                                     OR n.new_key <> n.concurrency_key
-                       THEN jsonb_build_object(
-                           'args', n.args::text, 'digest', awa.args_digest(n.new_args),
+                       THEN n.before || jsonb_build_object(
                            'unique_key', encode(n.unique_key, 'hex'),
                            'concurrency_key', n.concurrency_key)
-                       ELSE jsonb_build_object(
-                           'args', n.args::text, 'digest', awa.args_digest(n.new_args))
-                       END) AS befores
+                       ELSE n.before END) AS befores
               FROM edits n) edited,
            (SELECT array_agg(k.job_id) AS left_ids, array_agg(k.why) AS whys,
                    array_agg(k.holder) AS holders
