@@ -96,13 +96,13 @@ WITH picked AS MATERIALIZED (
             SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
             UNION ALL
             SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
-              FROM picked p,
-                   awa.explain_not_waiting(ARRAY(SELECT unnest(p.rest)
-                                                 EXCEPT SELECT c.job_id FROM changed c
-                                                         WHERE cardinality(p.rest) > 0)) e
-             WHERE cardinality(p.rest) > 0
-               -- An ended job that could not be locked is being changed by others.
-               AND NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
+              FROM (SELECT array_agg(k.id) AS ids
+                      FROM (SELECT unnest(rest) FROM picked
+                            EXCEPT SELECT job_id FROM changed
+                                    WHERE (SELECT cardinality(rest) > 0 FROM picked)) k(id)
+                    HAVING count(*) > 0) u, awa.explain_not_waiting(u.ids) e
+             -- An ended job that could not be locked is being changed by others.
+             WHERE NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
                                                WHERE f.job_id = e.job_id))) o
      -- By row address, found by a binary search. The planner has no statistics about a new
      -- operation, and may make a join by key quadratic.

@@ -170,7 +170,9 @@ WITH page AS MATERIALIZED (
                                                    WHERE u.undo_of = %(undo_of)s
                                                        AND u.id <> %(id)s))
                   AND k.job_id = i.id AND k.state = 'processed' OFFSET 0) AS matches
-      FROM (SELECT x.*, coalesce((x.before -> 'copy_id')::bigint, x.job_id) AS id
+      FROM (SELECT x.*, coalesce(  -- the `before` of other kinds may be large
+                       CASE (SELECT o.op_kind FROM awa.batch_operations o WHERE o.id = %(undo_of)s)
+                           WHEN 'rerun' THEN (x.before -> 'copy_id')::bigint END, x.job_id) AS id
               FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
              ORDER BY x.job_id LIMIT %(rows)s) i

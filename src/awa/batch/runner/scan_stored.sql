@@ -8,7 +8,7 @@
 --         `rows`), queues (null: any), states (eligible ones), left (items that may still be
 --         listed; null: any number), and those of the filter
 -- One snapshot shows a job in exactly one place, so a job can't escape by moving.
-WITH walked AS MATERIALIZED (
+WITH page AS (
     (SELECT e.job_id AS id, e.lane_id IN (SELECT l.lane_id FROM awa.lanes l
                                            WHERE l.queue = ANY (%(queues)s::text[])) AS in_queue
        FROM awa.ready_entries e WHERE e.job_id > %(after)s AND e.job_id <= %(bound)s
@@ -21,10 +21,11 @@ WITH walked AS MATERIALIZED (
       WHERE f.job_id > %(after)s AND f.job_id <= %(bound)s ORDER BY f.job_id LIMIT %(rows)s)
     ORDER BY id LIMIT %(rows)s
 ), wanted AS MATERIALIZED (  -- the last job may have more rows than the page shows
-    SELECT coalesce(%(ids)s::bigint[], ARRAY(
-               SELECT w.id FROM walked w
-                WHERE %(queues)s::text[] IS NULL OR w.in_queue
-                   OR w.id = (SELECT max(id) FROM walked))) AS ids
+    SELECT count(*) AS walked, max(id) AS last_id,
+           coalesce(%(ids)s::bigint[],
+                    array_agg(id) FILTER (WHERE %(queues)s::text[] IS NULL OR in_queue) || max(id))
+               AS ids
+      FROM page
 ), matching AS MATERIALIZED (
     SELECT j.id, j.state, j.lane_id, j.lane_seq, j.slot, j.attempt
       FROM ({lane_rows}
@@ -44,11 +45,11 @@ WITH walked AS MATERIALIZED (
      ORDER BY p.id LIMIT %(left)s
     RETURNING job_id
 )
-SELECT (SELECT count(*) FROM walked) AS walked, (SELECT max(id) FROM walked) AS last_id,
-       (SELECT count(*) FROM listed) AS listed,
+SELECT w.walked, w.last_id, (SELECT count(*) FROM listed) AS listed,
        ARRAY(SELECT m.id FROM matching m
               WHERE m.state IN ('left', 'recorded')
                 AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers
+  FROM wanted w
 
 
 -- name: lane_rows
