@@ -7,17 +7,19 @@ never change; if the account can't reach it, the error names the folder that pre
 import os
 import pwd
 import subprocess
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO
+from typing import IO, Any, TypeVar
 
 from awa.core.errors import AwaError
+
+T = TypeVar("T")
 
 CANDIDATES = ("nobody", "postgres", "daemon")
 COMMAND_TIMEOUT_S = 300
 HINT_URL = "use an existing server with --database-url instead"
+_KEPT_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,40 +32,17 @@ class Account:
 
     def run(self, command: Sequence[str | Path], cwd: Path) -> subprocess.CompletedProcess[str]:
         """Run a program as this user, and return its output."""
-        with _refusals_explained(self):
-            return subprocess.run(
-                command,
-                cwd=cwd,
-                env=_environment(),
-                user=self.uid,
-                group=self.gid,
-                extra_groups=self._extra_groups(),
-                umask=0o077,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                check=False,
-                timeout=COMMAND_TIMEOUT_S,
-            )
+        return self._call(
+            subprocess.run, command, cwd, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
+        )
 
     def launch(
         self, command: Sequence[str | Path], cwd: Path, log: IO[bytes]
     ) -> subprocess.Popen[bytes]:
         """Start a program as this user, in its own session, so that Ctrl-C doesn't reach it."""
-        with _refusals_explained(self):
-            return subprocess.Popen(
-                command,
-                cwd=cwd,
-                env=_environment(),
-                user=self.uid,
-                group=self.gid,
-                extra_groups=self._extra_groups(),
-                umask=0o077,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
+        return self._call(
+            subprocess.Popen, command, cwd, stdout=log, stderr=log, start_new_session=True
+        )
 
     def can_enter(self, folder: Path) -> bool:
         """Return whether this user can use a folder, including all folders above it."""
@@ -76,8 +55,27 @@ class Account:
         if self.uid is not None and self.gid is not None:
             os.chown(path, self.uid, self.gid, follow_symlinks=False)
 
-    def _extra_groups(self) -> list[int] | None:
-        return None if self.uid is None else []
+    def _call(
+        self, start: Callable[..., T], command: Sequence[str | Path], cwd: Path, **options: Any
+    ) -> T:
+        kept = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}
+        try:
+            return start(
+                command,
+                cwd=cwd,
+                env=kept | {"LC_ALL": "C"},
+                user=self.uid,
+                group=self.gid,
+                extra_groups=None if self.uid is None else [],
+                umask=0o077,
+                stdin=subprocess.DEVNULL,
+                **options,
+            )
+        except (OSError, subprocess.SubprocessError) as error:
+            raise AwaError(
+                f"could not run a program of PostgreSQL as the user {self.name}: {error}",
+                hint=HINT_URL,
+            ) from error
 
 
 def choose_account(cluster: Path | None = None) -> Account:
@@ -128,19 +126,3 @@ def _name_of(uid: int) -> str:
         return pwd.getpwuid(uid).pw_name
     except KeyError:
         return str(uid)
-
-
-def _environment() -> dict[str, str]:
-    kept = ("PATH", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
-    return {key: os.environ[key] for key in kept if key in os.environ} | {"LC_ALL": "C"}
-
-
-@contextmanager
-def _refusals_explained(account: Account) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, subprocess.SubprocessError) as error:
-        raise AwaError(
-            f"could not run a program of PostgreSQL as the user {account.name}: {error}",
-            hint=HINT_URL,
-        ) from error

@@ -12,6 +12,7 @@ import os
 import secrets
 import stat
 import tempfile
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -19,9 +20,8 @@ from typing import IO
 from awa.core.errors import AwaError
 from awa.embedded.account import Account, require_reach
 
-SOCKET_PATH_LIMIT_BYTES = (
-    103  # the path is limited to 104 bytes on macOS and 108 on Linux, with a final zero
-)
+# 104 bytes on macOS and 108 on Linux, with a final zero
+SOCKET_PATH_LIMIT_BYTES = 103
 SOCKET_BASES = (Path("/tmp"), Path("/var/tmp"))
 LOG_LIMIT_BYTES = 20_000_000
 
@@ -38,11 +38,6 @@ class DataFolder:
         return self.path / "pgdata"
 
     @property
-    def cluster_in_the_making(self) -> Path:
-        """The folder of a running initdb, renamed at the end."""
-        return self.path / "pgdata.new"
-
-    @property
     def log(self) -> Path:
         """The server's log."""
         return self.path / "server.log"
@@ -57,14 +52,14 @@ class DataFolder:
         """The password for TCP, created at the first call."""
         file = self.path / "password"
         if not file.exists():
-            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-            with os.fdopen(os.open(file, flags, 0o600), "w") as out:
-                out.write(secrets.token_urlsafe(24))
+            write_private(file, secrets.token_urlsafe(24))
         return file.read_text()
 
-    def is_known(self) -> bool:
-        """Return whether there was an embedded server in this folder."""
-        return (self.path / "lock").exists()
+
+def write_private(path: Path, text: str) -> None:
+    """Create a file that only this user can read. Links aren't followed."""
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
+        out.write(text)
 
 
 def prepare_folder(folder: DataFolder, account: Account) -> None:
@@ -73,7 +68,7 @@ def prepare_folder(folder: DataFolder, account: Account) -> None:
     """
     require_reach(account, next(path for path in folder.path.parents if path.is_dir()))
     _make_with_parents(folder.path, account)
-    if not folder.is_known() and any(folder.path.iterdir()):
+    if not (folder.path / "lock").exists() and any(folder.path.iterdir()):
         raise AwaError(
             f"{folder.path} is not empty and is not the data folder of an embedded server",
             hint="choose an empty or a new folder",
@@ -108,21 +103,22 @@ def remove_socket_dir(folder: DataFolder) -> None:
 
 
 def open_log(folder: DataFolder) -> IO[bytes]:
-    """Open the log. Only this user can read it, because it may quote statements."""
-    return os.fdopen(os.open(folder.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab")
+    """Open the log. Only this user can read it, because it may quote statements.
 
-
-def keep_log_small(folder: DataFolder) -> None:
-    """Rename a large log, replacing the previous one."""
+    A large log is renamed first, replacing the previous one.
+    """
     if folder.log.exists() and folder.log.stat().st_size > LOG_LIMIT_BYTES:
         folder.log.replace(folder.log.with_suffix(".log.1"))
+    return os.fdopen(os.open(folder.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab")
 
 
 def _known_socket_dir(folder: DataFolder, account: Account) -> Path | None:
     link = folder.socket
     target = link.readlink() if link.is_symlink() else link
-    if _belongs_to(target, account):
-        return target
+    with suppress(FileNotFoundError):
+        seen = target.lstat()
+        if stat.S_ISDIR(seen.st_mode) and seen.st_uid == (account.uid or os.geteuid()):
+            return target
     if link.is_symlink():
         link.unlink()
     return None
@@ -149,13 +145,3 @@ def _make_with_parents(path: Path, account: Account) -> None:
     path.mkdir(exist_ok=True)
     if account.uid is not None:
         path.chmod(0o755)  # regardless of the umask, because the folder is new
-
-
-def _belongs_to(path: Path, account: Account) -> bool:
-    try:
-        seen = path.lstat()
-    except FileNotFoundError:
-        return False
-    return stat.S_ISDIR(seen.st_mode) and seen.st_uid == (
-        os.geteuid() if account.uid is None else account.uid
-    )

@@ -1,16 +1,13 @@
 """Create a cluster with initdb. The caller holds the folder lock."""
 
-import os
 import re
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from awa.core.errors import AwaError
 from awa.embedded.account import Account
 from awa.embedded.binaries import PostgresBinaries, major_of
-from awa.embedded.folder import DataFolder
+from awa.embedded.folder import DataFolder, write_private
 
 BUILTIN_LOCALE_SINCE_MAJOR = 17
 
@@ -29,12 +26,18 @@ def make_cluster(
     if folder.cluster.exists():
         _require_same_major(folder, binaries)
         return
-    making = folder.cluster_in_the_making
+    making = folder.path / "pgdata.new"  # renamed when it is complete
     shutil.rmtree(making, ignore_errors=True)
     making.mkdir(mode=0o700)
     account.own(making)
-    with _password_file(socket_dir / "password", folder, account) as password:
+    password = socket_dir / "password"
+    password.unlink(missing_ok=True)
+    write_private(password, folder.password)
+    try:
+        account.own(password)
         result = account.run(_initdb(binaries, making, password, sync=sync), folder.path)
+    finally:
+        password.unlink()
     if result.returncode != 0:
         reasons = re.findall(r"(?:FATAL|error): +(.*)", result.stderr)
         raise AwaError(
@@ -49,19 +52,6 @@ def has_lz4(folder: DataFolder, binaries: PostgresBinaries, account: Account) ->
     name = "default_toast_compression"
     command = [str(binaries.program("postgres")), "-D", str(folder.cluster)]
     return account.run([*command, "-C", name, "-c", f"{name}=lz4"], folder.path).returncode == 0
-
-
-@contextmanager
-def _password_file(path: Path, folder: DataFolder, account: Account) -> Iterator[Path]:
-    """Write the password to a temporary file for the server's user. Links aren't followed."""
-    path.unlink(missing_ok=True)
-    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
-        out.write(folder.password)
-    account.own(path)
-    try:
-        yield path
-    finally:
-        path.unlink()
 
 
 def _initdb(

@@ -20,7 +20,7 @@ def folder_lock(data_dir: Path, timeout_s: float) -> Iterator[None]:
     """Lock the folder for initdb, start and stop. Raises AwaError with the holder after the
     timeout.
     """
-    file = os.open(data_dir / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    file = _open(data_dir / "lock")
     try:
         _wait_for(file, data_dir, timeout_s)
         os.ftruncate(file, 0)
@@ -33,18 +33,12 @@ def folder_lock(data_dir: Path, timeout_s: float) -> Iterator[None]:
 class Membership:
     """A user of the server: a shared lock on the file `users`.
 
-    The last user may stop the server.
+    The last user may stop the server. Creating one requires the folder lock.
     """
 
     def __init__(self, data_dir: Path) -> None:
-        self._path = data_dir / "users"
-        self._file: int | None = None
-
-    def join(self) -> None:
-        """Become a user. Requires the folder lock."""
-        if self._file is None:
-            self._file = _open_users(self._path)
-            fcntl.flock(self._file, fcntl.LOCK_SH)
+        self._file: int | None = _open(data_dir / "users")
+        fcntl.flock(self._file, fcntl.LOCK_SH)
 
     def leave(self) -> bool:
         """Cease to be a user. Returns whether this was the last one. Requires the folder lock."""
@@ -61,14 +55,14 @@ class Membership:
 
 def is_used(data_dir: Path) -> bool:
     """Return whether any process uses this server. Requires the folder lock."""
-    file = _open_users(data_dir / "users")
+    file = _open(data_dir / "users")
     try:
         return not _try_exclusive(file)
     finally:
         os.close(file)
 
 
-def _open_users(path: Path) -> int:
+def _open(path: Path) -> int:
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
 

@@ -9,8 +9,8 @@ the server continues, and the next `start_server` uses it.
 
 import socket
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
-from types import TracebackType
 from typing import Self
 from urllib.parse import quote
 
@@ -49,39 +49,29 @@ def start_server(
     folder = DataFolder(data_dir.expanduser().resolve())
     account = choose_account(folder.cluster)
     prepare_folder(folder, account)
-    server = Server(
-        folder=folder,
-        account=account,
-        binaries=binaries or find_binaries(),
-        settings=settings or {},
-        tcp_port=tcp_port,
-        start_timeout_s=start_timeout_s,
-    )
-    server.join()
-    return server
+    found = binaries or find_binaries()
+    return Server(folder, account, found, dict(settings or {}), tcp_port, start_timeout_s)
 
 
+@dataclass(eq=False)
 class Server:
     """A running server, as returned by `start_server`."""
 
-    def __init__(
-        self,
-        *,
-        folder: DataFolder,
-        account: Account,
-        binaries: PostgresBinaries,
-        settings: Mapping[str, str],
-        tcp_port: int | None,
-        start_timeout_s: float,
-    ) -> None:
-        self._folder = folder
-        self._account = account
-        self._binaries = binaries
-        self._settings = dict(settings)
-        self._tcp_port = tcp_port
-        self._start_timeout_s = start_timeout_s
-        self._membership = Membership(folder.path)
-        self._last_seen: Postmaster | None = None
+    _folder: DataFolder
+    _account: Account
+    binaries: PostgresBinaries
+    _settings: Mapping[str, str]
+    _tcp_port: int | None
+    _start_timeout_s: float
+
+    def __post_init__(self) -> None:
+        with folder_lock(self.data_dir, LOCK_TIMEOUT_S):
+            self._membership = Membership(self.data_dir)
+            try:
+                self._adopt_or_start()
+            except BaseException:
+                self._membership.leave()
+                raise
 
     @property
     def data_dir(self) -> Path:
@@ -94,11 +84,6 @@ class Server:
         return self._folder.log
 
     @property
-    def binaries(self) -> PostgresBinaries:
-        """The PostgreSQL installation that it uses."""
-        return self._binaries
-
-    @property
     def pid(self) -> int | None:
         """The server's process id, or None while it isn't running."""
         found = running_postmaster(self._folder.cluster)
@@ -108,13 +93,13 @@ class Server:
         """Return the URL for the Unix socket, as superuser. It doesn't change when the server
         restarts.
         """
-        seen = self._seen()
+        seen = self._last_seen
         host = quote(str(seen.socket_dir), safe="")
         return f"postgresql:///{quote(dbname, safe='')}?host={host}&port={seen.port}&user=postgres"
 
     def tcp_url(self, dbname: str = "postgres") -> str:
         """Return the URL for TCP on loopback. Requires `tcp_port`."""
-        seen = self._seen()
+        seen = self._last_seen
         if not seen.listens:
             raise AwaError(
                 "the embedded server has no TCP port", hint="start the server with tcp_port"
@@ -142,18 +127,6 @@ class Server:
             shut_down(self._folder, mode, timeout_s)
             self._adopt_or_start()
 
-    def join(self) -> None:
-        """Use the server, and start it if it isn't running. `start_server` has already called
-        this.
-        """
-        with folder_lock(self._folder.path, LOCK_TIMEOUT_S):
-            self._membership.join()
-            try:
-                self._adopt_or_start()
-            except BaseException:
-                self._membership.leave()
-                raise
-
     def _adopt_or_start(self) -> None:
         self._last_seen = self._adopt() or self._start()
         if self._tcp_port is not None and not self._last_seen.listens:
@@ -174,7 +147,7 @@ class Server:
 
     def _start(self) -> Postmaster:
         folder, account = self._folder, self._account
-        programs = reachable_binaries(self._binaries, account)
+        programs = reachable_binaries(self.binaries, account)
         socket_dir = prepare_socket_dir(folder, account)
         sync = self._settings.get("fsync", "on") != "off"
         make_cluster(folder, programs, account, socket_dir, sync=sync)
@@ -187,20 +160,10 @@ class Server:
         )
         return launch(folder, programs, account, settings, self._start_timeout_s)
 
-    def _seen(self) -> Postmaster:
-        if self._last_seen is None:
-            raise AwaError("the embedded server is not running", hint="call start_server")
-        return self._last_seen
-
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 

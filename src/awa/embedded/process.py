@@ -12,7 +12,7 @@ from typing import Literal
 from awa.core.errors import AwaError
 from awa.embedded.account import Account
 from awa.embedded.binaries import PostgresBinaries
-from awa.embedded.folder import DataFolder, keep_log_small, open_log
+from awa.embedded.folder import DataFolder, open_log
 from awa.embedded.pidfile import (
     READY,
     Postmaster,
@@ -21,7 +21,6 @@ from awa.embedded.pidfile import (
     replace_stale_pid,
     running_postmaster,
 )
-from awa.embedded.settings import as_arguments
 
 StopMode = Literal["fast", "immediate"]
 
@@ -62,9 +61,8 @@ def launch(
     Processes of a killed server may still use its memory for a while. Then this tries again.
     """
     replace_stale_pid(folder.cluster)
-    keep_log_small(folder)
     server = [str(binaries.program("postgres")), "-D", str(folder.cluster)]
-    command = [*server, *as_arguments(settings)]
+    command = [*server, *(f"--{name}={value}" for name, value in settings.items())]
     time_limit = ProgressTimeout(silence_s)
     while True:
         with open_log(folder) as log:
@@ -154,11 +152,6 @@ def _log_since(log: Path, begin: int) -> str:
 
 
 def _did_not_start(folder: DataFolder, log_text: str) -> AwaError:
-    fatal = re.findall(r"FATAL: +(.*)", log_text)
-    reason = fatal[-1] if fatal else _last_line(log_text[-LOG_TAIL_BYTES:])
-    return AwaError(f"PostgreSQL did not start: {reason}", hint=f"read {folder.log}")
-
-
-def _last_line(text: str) -> str:
-    lines = text.strip().splitlines()
-    return lines[-1].strip() if lines else "it wrote no output"
+    lines = log_text[-LOG_TAIL_BYTES:].strip().splitlines()
+    reasons = re.findall(r"FATAL: +(.*)", log_text) or lines or ["it wrote no output"]
+    return AwaError(f"PostgreSQL did not start: {reasons[-1].strip()}", hint=f"read {folder.log}")

@@ -56,8 +56,3 @@ def server_settings(
         "port": str(port),
         "listen_addresses": "127.0.0.1" if tcp else "",
     }
-
-
-def as_arguments(settings: Mapping[str, str]) -> list[str]:
-    """Return the settings as arguments of `postgres`."""
-    return [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
