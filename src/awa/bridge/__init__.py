@@ -16,13 +16,13 @@ from typing import Any, TypeVar, Unpack, cast
 
 from awa.bridge.adapter import DriverAdapter
 from awa.bridge.facade import Facade
-from awa.bridge.recognise import adapter_for
+from awa.bridge.recognise import adapter_for, bridged
 from awa.core.db.run import Connection
 from awa.core.engine.insert import insert_job as _insert
 from awa.core.engine.insert import insert_jobs as _insert_many
 from awa.core.errors import invalid_field
 from awa.core.job import Job
-from awa.core.options import JobOptions, Options, check_options
+from awa.core.options import JobOptions, check_options
 from awa.core.task import Tasks
 
 __all__ = ["insert_job", "insert_job_sync", "insert_many_jobs", "insert_many_jobs_sync"]
@@ -41,8 +41,7 @@ async def insert_job(
     AsyncSession or AsyncConnection of SQLAlchemy. With `tasks=client.tasks`, the defaults of the
     task apply. Raises ValidationError.
     """
-    conn = _facade(adapter_for(connection, blocking=False))
-    return await _insert(conn, args, check_options(options), tasks)
+    return await _insert(bridged(connection, blocking=False), args, check_options(options), tasks)
 
 
 def insert_job_sync(
@@ -54,8 +53,7 @@ def insert_job_sync(
     Connection of SQLAlchemy, or a Django connection: `django.db.connection`,
     `connections["other"]`.
     """
-    conn = _facade(adapter_for(connection, blocking=True))
-    return at_once(_insert(conn, args, check_options(options), tasks))
+    return at_once(_insert(bridged(connection, blocking=True), args, check_options(options), tasks))
 
 
 async def insert_many_jobs(
@@ -69,9 +67,7 @@ async def insert_many_jobs(
 
     Raises an error without a transaction, because many jobs need several statements.
     """
-    return await _insert_set(
-        adapter_for(connection, blocking=False), jobs, check_options(options), tasks
-    )
+    return await _insert_set(adapter_for(connection, blocking=False), jobs, options, tasks)
 
 
 def insert_many_jobs_sync(
@@ -82,8 +78,7 @@ def insert_many_jobs_sync(
     **options: Unpack[JobOptions],
 ) -> list[Job[Any]]:
     """As `insert_many_jobs`, for the connections of `insert_job_sync`."""
-    adapter = adapter_for(connection, blocking=True)
-    return at_once(_insert_set(adapter, jobs, check_options(options), tasks))
+    return at_once(_insert_set(adapter_for(connection, blocking=True), jobs, options, tasks))
 
 
 def at_once(work: Coroutine[Any, Any, T]) -> T:
@@ -98,16 +93,13 @@ def at_once(work: Coroutine[Any, Any, T]) -> T:
 
 
 async def _insert_set(
-    adapter: DriverAdapter, jobs: Sequence[Any], options: Options, tasks: Tasks | None
+    adapter: DriverAdapter, jobs: Sequence[Any], options: JobOptions, tasks: Tasks | None
 ) -> list[Job[Any]]:
+    checked = check_options(options)
     if not await adapter.in_transaction():
         raise invalid_field(
             "connection",
             "has no open transaction, so only a part of the jobs might be inserted",
             hint="open a transaction around the call",
         )
-    return await _insert_many(_facade(adapter), jobs, options, tasks)
-
-
-def _facade(adapter: DriverAdapter) -> Connection:
-    return cast("Connection", Facade(adapter))
+    return await _insert_many(cast("Connection", Facade(adapter)), jobs, checked, tasks)

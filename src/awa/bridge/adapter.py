@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import psycopg
 from psycopg import errors, sql
@@ -20,18 +21,28 @@ class Result(NamedTuple):
     rows: Sequence[Sequence[Any]]
 
 
-class DriverAdapter(Protocol):
+class DriverAdapter(ABC):
     """A connection of some library. `run` of a blocking one never waits for the event loop."""
 
-    blocking: bool
+    blocking = True
 
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    @abstractmethod
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         """Run a statement with psycopg's placeholders. Raises psycopg's errors."""
-        ...
 
     async def in_transaction(self) -> bool:
         """Return whether a transaction is open, which the caller commits."""
-        ...
+        idle = self._connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
+        return not (self._connection.autocommit and idle)
+
+
+def fetched(cursor: Any) -> Result:
+    """Return the result of a blocking DB-API cursor."""
+    columns = [column[0] for column in cursor.description or ()]
+    return Result(columns, cursor.fetchall() if columns else ())
 
 
 @contextmanager

@@ -6,7 +6,7 @@ Statements go through SQLAlchemy, so that its transactions, events and logs incl
 from __future__ import annotations
 
 import sys
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
 from awa.bridge.statements import named, numbered
@@ -15,53 +15,26 @@ from awa.core.errors import invalid_field
 DRIVERS: Final = ("psycopg", "psycopg_async", "asyncpg", "psycopg2")
 
 
-class Alchemy:
+class Alchemy(DriverAdapter):
     """A Connection, or that of a Session."""
 
-    blocking = True
-
-    def __init__(self, given: Any) -> None:
-        self._given = given
-
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
-        from sqlalchemy.exc import DBAPIError
-
-        connection = self._connection()
-        text, values = _converted(connection, statement, params)
-        with as_psycopg(DBAPIError):
-            return _result(connection.exec_driver_sql(text, values))
+        return _run(self._connection, statement, params)
 
     async def in_transaction(self) -> bool:
-        return not _commits_at_once(self._connection())
-
-    def _connection(self) -> Any:
-        given = self._given
-        return _checked(given if _is_connection(given) else given.connection())
+        return not _commits_at_once(self._connection)
 
 
-class AsyncAlchemy:
+class AsyncAlchemy(DriverAdapter):
     """An AsyncConnection, or that of an AsyncSession."""
 
     blocking = False
 
-    def __init__(self, given: Any) -> None:
-        self._given = given
-
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
-        from sqlalchemy.exc import DBAPIError
-
-        connection = await self._connection()
-        text, values = _converted(connection, statement, params)
-        with as_psycopg(DBAPIError):
-            return _result(await connection.exec_driver_sql(text, values))
+        return cast("Result", await self._connection.run_sync(_run, statement, params))
 
     async def in_transaction(self) -> bool:
-        connection = await self._connection()
-        return not await connection.run_sync(_commits_at_once)
-
-    async def _connection(self) -> Any:
-        given = self._given
-        return _checked(given if _is_connection(given) else await given.connection())
+        return not await self._connection.run_sync(_commits_at_once)
 
 
 def find(given: Any) -> DriverAdapter | None:
@@ -84,8 +57,9 @@ def find(given: Any) -> DriverAdapter | None:
     return None
 
 
-def _checked(connection: Any) -> Any:
-    """Return the connection, if it uses PostgreSQL and a supported driver."""
+def _connection_of(given: Any) -> Any:
+    """Return a connection or that of a session, if it uses PostgreSQL and a supported driver."""
+    connection = given if hasattr(given, "exec_driver_sql") else given.connection()
     dialect = connection.dialect
     if dialect.name != "postgresql" or dialect.driver not in DRIVERS:
         raise invalid_field(
@@ -97,25 +71,20 @@ def _checked(connection: Any) -> Any:
     return connection
 
 
-def _converted(connection: Any, statement: Statement, params: Params) -> tuple[str, Any]:
-    """Return the statement in the form of the connection's driver."""
-    by_number = connection.dialect.driver == "asyncpg"
-    return numbered(statement, params) if by_number else named(statement, params)
+def _run(given: Any, statement: Statement, params: Params) -> Result:
+    from sqlalchemy.exc import DBAPIError
+
+    connection = _connection_of(given)
+    convert = numbered if connection.dialect.driver == "asyncpg" else named
+    with as_psycopg(DBAPIError):
+        result = connection.exec_driver_sql(*convert(statement, params))
+        return (
+            Result(list(result.keys()), result.fetchall())
+            if result.returns_rows
+            else Result((), ())
+        )
 
 
-def _is_connection(given: Any) -> bool:
-    return hasattr(given, "exec_driver_sql")
-
-
-def _commits_at_once(connection: Any) -> bool:
-    """Return whether the isolation level is AUTOCOMMIT.
-
-    Otherwise SQLAlchemy begins a transaction.
-    """
-    return bool(connection.connection.dbapi_connection.autocommit)
-
-
-def _result(result: Any) -> Result:
-    if not result.returns_rows:
-        return Result((), ())
-    return Result(list(result.keys()), result.fetchall())
+def _commits_at_once(given: Any) -> bool:
+    """Return whether it uses AUTOCOMMIT. Otherwise SQLAlchemy begins a transaction."""
+    return bool(_connection_of(given).connection.dbapi_connection.autocommit)

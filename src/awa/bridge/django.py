@@ -13,18 +13,13 @@ from psycopg.conninfo import make_conninfo
 from psycopg.types.datetime import TimestamptzLoader
 from psycopg.types.json import JsonbLoader, JsonLoader
 
-from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
+from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg, fetched
 from awa.bridge.statements import named
 from awa.core.errors import invalid_field
 
 
-class Django:
+class Django(DriverAdapter):
     """A Django connection to PostgreSQL."""
-
-    blocking = True
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         from django.db import Error
@@ -33,8 +28,7 @@ class Django:
         with as_psycopg(Error), self._connection.cursor() as cursor:
             _read_plainly(cursor.cursor)
             cursor.execute(text, values)
-            columns = [column[0] for column in cursor.description or ()]
-            return Result(columns, cursor.fetchall() if columns else ())
+            return fetched(cursor)
 
     async def in_transaction(self) -> bool:
         return bool(self._connection.in_atomic_block or not self._connection.get_autocommit())

@@ -6,10 +6,9 @@ import sys
 from typing import TYPE_CHECKING, Any, cast
 
 import psycopg
-from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
-from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
+from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg, fetched
 from awa.bridge.statements import named, numbered
 from awa.core.db.arrays import register_dumpers
 
@@ -18,16 +17,13 @@ if TYPE_CHECKING:
     from psycopg.pq.abc import PGresult
 
 
-class Psycopg:
+class Psycopg(DriverAdapter):
     """An async psycopg connection.
 
     Uses a cursor of its own, whatever the program's factories are.
     """
 
     blocking = False
-
-    def __init__(self, connection: psycopg.AsyncConnection[Any]) -> None:
-        self._connection = connection
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         async with psycopg.AsyncCursor(self._connection, row_factory=tuple_row) as cursor:
@@ -36,17 +32,9 @@ class Psycopg:
             columns = _columns(cursor.pgresult)
             return Result(columns, await cursor.fetchall() if columns else ())
 
-    async def in_transaction(self) -> bool:
-        return _psycopg_in_transaction(self._connection)
 
-
-class BlockingPsycopg:
+class BlockingPsycopg(DriverAdapter):
     """A blocking psycopg connection."""
-
-    blocking = True
-
-    def __init__(self, connection: psycopg.Connection[Any]) -> None:
-        self._connection = connection
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         with psycopg.Cursor(self._connection, row_factory=tuple_row) as cursor:
@@ -55,17 +43,11 @@ class BlockingPsycopg:
             columns = _columns(cursor.pgresult)
             return Result(columns, cursor.fetchall() if columns else ())
 
-    async def in_transaction(self) -> bool:
-        return _psycopg_in_transaction(self._connection)
 
-
-class Asyncpg:
+class Asyncpg(DriverAdapter):
     """An asyncpg connection, which may come from a pool."""
 
     blocking = False
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         import asyncpg
@@ -82,13 +64,8 @@ class Asyncpg:
         return bool(self._connection.is_in_transaction())
 
 
-class Psycopg2:
+class Psycopg2(DriverAdapter):
     """A psycopg2 connection."""
-
-    blocking = True
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         import psycopg2
@@ -100,12 +77,7 @@ class Psycopg2:
             self._connection.cursor(cursor_factory=plain_cursor) as cursor,
         ):
             cursor.execute(text, values)
-            columns = [column.name for column in cursor.description or ()]
-            return Result(columns, cursor.fetchall() if columns else ())
-
-    async def in_transaction(self) -> bool:
-        idle = self._connection.info.transaction_status == TransactionStatus.IDLE
-        return not (self._connection.autocommit and idle)
+            return fetched(cursor)
 
 
 def find(given: Any) -> DriverAdapter | None:
@@ -116,20 +88,10 @@ def find(given: Any) -> DriverAdapter | None:
         return Psycopg(given)
     if isinstance(given, psycopg.Connection):
         return BlockingPsycopg(given)
-    return _of_asyncpg(given) or _of_psycopg2(given)
-
-
-def _of_asyncpg(given: Any) -> DriverAdapter | None:
-    # If the library wasn't imported, this can't be one of its connections.
+    # If a library wasn't imported, this can't be one of its connections.
     asyncpg: Any = sys.modules.get("asyncpg")
-    if asyncpg is not None and isinstance(
-        given, asyncpg.Connection | asyncpg.pool.PoolConnectionProxy
-    ):
+    if asyncpg and isinstance(given, asyncpg.Connection | asyncpg.pool.PoolConnectionProxy):
         return Asyncpg(given)
-    return None
-
-
-def _of_psycopg2(given: Any) -> DriverAdapter | None:
     extensions: Any = sys.modules.get("psycopg2.extensions")
     if extensions is None:
         return None
@@ -143,10 +105,3 @@ def _columns(result: PGresult | None) -> list[str]:
     if result is None:
         return []
     return [(result.fname(place) or b"").decode() for place in range(result.nfields)]
-
-
-def _psycopg_in_transaction(
-    connection: psycopg.AsyncConnection[Any] | psycopg.Connection[Any],
-) -> bool:
-    idle = connection.info.transaction_status == TransactionStatus.IDLE
-    return not (connection.autocommit and idle)

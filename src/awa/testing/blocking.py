@@ -7,23 +7,18 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, Unpack, cast
+from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.bridge import at_once
-from awa.bridge.facade import Facade
-from awa.bridge.recognise import adapter_for
+from awa.bridge.recognise import bridged
 from awa.core.errors import invalid_field
 from awa.core.job import Job
 from awa.testing.databases import elsewhere, reset
 from awa.testing.draining import drain
 from awa.testing.enqueued import EnqueuedOptions, Kind, assert_enqueued, find_enqueued
 from awa.testing.running import run_job
-
-if TYPE_CHECKING:
-    from awa.core.db.run import Connection
-
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -61,8 +56,7 @@ def assert_enqueued_sync(
     """
     if isinstance(where, Client):
         return where._portal.run(assert_enqueued(where.aio, kind, **expected))
-    facade = cast("Connection", Facade(adapter_for(where, blocking=True)))
-    return at_once(find_enqueued(facade, None, kind, expected))
+    return at_once(find_enqueued(bridged(where, blocking=True), None, kind, expected))
 
 
 @contextmanager

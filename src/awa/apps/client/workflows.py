@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, overload
 
 from awa.apps.client.tasks import FunctionTask, TaskMethods
 from awa.core import lazy
@@ -16,14 +16,11 @@ from awa.workflows.definition import STEPS_MAX, VALUES_MAX_BYTES, Workflow
 
 if TYPE_CHECKING:
     from awa.bridge import at_once
-    from awa.bridge.facade import Facade
-    from awa.bridge.recognise import adapter_for
-    from awa.core.db.run import Connection
+    from awa.bridge.recognise import bridged
     from awa.workflows.service import send_signal
 else:
     at_once = lazy.name("awa.bridge", "at_once")
-    Facade = lazy.name("awa.bridge.facade", "Facade")
-    adapter_for = lazy.name("awa.bridge.recognise", "adapter_for")
+    bridged = lazy.name("awa.bridge.recognise", "bridged")
     send_signal = lazy.name("awa.workflows.service", "send_signal")
 
 P = ParamSpec("P")
@@ -98,8 +95,7 @@ class WorkflowMethods(TaskMethods):
         if isinstance(connection, Transaction):
             async with connection._turn:
                 return await send_signal(connection.connection, job, name, payload, by=by)
-        conn = cast("Connection", Facade(adapter_for(connection, blocking=False)))
-        return await send_signal(conn, job, name, payload, by=by)
+        return await send_signal(bridged(connection, blocking=False), job, name, payload, by=by)
 
     @in_job_database()
     async def _signal(
@@ -111,5 +107,4 @@ class WorkflowMethods(TaskMethods):
 
 def signal_sync(connection: object, *args: Any, **options: Any) -> int:
     """Send a signal through a blocking connection, in the thread that owns it."""
-    conn = cast("Connection", Facade(adapter_for(connection, blocking=True)))
-    return at_once(send_signal(conn, *args, **options))
+    return at_once(send_signal(bridged(connection, blocking=True), *args, **options))

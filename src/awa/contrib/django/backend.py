@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final
 
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
@@ -24,8 +24,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 
 from awa.bridge import at_once, insert_job_sync
-from awa.bridge.facade import Facade
-from awa.bridge.recognise import adapter_for
+from awa.bridge.recognise import bridged
 from awa.contrib.django.library import (
     BaseTaskBackend,
     TaskResultDoesNotExist,
@@ -44,10 +43,6 @@ from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, NotFound
 from awa.core.job import Job
 from awa.core.prepare import Draft
-
-if TYPE_CHECKING:
-    from awa.core.db.run import Connection
-
 
 OPTIONS: Final = frozenset({"database", "max_attempts"})
 
@@ -134,9 +129,9 @@ class AwaBackend(BaseTaskBackend):
     def _job(self, result_id: str) -> Job[Any] | None:
         if not (result_id.isascii() and result_id.isdigit() and 0 < int(result_id) <= JOB_ID_MAX):
             return None
-        adapter = adapter_for(connections[self.database], blocking=True)
+        conn = bridged(connections[self.database], blocking=True)
         try:
-            return at_once(get_job(cast("Connection", Facade(adapter)), int(result_id)))
+            return at_once(get_job(conn, int(result_id)))
         except NotFound:
             return None
 
