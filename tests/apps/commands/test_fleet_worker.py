@@ -33,7 +33,8 @@ async def first_result(url: str) -> object:
 async def test_worker_is_ready_without_one_database_and_serves_it_later(
     two: TwoDatabases, start: Start, tmp_path: Path
 ) -> None:
-    (tmp_path / "shop.py").write_text(APPLICATION.format(client="Fleet()"))
+    client = "Fleet({{'eu': {eu!r}, 'us': lambda: {us!r}}})".format(**two.urls)
+    (tmp_path / "shop.py").write_text(APPLICATION.format(client=client))
     with two.down("eu"):
         worker = start(*RUN, "--health-port", "0", "--health-host", "127.0.0.1")
         running = json.loads(worker.line())["running"]

@@ -121,10 +121,25 @@ async def test_silent_database_does_not_delay_finding_a_job_of_another(
     assert await asyncio.wait_for(fleet.database_of(job), 10) == "eu"
 
 
-async def test_insert_into_a_silent_database_fails_but_a_slow_statement_does_not(
+async def test_url_functions_are_called_for_each_new_connection(
     urls: dict[str, str], line: Line
 ) -> None:
-    urls["us"] += " connect_timeout=3"
+    token = "first"
+    functions = {"eu": urls["eu"], "us": lambda: f"{urls['us']} application_name={token}"}
+    async with awa.Fleet(functions, settings=PATIENT) as fleet:
+        await fleet.migrate()
+        job, token = await fleet.insert(Mail(), database="us"), "second"
+        await fleet["us"].pool.drain()
+        assert (await fleet.get_job(job.id)).id == job.id
+        assert await sql(fleet["us"], "SHOW application_name") == "second"
+
+
+@pytest.mark.parametrize("is_function", [False, True])
+async def test_insert_into_a_silent_database_fails_but_a_slow_statement_does_not(
+    urls: dict[str, Any], line: Line, is_function: bool
+) -> None:
+    url = f"{urls['us']} connect_timeout=3"
+    urls["us"] = (lambda: url) if is_function else url
     async with awa.Fleet(urls, settings=PATIENT) as fleet:
         member: Any = fleet["us"]
         member.probe_after_s = 0.05

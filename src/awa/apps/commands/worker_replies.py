@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import asdict
 from functools import partial
 from time import monotonic
@@ -18,13 +19,13 @@ from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.runtime import Worker
 from awa.core.db.errors import lacks_credentials, mapped_errors
 from awa.core.db.pool import connect_like
+from awa.core.db.run import Connection
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import TimedBorrow, with_name
 from awa.core.logs import Log
 from awa.core.metrics import Family, read_metrics
 from awa.monitoring import service as monitoring
 from awa.monitoring.fleet import read_gauges
-from awa.toolkit.cli.session import connections
 
 # Long enough to get past two hosts of the URL that don't respond.
 DATABASE_TIMEOUT_S: Final = 30.0
@@ -111,13 +112,17 @@ async def _hand_back_if_blocked(workers: Mapping[str, Worker]) -> int:
 async def _database_gauges(client: RunMethods) -> list[Family]:
     async with asyncio.timeout(DATABASE_TIMEOUT_S):
         if isinstance(client, Fleet):
-            direct = connections(
-                {name: str(one._connector.url) for name, one in client._served.items()}
-            )
+            direct = {name: partial(_connected, one) for name, one in client._served.items()}
             return await read_gauges(
                 {name: TimedBorrow(borrow, MEMBER_TIMEOUT_S) for name, borrow in direct.items()}
             )
-        with mapped_errors():
-            async with await connect_like(client.pool) as conn:
-                await monitoring.update_gauges(conn)
+        async with _connected(client) as conn:
+            await monitoring.update_gauges(conn)
     return read_metrics(of_database=True)
+
+
+@asynccontextmanager
+async def _connected(client: RunMethods) -> AsyncIterator[Connection]:
+    with mapped_errors():
+        async with await connect_like(client.pool) as conn:
+            yield conn

@@ -19,7 +19,7 @@ from awa.apps.fleet.node import FleetNode
 from awa.batch import service as operations
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
-from awa.core.db.pool import Pool
+from awa.core.db.pool import Pool, Url
 from awa.core.db.run import Connection
 from awa.core.errors import NoDatabase, ValidationError, invalid_field
 from awa.core.fleet import config, nodes
@@ -47,19 +47,20 @@ class Fleet(AsyncClient):
 
     def __init__(
         self,
-        databases: Mapping[str, str] | None = None,
+        databases: Mapping[str, Url] | None = None,
         *,
         placement: Callable[[Any], str] | None = None,
         citus_table: str | None = None,
         settings: Settings | None = None,
         pool_max_size: int | None = None,
-        listen_urls: Mapping[str, str] | None = None,
+        listen_urls: Mapping[str, Url] | None = None,
         listen: bool = True,
         prepare: bool = False,
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
     ) -> None:
-        """`databases` are URLs by name. The default is AWA_DATABASES or the context file.
+        """`databases` has a URL for each name, or a function that returns the URL for each new
+        connection. The default is AWA_DATABASES or the context file.
 
         `placement(key)` returns the name of a key's database, instead of Citus or the hash.
         `citus_table` is the table that is distributed by the key, if not all are co-located. The
@@ -76,7 +77,7 @@ class Fleet(AsyncClient):
             raise invalid_field("databases", 'expected URLs by name: {"eu": "postgresql://…"}')
         if placement is not None and (citus_table is not None or not callable(placement)):
             raise invalid_field("placement", "expected a function of the key, without citus_table")
-        self._urls = None
+        self._urls: Mapping[str, Url] | None = None
         if databases is not None:
             self._urls = config.check_databases(databases.items(), "databases")
         self._listen_urls = listen_urls or {}
@@ -84,7 +85,7 @@ class Fleet(AsyncClient):
         self._schedule_databases: dict[str, str | None] = {}
 
     @classmethod
-    def of(cls, client: AsyncClient, databases: Mapping[str, str]) -> Self:
+    def of(cls, client: AsyncClient, databases: Mapping[str, Url]) -> Self:
         """Return a fleet with the tasks, hooks, schedules and settings of a client."""
         fleet = cls(
             databases,
@@ -278,7 +279,7 @@ class Fleet(AsyncClient):
     def _databases(self) -> Databases:
         return self._members.databases
 
-    def _member(self, name: str, url: str, listen_url: str | None, *, alone: bool) -> Member:
+    def _member(self, name: str, url: Url, listen_url: Url | None, *, alone: bool) -> Member:
         member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
         member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
         member._connector.closed, member._connector.fail_fast = self._connector.closed, True

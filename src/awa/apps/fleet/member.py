@@ -43,7 +43,7 @@ class Member(AsyncClient):
         watch = None
         try:
             async with self._connector.connection() as conn:
-                watch = ServerWatch(conn, str(self.pool.conninfo), probe_after_s)
+                watch = ServerWatch(conn, self.pool.conninfo, probe_after_s)
                 try:
                     yield conn
                 finally:
