@@ -59,63 +59,53 @@ async def drain(
     `reraise` raises a handler's error after storing the result. Raises DrainedTooMany after
     `max_jobs`.
     """
-    queues = _queues(client) if queue is None else [check_queue(queue)]
+    queues = (
+        sorted(client.tasks.queues() | {QUEUE_DEFAULT}) if queue is None else [check_queue(queue)]
+    )
     if now is not None:
         check_run_at(now, field="now")
     ran: list[Ran] = []
-    async with _runtime(client, queues, now) as drainer:
-        while (attempt := await drainer.next(queues, now)) is not None:
+    async with _runtime(client, queues, now) as (ledger, threads):
+        finisher = Finisher(client.pool, lambda: None)
+        finisher.stop()  # so that its run() ends when everything is sent
+        while (attempt := await _next(client, ledger, queues, now)) is not None:
             if len(ran) >= max_jobs:
-                await drainer.hand_back(attempt)
+                finisher.end(attempt, RETURNED, 0.0)  # this doesn't count as an attempt
+                await finisher.run()
                 raise DrainedTooMany(ran)
-            ran.append(await drainer.run(attempt))
-            if reraise and (problem := ran[-1].exception) is not None:
-                raise problem
+            ending, busy_s, kept = await attempted(attempt, client.tasks, threads)
+            finisher.end(attempt, ending, busy_s)
+            await finisher.run()
+            job = await client.get_job(attempt.row.job_id, large_args=True)
+            ran.append(build_result(attempt, job, ending, kept))
+            if reraise and kept.exception is not None:
+                raise kept.exception
     return ran
 
 
-class _Drainer:
-    def __init__(self, client: AsyncClient, ledger: HeldAttempts, threads: Threads) -> None:
-        self._client = client
-        self._ledger = ledger
-        self._threads = threads
-        self._finisher = Finisher(client.pool, lambda: None)
-        self._finisher.stop()  # so that its run() ends when everything is sent
-
-    async def next(self, queues: list[str], now: datetime | None) -> Attempt | None:
-        """Claim a job from the first queue that has one."""
-        async with self._client.connection() as conn:
-            while await do_chores(conn, now, settings=self._client.settings):
-                pass
-            await advance_unread(conn, now)
-            await promote(conn, now=now)
-            for queue in queues:
-                more = True
-                while more:
-                    claimed = await claim(conn, queue, 1, self._ledger.runtime_id)
-                    if claimed.jobs:
-                        return Attempt(claimed.jobs[0], self._ledger, monotonic())
-                    more = claimed.more
-        return None
-
-    async def run(self, attempt: Attempt) -> Ran:
-        """Run a job, store its end, and return its new state."""
-        ending, busy_s, kept = await attempted(attempt, self._client.tasks, self._threads)
-        self._finisher.end(attempt, ending, busy_s)
-        await self._finisher.run()
-        job = await self._client.get_job(attempt.row.job_id, large_args=True)
-        return build_result(attempt, job, ending, kept)
-
-    async def hand_back(self, attempt: Attempt) -> None:
-        """Hand a job back. This doesn't count as an attempt."""
-        self._finisher.end(attempt, RETURNED, 0.0)
-        await self._finisher.run()
+async def _next(
+    client: AsyncClient, ledger: HeldAttempts, queues: list[str], now: datetime | None
+) -> Attempt | None:
+    """Claim a job from the first queue that has one."""
+    async with client.connection() as conn:
+        while await do_chores(conn, now, settings=client.settings):
+            pass
+        await advance_unread(conn, now)
+        await promote(conn, now=now)
+        for queue in queues:
+            more = True
+            while more:
+                claimed = await claim(conn, queue, 1, ledger.runtime_id)
+                if claimed.jobs:
+                    return Attempt(claimed.jobs[0], ledger, monotonic())
+                more = claimed.more
+    return None
 
 
 @asynccontextmanager
 async def _runtime(
     client: AsyncClient, queues: list[str], now: datetime | None
-) -> AsyncIterator[_Drainer]:
+) -> AsyncIterator[tuple[HeldAttempts, Threads]]:
     """Register a runtime for the duration of the block."""
     runtime_id, threads = uuid4(), Threads()
 
@@ -138,13 +128,8 @@ async def _runtime(
         callbacks = CallbackClient(client.pool, client.settings)
         ledger = HeldAttempts(runtime_id, db_now, flush, callbacks)
         ledger.journals = journals_in(client.pool, client.tasks, now=now, verifies=True)
-        yield _Drainer(client, ledger, threads)
+        yield ledger, threads
     finally:
         threads.stop()
         async with client.connection() as conn:
             await runtimes.stop(conn, runtime_id)
-
-
-def _queues(client: AsyncClient) -> list[str]:
-    named = client.tasks.queues()
-    return sorted(named | {QUEUE_DEFAULT})

@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -15,11 +15,11 @@ from itertools import count
 from queue import SimpleQueue
 from time import monotonic
 from typing import Any, Final, Unpack
-from uuid import uuid4
+from unittest.mock import patch
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.execution import is_final
 from awa.apps.worker.job import RunningJob
 from awa.apps.worker.threads import Threads
@@ -31,7 +31,7 @@ from awa.core.prepare import NewJob, prepare, prepare_many
 from awa.core.states import JobState
 from awa.core.task import Tasks
 from awa.testing.draining import JOBS_MAX, DrainedTooMany
-from awa.testing.running import Ran, _Callbacks, _claimed, _keep, attempted, build_result
+from awa.testing.running import Ran, attempted, build_result, claimed_row, memory_ledger
 
 _STATES: Final = {"retried": "retryable", "snoozed": "scheduled", "waiting": "waiting_external"}
 
@@ -45,25 +45,16 @@ def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[lis
     """
     aio = client.aio if isinstance(client, Client) else client
     runner = _Eager(aio.tasks, reraise)
-    methods = ("insert", "insert_many")
-    changes: list[tuple[object, dict[str, Any]]] = [
-        (aio, {"_eager": runner, **{name: partial(runner.run, name) for name in methods}}),
-        (aio, {"get_job": runner.get_job, "wait_job": runner.wait_job, "result": runner.result}),
-    ]
-    if client is not aio:
-        changes.append((client, {name: partial(runner.run_sync, name) for name in methods}))
-    before = [
-        {name: vars(one).pop(name) for name in new & vars(one).keys()} for one, new in changes
-    ]
-    for one, new in changes:
-        vars(one).update(new)
-    try:
+    changes: list[tuple[object, str, object]] = [(aio, "_eager", runner)]
+    changes += [(aio, name, getattr(runner, name)) for name in ("get_job", "wait_job", "result")]
+    for name in ("insert", "insert_many"):
+        changes.append((aio, name, partial(runner.run, name)))
+        if client is not aio:
+            changes.append((client, name, partial(runner.run_sync, name)))
+    with ExitStack() as stack:
+        for change in changes:
+            stack.enter_context(patch.object(*change))
         yield runner.ran
-    finally:
-        for (one, new), old in zip(changes, before, strict=True):
-            for name in new:
-                del vars(one)[name]
-            vars(one).update(old)
 
 
 class _InCaller(Threads):
@@ -160,13 +151,13 @@ class _Eager:
         return ended[: len(jobs)]
 
     async def _run_one(self, new: NewJob, threads: Threads) -> tuple[Job[Any], list[NewJob]]:
-        row = _claimed(new, job_id=next(self._ids), attempt=1)
+        row = claimed_row(new, next(self._ids))
         if self._tasks.need(row.kind).is_workflow:
             raise Conflict(
                 f"the workflow {row.kind} can't run in eager mode",
                 hint="use awa.testing.drain or run_job",
             )
-        ledger = HeldAttempts(uuid4(), datetime.now(UTC), _keep, _Callbacks())
+        ledger = memory_ledger()
         while True:
             attempt = Attempt(row, ledger, monotonic())
             ending, _, kept = await attempted(attempt, self._tasks, threads)

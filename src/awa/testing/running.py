@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from time import monotonic
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
+from typing import Any, TypeVar, Unpack, cast
 from uuid import uuid4
 
 import orjson
@@ -27,8 +27,7 @@ from awa.core.prepare import NewJob, prepare
 from awa.core.task import Task, Tasks
 from awa.testing.workflows import MemoryStore
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,9 +164,6 @@ def _following(job: NewJob) -> Following:
     )
 
 
-T = TypeVar("T")
-
-
 async def run_job(
     client: AsyncClient,
     given: Any,
@@ -190,13 +186,16 @@ async def run_job(
     that it runs to a result, an exception, or a function of the arguments; it can also replace the
     functions of inline steps. `signals` has the payloads that were sent to it, by name.
     """
-    row = _row_of_job(client, given) if isinstance(given, Job) else _row(client, given, options)
+    if isinstance(given, Job):
+        stored = {name: getattr(given, name) for name in JOB_COLUMNS if name in JOB_OPTIONS}
+        new = prepare(given.args, check_options(cast("JobOptions", stored)), client.tasks)
+        row = claimed_row(new, given.id, given.attempt + 1, list(given.errors) or None)
+    else:
+        row = claimed_row(prepare(given, check_options(options), client.tasks))
     client.tasks.need(row.kind)
     if attempt is not None:
         row.attempt = attempt
-    attempt_ = Attempt(
-        row, HeldAttempts(uuid4(), datetime.now(UTC), _keep, _Callbacks()), monotonic()
-    )
+    attempt_ = Attempt(row, memory_ledger(), monotonic())
     store = attempt_.ledger.journals = MemoryStore(client.tasks, children or {}, signals or {})
     attempt_.why = StopReason.CANCELLED if cancelled else None
     threads = Threads()
@@ -211,9 +210,13 @@ async def run_job(
     return replace(ran, children=tuple(map(_following, store.started)))
 
 
-async def _keep(attempt: Attempt) -> None:
-    """Progress stays with the attempt, because nothing is stored."""
-    attempt.unsaved = attempt.unsaved_changes = False
+def memory_ledger() -> HeldAttempts:
+    """Return a ledger without a database. Progress stays with the attempt."""
+
+    async def keep(attempt: Attempt) -> None:
+        attempt.unsaved = attempt.unsaved_changes = False
+
+    return HeldAttempts(uuid4(), datetime.now(UTC), keep, _Callbacks())
 
 
 class _Callbacks:
@@ -237,22 +240,8 @@ class _Callbacks:
         )
 
 
-def _row(client: AsyncClient, args: Any, options: JobOptions) -> ClaimedJob:
-    return _claimed(prepare(args, check_options(options), client.tasks), job_id=1, attempt=1)
-
-
-def _row_of_job(client: AsyncClient, job: Job[Any]) -> ClaimedJob:
-    stored = {name: getattr(job, name) for name in JOB_COLUMNS if name in JOB_OPTIONS}
-    return _claimed(
-        prepare(job.args, check_options(cast("JobOptions", stored)), client.tasks),
-        job_id=job.id,
-        attempt=job.attempt + 1,
-        errors=list(job.errors) or None,
-    )
-
-
-def _claimed(
-    job: NewJob, *, job_id: int, attempt: int, errors: list[dict[str, Any]] | None = None
+def claimed_row(
+    job: NewJob, job_id: int = 1, attempt: int = 1, errors: list[dict[str, Any]] | None = None
 ) -> ClaimedJob:
     """Return the row that a claim would give a worker. Its position isn't in any lane."""
     options = DEFAULTS | job.options
