@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from time import monotonic
 from typing import Any, Final
-from uuid import UUID
 
 from awa.apps.client.client import RunMethods
 from awa.apps.maintenance.maintenance import Maintenance
@@ -107,15 +106,12 @@ class Node:
         except AwaError as problem:
             log.warning("changed schedules take effect at the leader's next check: %s", problem)
 
-    def _identity(self) -> UUID:
-        return self.worker.runtime_id
-
     async def _maintain(self) -> None:
         """Run maintenance until stopped, and restart it after unexpected errors."""
         pool, settings, stop = self._client.pool, self._client.settings, self._stop_maintenance
         maintenance = Maintenance(
             pool,
-            self._identity,
+            lambda: self.worker.runtime_id,
             settings,
             sleeper=self._sleeper,
             operations_due=self._runner.signal,

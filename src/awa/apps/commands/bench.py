@@ -6,7 +6,6 @@ bench` compares Awa with other queues.
 
 import asyncio
 import time
-from dataclasses import asdict, dataclass
 from typing import Annotated, Any, Final
 
 import typer
@@ -32,16 +31,6 @@ _COLUMNS: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Measured:
-    """One measured phase."""
-
-    what: str
-    jobs: int
-    seconds: float
-    rate_per_s: int
-
-
 def bench(
     context: typer.Context,
     *,
@@ -64,14 +53,11 @@ async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, widt
         f"Interrupted. The queue {QUEUE} may still contain jobs. To cancel them: awa queue drain "
         f"{QUEUE}"
     )
-    phases = [
-        await _enqueue(session, jobs, args_bytes),
-        await _drain(session, jobs, width),
-    ]
-    session.out.listing([asdict(phase) for phase in phases], _COLUMNS, empty="")
+    phases = [await _enqueue(session, jobs, args_bytes), await _drain(session, jobs, width)]
+    session.out.listing(phases, _COLUMNS, empty="")
 
 
-async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) -> Measured:
+async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) -> dict[str, Any]:
     job = NewJob(_args(args_bytes), {"kind": KIND, "queue": QUEUE})
     began, done = time.perf_counter(), 0
     with progress(session.out, "Enqueueing", jobs, "jobs") as bar:
@@ -83,7 +69,7 @@ async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) ->
     return _measured("bulk enqueue", jobs, began)
 
 
-async def _drain(session: Session[AsyncClient], jobs: int, width: int) -> Measured:
+async def _drain(session: Session[AsyncClient], jobs: int, width: int) -> dict[str, Any]:
     handled = 0
 
     async def nothing(job: Job[dict[str, Any]]) -> None:
@@ -109,6 +95,7 @@ def _args(size: int) -> bytes:
     return b'{"x":"' + b"x" * max(size - len(frame), 0) + b'"}'
 
 
-def _measured(what: str, jobs: int, began: float) -> Measured:
+def _measured(what: str, jobs: int, began: float) -> dict[str, Any]:
     seconds = time.perf_counter() - began
-    return Measured(what, jobs, round(seconds, 3), round(jobs / seconds))
+    rate = round(jobs / seconds)
+    return {"what": what, "jobs": jobs, "seconds": round(seconds, 3), "rate_per_s": rate}

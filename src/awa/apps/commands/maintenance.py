@@ -17,11 +17,6 @@ app = typer.Typer(
 )
 
 
-@app.callback()
-def _maintenance() -> None:
-    """Run maintenance: promotion, rescue, retention and batch operations."""
-
-
 @app.command("run")
 def run(context: typer.Context, *, log_format: LogFormatOption = None) -> None:
     """Run maintenance until Ctrl-C or SIGTERM.

@@ -2,8 +2,6 @@
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Annotated
 
 import typer
@@ -14,14 +12,13 @@ from awa.core.db.convert import convert_to_lanes
 from awa.core.db.migrate import migrate as apply_pending
 from awa.core.db.migrate import pending, render_sql
 from awa.core.db.pool import connect
-from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, gather
 from awa.core.fleet.nodes import migrate_all, node_number
 from awa.core.formatting import quantity
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.fleet import check_all_done
-from awa.toolkit.cli.options import Options, options_of
+from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Session, connections, database, run, whole_fleet
 from awa.toolkit.client import ClientBase
@@ -47,30 +44,36 @@ def migrate(
     """Create or upgrade the schema. In a fleet, migrate one database after the other."""
     options = options_of(context)
     out = Output(as_json=options.as_json)
-    if sql:
-        _print_sql(out, render_sql(storage or LANES))
-    elif urls := whole_fleet(options):
-        try:
-            asyncio.run(_migrate_fleet(options, connections(urls), storage, only_pending))
-        except KeyboardInterrupt:
-            raise Interrupted("Interrupted. Run the command again to continue.") from None
-    elif only_pending:
-        names = _on_database(options, partial(pending, storage=storage))
+    try:
+        if sql and out.as_json:
+            out.json({"sql": render_sql(storage or LANES)})
+        elif sql:
+            sys.stdout.write(render_sql(storage or LANES))  # unchanged, for a file or psql
+        elif urls := whole_fleet(options):
+            asyncio.run(_migrate_fleet(out, connections(urls), storage, only_pending))
+        else:
+            with database(options) as url:
+                asyncio.run(_migrate_one(out, url, storage, only_pending))
+            if options.member and not only_pending:
+                out.say("New databases join the fleet when you run awa migrate without --database.")
+    except KeyboardInterrupt:
+        raise Interrupted("Interrupted. Run the command again to continue.") from None
+
+
+async def _migrate_one(out: Output, url: str, storage: Storage | None, only_pending: bool) -> None:
+    async with await connect(url) as conn:
+        names = await (pending if only_pending else apply_pending)(conn, storage=storage)
+    if only_pending:
         words = "\n".join(f"would apply {name}" for name in names) or "No migrations are pending."
         out.result({"pending": names}, words)
     else:
-        names = _on_database(options, partial(apply_pending, storage=storage))
         words = "\n".join(f"applied {name}" for name in names) or "The schema is up to date."
         out.result({"applied": names}, words)
-        if options.member:
-            out.say("New databases join the fleet when you run awa migrate without --database.")
 
 
 async def _migrate_fleet(
-    options: Options, databases: Databases, storage: Storage | None, only_pending: bool
+    out: Output, databases: Databases, storage: Storage | None, only_pending: bool
 ) -> None:
-    out = Output(as_json=options.as_json)
-
     def report(name: str, names: list[str]) -> None:
         verb = "would apply" if only_pending else "applied"
         out.say(f"{name}: {verb} {', '.join(names)}" if names else f"{name}: up to date")
@@ -92,37 +95,12 @@ async def _migrate_fleet(
     check_all_done(list(databases), found.errors | numbers.errors)
 
 
-def _print_sql(out: Output, script: str) -> None:
-    if out.as_json:
-        out.json({"sql": script})
-    else:
-        # Written unchanged, for a file or psql.
-        sys.stdout.write(script)
-
-
-def _on_database(options: Options, work: Callable[[Connection], Awaitable[list[str]]]) -> list[str]:
-    async def main(url: str) -> list[str]:
-        async with await connect(url) as conn:
-            return await work(conn)
-
-    with database(options) as url:
-        try:
-            return asyncio.run(main(url))
-        except KeyboardInterrupt:
-            raise Interrupted("Interrupted. Run the command again to continue.") from None
-
-
 app = typer.Typer(help="Show or convert the storage engine.", no_args_is_help=True)
 
 _WORDS = {
     "lanes": "append-only lanes; claiming and completing a job updates no row",
     "canonical": "one ordinary table: claims and completions update the job's row",
 }
-
-
-@app.callback()
-def _storage() -> None:
-    """Show or convert the storage of the schema."""
 
 
 @app.command("status")

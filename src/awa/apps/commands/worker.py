@@ -172,11 +172,6 @@ Application = Annotated[
 ]
 
 
-@app.callback()
-def _worker() -> None:
-    """Run jobs."""
-
-
 @app.command("run")
 def run(
     context: typer.Context,

@@ -67,8 +67,11 @@ def check(
 
 def _problem(path: Path, page: str) -> str | None:
     """Return why a worker isn't healthy, or None. Raises ConnectionRefusedError."""
-    connection = _UnixConnection(path)
+    connection = HTTPConnection("localhost")
+    connection.sock = socket.socket(socket.AF_UNIX)
     try:
+        connection.sock.settimeout(TIMEOUT_S)
+        connection.sock.connect(str(path))
         connection.request("GET", page)
         response = connection.getresponse()
         if response.status == HTTPStatus.OK:
@@ -78,14 +81,3 @@ def _problem(path: Path, page: str) -> str | None:
         return "the supervisor doesn't respond"
     finally:
         connection.close()
-
-
-class _UnixConnection(HTTPConnection):
-    def __init__(self, path: Path) -> None:
-        super().__init__("localhost", timeout=TIMEOUT_S)
-        self._path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(str(self._path))

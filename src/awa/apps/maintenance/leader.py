@@ -55,10 +55,9 @@ class Term:
 
         Must be the first call of the transaction.
         """
-        if self.is_over:
-            self.end()
-            raise LeaseLost
         try:
+            if self.is_over:
+                raise LeaseLost
             return await LeaseGuard(self.holder, self.fence).enter(conn, *then)
         except LeaseLost:
             self.end()

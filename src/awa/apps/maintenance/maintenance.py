@@ -5,12 +5,11 @@ worker.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Sequence
 from uuid import UUID
 
 from awa.apps.maintenance.leader import Leader, Term, Timing
-from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, leader_sleeper
+from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, cancel_all, leader_sleeper
 from awa.batch import duties as batch
 from awa.batch import webhook
 from awa.batch.runner.runner import Runner
@@ -21,7 +20,7 @@ from awa.core.engine import metrics
 from awa.core.engine.idle import Sleeper
 from awa.core.engine.leases import Duty, LeaseLost
 from awa.core.settings import Settings
-from awa.core.waiting import wait
+from awa.core.waiting import Backoff, wait
 from awa.cron import duties as cron
 from awa.dead_letters import duties as dead_letters
 from awa.monitoring import duties as monitoring
@@ -31,18 +30,6 @@ from awa.workflows import duties as workflows
 # For the lease, for batch operations, and a spare one.
 OTHER_CONNECTIONS = 3
 CELERY_MAX_ROWS = 2_000
-
-
-@asynccontextmanager
-async def own_pool(pool: Pool, duties: int) -> AsyncIterator[Pool]:
-    """Yield a pool for the same database with a connection for each duty."""
-    own = pool_like(pool, duties + OTHER_CONNECTIONS)
-    try:
-        # If the database is down, the election waits for it.
-        await own.open(wait=False)
-        yield own
-    finally:
-        await own.close()
 
 
 def duties(settings: Settings) -> list[Duty]:
@@ -62,7 +49,7 @@ async def keep_operations(term: Term, pool: Pool, settings: Settings, due: async
 
     Unexpected errors restart the runner.
     """
-    wait_s = ERROR_WAIT_S
+    pause = Backoff(ERROR_WAIT_S, ERROR_WAIT_MAX_S)
     while not term.is_over:
         try:
             await Runner(pool, term, settings).run(term.ended, due)
@@ -70,8 +57,7 @@ async def keep_operations(term: Term, pool: Pool, settings: Settings, due: async
             return
         except Exception as problem:
             metrics.duty_failed("batch-operations", problem)
-            await wait(term.ended, wait_s)
-            wait_s = min(wait_s * 2, ERROR_WAIT_MAX_S)
+            await wait(term.ended, pause.advance())
 
 
 class Maintenance:
@@ -97,10 +83,14 @@ class Maintenance:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run maintenance whenever this process is the leader, until `stop` is set."""
-        async with own_pool(self._pool, len(self._duties)) as pool:
+        pool = pool_like(self._pool, len(self._duties) + OTHER_CONNECTIONS)
+        try:
+            await pool.open(wait=False)  # if the database is down, the election waits for it
             leader = Leader(pool, self._identity, self._timing)
             while term := await leader.wait_for_term(stop):
                 await self._lead(leader, term, pool, stop)
+        finally:
+            await pool.close()
 
     async def _lead(self, leader: Leader, term: Term, pool: Pool, stop: asyncio.Event) -> None:
         """Run the duties until the term ends or `stop` is set."""
@@ -114,23 +104,21 @@ class Maintenance:
             self._sleeper,
             operations_due=self._operations_due,
         )
-        tasks = [
-            asyncio.create_task(leader.keep(term), name="awa-maintenance-lease"),
-            asyncio.create_task(
-                webhook.keep_sending(pool, self._settings, term.ended), name="awa-webhook"
+        parts = {
+            "awa-maintenance-lease": leader.keep(term),
+            "awa-webhook": webhook.keep_sending(pool, self._settings, term.ended),
+            "awa-maintenance-rounds": rounds.run(),
+            "awa-batch-operations": keep_operations(
+                term, pool, self._settings, rounds.operations_due
             ),
-            asyncio.create_task(rounds.run(), name="awa-maintenance-rounds"),
-            asyncio.create_task(
-                keep_operations(term, pool, self._settings, rounds.operations_due),
-                name="awa-batch-operations",
-            ),
-        ]
+        }
+        tasks = [asyncio.create_task(part, name=name) for name, part in parts.items()]
         try:
             await term.ended.wait()
             rounds.end()
             await asyncio.wait(tasks, timeout=2 * TERM_END_GRACE_S)
         finally:
-            await _cancel([*tasks, stopping])
+            await cancel_all([*tasks, stopping])
             term.end()
             metrics.leading(False)
             await leader.give_back(term)
@@ -139,9 +127,3 @@ class Maintenance:
 async def _end_with(stop: asyncio.Event, term: Term) -> None:
     await stop.wait()
     term.end()
-
-
-async def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)

@@ -210,9 +210,7 @@ class Rounds:
         tasks = [plan.task for plan in self._plans if plan.task is not None]
         if tasks:
             await asyncio.wait(tasks, timeout=TERM_END_GRACE_S)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
         await self._sleeper.wake_up()
 
 
@@ -237,3 +235,10 @@ async def run_bounded(duty: Duty, term: Term, pool: Pool) -> int:
             count = await duty.run_once(conn, now=None)
     metrics.DUTY_S.observe(time.monotonic() - began_s, duty.name)
     return count
+
+
+async def cancel_all(tasks: Sequence[asyncio.Task[None]]) -> None:
+    """Cancel tasks only once, so that they can roll back, and wait for them."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

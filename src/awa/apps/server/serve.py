@@ -20,8 +20,6 @@ from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.paths import BelowPath, checked_root_path
 from awa.toolkit.sockets import address_of, listen
 
-HOST_DEFAULT = "127.0.0.1"
-PORT_DEFAULT = 8080
 # Few are accepted at once, so that the connection limit applies before descriptors run out.
 ACCEPT_MAX_CONNECTIONS = 16
 BACKLOG_MAX_CONNECTIONS = 4096
@@ -32,10 +30,10 @@ async def serve_until(
     app: FastAPI,
     stop: asyncio.Event,
     *,
-    host: str = HOST_DEFAULT,
-    port: int = PORT_DEFAULT,
+    host: str = "127.0.0.1",
+    port: int,
     root_path: str = "",
-    announce: Callable[[str], None] = lambda _address: None,
+    announce: Callable[[str], None],
 ) -> None:
     """Serve until `stop` is set. Running requests are finished, and event streams end.
 
