@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from itertools import repeat
+from operator import attrgetter
 from typing import Any, Final, Generic, TypeAlias, Unpack
 from uuid import UUID
 
@@ -202,10 +203,6 @@ def job_from_row(row: Mapping[str, Any]) -> JobRow:
 # 100,000 would take longer than inserting them.
 
 
-def _shared(column: str) -> Any:
-    return property(lambda job: getattr(job._like, column))
-
-
 class InsertedJob(Job[A]):
     """A new job. Equal to any `Job` with the same values."""
 
@@ -217,26 +214,7 @@ class InsertedJob(Job[A]):
 
     id = property(lambda job: job._id)
     args = property(lambda job: job._args)
-    kind = _shared("kind")
-    state = _shared("state")
-    queue = _shared("queue")
-    priority = _shared("priority")
-    attempt = _shared("attempt")
-    max_attempts = _shared("max_attempts")
-    tags = _shared("tags")
     metadata = property(lambda job: dict(job._like.metadata))
-    errors = _shared("errors")
-    run_at = _shared("run_at")
-    created_at = _shared("created_at")
-    ready_at = _shared("ready_at")
-    attempted_at = _shared("attempted_at")
-    finalized_at = _shared("finalized_at")
-    deadline_at = _shared("deadline_at")
-    runtime_id = _shared("runtime_id")
-    enqueue_shard = _shared("enqueue_shard")
-    progress = _shared("progress")
-    insertion = _shared("insertion")
-    result = _shared("result")
 
     def __hash__(self) -> int:
         return hash(self._id)
@@ -248,6 +226,9 @@ class InsertedJob(Job[A]):
             getattr(self, column) == getattr(other, column) for column in JOB_COLUMNS
         )
 
+
+for _name in {one.name for one in fields(Job)} - vars(InsertedJob).keys():
+    setattr(InsertedJob, _name, property(attrgetter(f"_like.{_name}")))
 
 _new: Callable[[type[Any]], Any] = object.__new__
 _SLOTS = [vars(InsertedJob)[name].__set__ for name in ("_id", "_args", "_like")]
