@@ -29,11 +29,11 @@ LEADER = """
 import asyncio, sys
 from uuid import UUID
 from awa.core.settings import Settings
-
+from awa.core.db.pool import make_pool
 from awa.apps.maintenance.maintenance import Maintenance
 
 async def main(url, runtime_id, ttl_s):
-    async with open_pool(url) as pool:
+    async with make_pool(url) as pool:
         await Maintenance(pool, lambda: UUID(runtime_id), Settings(lease_ttl_s=float(ttl_s))).run(asyncio.Event())
 
 asyncio.run(main(*sys.argv[1:]))
