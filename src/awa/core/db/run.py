@@ -100,7 +100,7 @@ async def rows_of(
     with mapped_errors():
         async with _transaction(conn), conn.cursor(row_factory=dict_row) as cursor:
             await cursor.execute(cast("sql.Composed", statement), params)
-            return await cursor.fetchall() if cursor.description else []
+            return await _fetch(cursor)
 
 
 async def rows_of_all(
@@ -129,9 +129,14 @@ async def together(conn: Connection, asked: Sequence[Statement]) -> list[list[Ro
             await cursor.execute("\n;".join(cursor.mogrify(*one) for one in asked))
             results = []
             for _ in asked:
-                results.append(await cursor.fetchall() if cursor.description else [])
+                results.append(await _fetch(cursor))
                 cursor.nextset()
             return results
+
+
+async def _fetch(cursor: psycopg.AsyncCursor[Row]) -> list[Row]:
+    """Return the rows, if the result has columns. `cursor.description` would look up each type."""
+    return await cursor.fetchall() if cursor.pgresult and cursor.pgresult.nfields else []
 
 
 def in_transaction(conn: Connection) -> bool:
