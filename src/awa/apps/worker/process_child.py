@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from contextvars import copy_context
 from functools import partial
 from multiprocessing import spawn
@@ -133,7 +133,7 @@ def refuse_while_importing() -> None:
         )
 
 
-def serve(socket_fd: int) -> None:
+def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) -> None:
     """Serve the worker until it disconnects. `process_keeper` calls this."""
     os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
     os.set_inheritable(socket_fd, False)
@@ -147,7 +147,8 @@ def serve(socket_fd: int) -> None:
                 if isinstance(work, Source):
                     handlers[work.kind], reply = _load(work, runner), Reply(os.getpid())
                 else:
-                    reply = Reply(copy_context().run(handlers[work.kind], work))
+                    with as_job():
+                        reply = Reply(copy_context().run(handlers[work.kind], work))
             except BaseException as problem:
                 reply = pack_error(problem)
             sys.stdout.flush()

@@ -2,35 +2,28 @@
 
 The process can't do this itself: it may hold the GIL, or have crashed. On Linux, programs whose
 parent ends become children of the keeper, so they can't escape through a group or session of their
-own. The worker runs this file as a script, which imports Awa only after the fork, and sends lines
-to its stdin. The end of stdin means that the worker has died.
+own. The worker runs this file as a script, which imports Awa only after the fork. The keeper kills
+when the worker writes to its stdin, or when stdin ends because the worker has died.
 """
 
 import ctypes
+import mmap
 import os
 import select
 import signal
 import sys
 import time
 from collections import defaultdict
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Final, NoReturn
 
-JOB_ENDS: Final = b"end"
-KILL: Final = b"kill"
 KILL_MAX_ROUNDS: Final = 100
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _READ_MAX_BYTES: Final = 4096
-
-
-def job_begins() -> bytes:
-    """Return the line for the start of a job: the time, as Linux reports it for processes."""
-    if sys.platform == "linux":
-        return b"%d" % (time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK"))
-    else:
-        return b"0"
 
 
 def main() -> None:
@@ -40,49 +33,50 @@ def main() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
     # systemd sends SIGTERM to all processes, but the worker decides when handlers stop.
     signal.signal(signal.SIGTERM, lambda *_: None)
+    # When the running job began, or 0. Shared memory, because a message would wake the keeper.
+    began_s = ctypes.c_double.from_buffer(mmap.mmap(-1, ctypes.sizeof(ctypes.c_double)))
     if pid := os.fork():
         os.close(socket_fd)
-        _keep(pid)
+        _keep(pid, began_s)
     os.setpgid(0, 0)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     sys.path[:] = sys.argv[2:]
-    import_module("awa.apps.worker.process_child").serve(socket_fd)
+    import_module("awa.apps.worker.process_child").serve(socket_fd, partial(_job, began_s))
 
 
-def _keep(pid: int) -> NoReturn:
-    began_ticks, status = _wait_for_end(pid)
+@contextmanager
+def _job(began_s: ctypes.c_double) -> Iterator[None]:
+    if sys.platform == "linux":
+        began_s.value = time.clock_gettime(time.CLOCK_BOOTTIME)
+    try:
+        yield
+    finally:
+        began_s.value = 0
+
+
+def _keep(pid: int, began_s: ctypes.c_double) -> NoReturn:
+    status = _wait_for_end(pid)
     if status is None:
         _kill(pid)  # it may not have its group yet
     _kill(-pid)
-    if began_ticks is not None and sys.platform == "linux":
+    if began_ticks := int(began_s.value * os.sysconf("SC_CLK_TCK")):
         _kill_programs(pid, began_ticks)
     _exit_like(os.waitpid(pid, 0)[1] if status is None else status)
 
 
-def _wait_for_end(pid: int) -> tuple[int | None, int | None]:
-    """Wait until the process has ended or must end.
-
-    Returns when its job began, if it has one, and its exit status, if it has ended.
-    """
+def _wait_for_end(pid: int) -> int | None:
+    """Wait until the process has ended or must end. Returns its exit status, if it has ended."""
     signals, wake = os.pipe()
     os.set_blocking(wake, False)
     signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    began_ticks, status, unread = None, None, b""
     while True:
-        while status is None and (ended := os.waitpid(-1, os.WNOHANG))[0]:  # also adopted programs
-            status = ended[1] if ended[0] == pid else None
-        ready = select.select([0, signals], [], [], None if status is None else 0)[0]
-        if signals in ready:
-            os.read(signals, _READ_MAX_BYTES)
-        if 0 in ready:
-            *lines, unread = (unread + (os.read(0, _READ_MAX_BYTES) or KILL + b"\n")).split(b"\n")
-            for line in lines:
-                if line == KILL:
-                    return began_ticks, status
-                began_ticks = None if line == JOB_ENDS else int(line)
-        elif status is not None:
-            return began_ticks, status
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:  # also adopted programs
+            if ended[0] == pid:
+                return ended[1]
+        if 0 in select.select([0, signals], [], [])[0]:
+            return None
+        os.read(signals, _READ_MAX_BYTES)
 
 
 def _kill_programs(group: int, began_ticks: int) -> None:

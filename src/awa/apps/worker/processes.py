@@ -11,7 +11,7 @@ import os
 import pickle
 import socket
 import sys
-from collections.abc import Callable, Container
+from collections.abc import Awaitable, Callable, Container
 from time import monotonic
 from typing import Any, Final
 
@@ -52,13 +52,13 @@ class Processes:
         attempt: Attempt,
         task: Task[Any],
         job: Job[Any],
-        on_begin: Callable[[], object] | None = None,
+        on_begin: Callable[[], Awaitable[object]] | None = None,
         *,
         kills: bool = False,
     ) -> object:
         """Return or raise what the handler does. Cancelling the call kills its process.
 
-        `on_begin` is called just before the handler. With `kills`, a cancelled job has no grace.
+        `on_begin` is awaited just before the handler. With `kills`, a cancelled job has no grace.
         """
         self.waiting.add(attempt)
         try:
@@ -78,7 +78,7 @@ class Processes:
         attempt: Attempt,
         task: Task[Any],
         job: Job[Any],
-        on_begin: Callable[[], object] | None,
+        on_begin: Callable[[], Awaitable[object]] | None,
         *,
         kills: bool,
     ) -> object:
@@ -95,7 +95,7 @@ class Processes:
                     raise asyncio.CancelledError
                 self.waiting.remove(attempt)
                 if on_begin is not None:
-                    on_begin()
+                    await on_begin()
                 reply = await process.run(attempt, task, job, turn, kills=kills)
             except BaseException:
                 process.kill()
@@ -176,7 +176,6 @@ class _Process:
         self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn, *, kills: bool
     ) -> child.Reply:
         """Run the handler, and the methods that it calls on its job."""
-        self._tell_keeper(keeper.job_begins())
         self._send("run", {name: getattr(job, name) for name in JOB_COLUMNS})
         attempt.ask_for_stack = self._ask_for_stack
         self._pass_on_stop(job, (False, False), kills)
@@ -185,7 +184,6 @@ class _Process:
                 while True:
                     match await self._receive():
                         case "ended", child.Reply() as reply:
-                            self._tell_keeper(keeper.JOB_ENDS)
                             return reply
                         case "progress", progress:
                             attempt.report(progress)
@@ -213,11 +211,9 @@ class _Process:
 
     def kill(self) -> None:
         """Kill the process, and the programs that its handlers have started."""
-        self._tell_keeper(keeper.KILL)
-
-    def _tell_keeper(self, line: bytes) -> None:
+        # Closing the pipe isn't enough, because a fork of the worker may hold it too.
         if (pipe := self._keeper.stdin) is not None and not pipe.is_closing():
-            pipe.write(line + b"\n")
+            pipe.write(b"kill")
 
     async def _exit(self, process: asyncio.subprocess.Process) -> int:
         try:
