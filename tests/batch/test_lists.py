@@ -44,7 +44,8 @@ async def test_numbers_equal_their_text_and_leading_zeros_count(
     wanted = await add_orders(conn, "17", '"17"', "17.0", '"17.0"', "1.7e1", '"007"', '"1.10"')
     await add_orders(conn, '"017"', "7", '"1.1"', "[17]", "null", '"\\u0000"', "1e999999")
     given = listing(17.0, "007", "1.10", *more)
-    assert sorted(job.id for job in await list_jobs(conn, JobFilter.parse(given))) == wanted
+    listed = await list_jobs(conn, JobFilter.parse(given), limit=100)
+    assert sorted(job.id for job in listed) == wanted
     seen = await preview(conn, "cancel", given, {})
     assert [job["id"] for job in seen["sample"]] == wanted
     given["args_in"]["values"].reverse()
