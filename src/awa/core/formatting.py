@@ -7,6 +7,7 @@ import re
 import signal
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Final, Literal, Self
 
@@ -299,6 +300,21 @@ def brief(value: Any) -> str:
 
 def _short_json(value: Any) -> str:
     return shortened(json.dumps(value, ensure_ascii=False, default=str), BRIEF_MAX_CHARS // 2)
+
+
+def attempts(job: Any) -> str:
+    """Return "2 of 25" for a job or its row.
+
+    The limit of a Celery task follows from its `max_retries`, and is left out if it is unknown.
+    """
+    field = job.get if isinstance(job, Mapping) else partial(getattr, job)
+    attempt, limit = field("attempt"), field("max_attempts")
+    match field("metadata"):
+        case {"celery": {"_call": {"max_retries": int(retries)}}} if attempt <= retries + 1:
+            limit = retries + 1
+        case {"celery": {"_call": _}}:
+            return str(attempt)
+    return f"{attempt} of {limit}"
 
 
 def with_login(actor: str, login: str | None) -> str:

@@ -179,6 +179,7 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "pct": formatting.share,
     "plural": formatting.plural,
     "quantity": formatting.quantity,
+    "attempts": formatting.attempts,
     "with_login": formatting.with_login,
     "counted": formatting.counted,
     "bounded": formatting.bounded,
