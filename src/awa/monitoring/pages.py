@@ -12,7 +12,6 @@ from awa.core import formatting
 from awa.core.engine import runtimes
 from awa.monitoring import diagnosis, kinds
 from awa.monitoring.api import overview
-from awa.monitoring.api import overview as read_overview
 from awa.toolkit.console import charts, failures
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -71,7 +70,7 @@ async def kind_page(request: Request, name: str) -> Response:
 @needs(Right.READ)
 async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
-    seen = await read_overview(served(request))
+    seen = await overview(served(request))
     series = charts.since_known(seen["series"], "started_per_s")
     marks = await _marks(request)
     if served(request).members:
@@ -79,7 +78,6 @@ async def overview_page(request: Request) -> Response:
             request,
             "monitoring/fleet.html",
             seen=seen,
-            states=formatting.STATES,
             throughput=failures.attempts_chart(series, marks),
             failed_attempts=failures.failed_attempts,
             minutes=len(series),
@@ -90,7 +88,6 @@ async def overview_page(request: Request) -> Response:
         seen=seen,
         severity_of={one.code: one.severity for one in seen["diagnosis"]["findings"]},
         operation_headline=batch.headline,
-        states=formatting.STATES,
         waiting=seen["totals"]["available"],
         fullest=max((row["available"].jobs for row in seen["backlog"]), default=0),
         sparks={name: _spark(series, name) for name in ("started", "completed", "failed")},
