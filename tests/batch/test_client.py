@@ -186,3 +186,9 @@ async def test_operations_and_items_are_paged(client: awa.AsyncClient) -> None:
     assert ids == [job.id for job in jobs]
     with pytest.raises(awa.ValidationError, check=fields("cursor")):
         await client.batch_operations_page(cursor="x")
+
+
+async def test_misspelt_option_submits_nothing(client: awa.AsyncClient) -> None:
+    with pytest.raises(awa.ValidationError, match="did you mean max_jobs", check=fields("max_job")):
+        await client.bulk.cancel({"queue": "default"}, max_job=5)
+    assert await client.list_batch_operations() == []

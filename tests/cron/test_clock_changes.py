@@ -7,7 +7,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from awa.cron import service as cron
-from awa.cron.schedule import latest_tick, make_schedule, next_tick, next_ticks
+from awa.cron.schedule import make_schedule
+from awa.cron.ticks import latest_tick, next_tick, next_ticks
 
 MINUTE, DAY = timedelta(minutes=1), timedelta(days=1)
 ZONES = [

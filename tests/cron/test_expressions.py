@@ -9,7 +9,8 @@ import pytest
 import awa
 from awa.cron import service as cron
 from awa.cron.pitfalls import pitfalls
-from awa.cron.schedule import explain, make_schedule, next_ticks
+from awa.cron.schedule import explain, make_schedule
+from awa.cron.ticks import next_ticks
 
 URL = "postgresql://localhost/unused"
 

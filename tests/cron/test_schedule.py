@@ -8,15 +8,8 @@ from datetime import UTC, datetime
 import pytest
 
 from awa.core.errors import ValidationError
-from awa.cron.schedule import (
-    Missed,
-    Schedule,
-    explain,
-    latest_tick,
-    make_schedule,
-    next_tick,
-    next_ticks,
-)
+from awa.cron.schedule import Missed, Schedule, explain, make_schedule
+from awa.cron.ticks import latest_tick, next_tick, next_ticks
 
 BERLIN = "Europe/Berlin"
 

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from awa.core.errors import Conflict, NotFound, ValidationError
+from awa.core.masking import NO_MASK
 from awa.core.states import JobState
 from awa.jobs import change as jobs_change
 from awa.jobs import read as jobs
@@ -101,7 +102,7 @@ async def test_job_detail_hides_secrets_unless_requested(world: World) -> None:
     (job_id,) = await world.enqueue(args_json='{"token": "t", "n": 1}')
     hidden = await jobs.detail(world.conn, job_id)
     assert (hidden["job"]["args"], hidden["masked"]) == ({"token": "•••", "n": 1}, True)
-    shown = await jobs.detail(world.conn, job_id, reveal=True)
+    shown = await jobs.detail(world.conn, job_id, mask=NO_MASK)
     assert (shown["job"]["args"], shown["masked"]) == ({"token": "t", "n": 1}, False)
 
 

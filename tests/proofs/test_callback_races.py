@@ -21,8 +21,7 @@ async def registered(actor: Actor, timeout_s: float = 60.0) -> tuple[ClaimedJob,
 
 async def resolution_of(actor: Actor, callback: UUID) -> str | None:
     """Return how the callback was resolved."""
-    found = await callbacks.read_callback(actor.conn, callback)
-    assert found is not None
+    found = await callbacks.get(actor.conn, callback)
     return None if found["resolution"] is None else str(found["resolution"])
 
 

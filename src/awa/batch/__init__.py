@@ -6,6 +6,7 @@ from awa.core import lazy
 
 if TYPE_CHECKING:
     from awa.batch.approval import in_words as approval_in_words
+    from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.control import update_gauges
     from awa.batch.direct import Bulk, Result
     from awa.batch.kinds import KINDS, Kind
@@ -19,6 +20,7 @@ else:
         globals(),
         {
             "awa.batch.approval": ["in_words as approval_in_words"],
+            "awa.batch.cli.bulk_options": ["read_repeated"],
             "awa.batch.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
             "awa.batch.kinds": ["KINDS", "Kind"],
@@ -39,6 +41,7 @@ __all__ = [
     "approval_in_words",
     "headline",
     "preview_operation",
+    "read_repeated",
     "reason_in_words",
     "result",
     "throttle_in_words",

@@ -1,12 +1,14 @@
 """Approve and reject requests. `830_approvals.sql` decides who may."""
 
+from typing import Unpack
 from uuid import UUID
 
 from awa.batch import metrics, read
 from awa.batch.approval import is_requested, note_preview
-from awa.batch.control import checked_author
-from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.control import Author, checked_author
+from awa.batch.operation import BatchOperation
 from awa.batch.preview import PREVIEW_MAX_MS, candidates, count_of
+from awa.batch.rows import Operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.undo import UndoTarget
 from awa.core.db import run
@@ -17,29 +19,27 @@ from awa.core.query.sql import compile_filter
 from awa.core.settings import Settings
 
 
-async def counted(conn: Connection, operation_id: UUID) -> Row:
+async def counted(conn: Connection, operation_id: UUID) -> Operation:
     """Return an operation, after counting the jobs of a request that SQL has submitted."""
     await _check_role(conn)
     async with conn.transaction():
-        operation = operation_from_row(await read.hold(conn, operation_id))
+        operation = await read.locked(conn, operation_id)
         if is_requested(operation.approval) and operation.approval["jobs"] is None:
             await note_preview(conn, operation_id, await _count(conn, operation))
     return await read.get(conn, operation_id)
 
 
-async def approve(
-    conn: Connection, operation_id: UUID, *, actor: str | None = None, reason: str | None = None
-) -> Row:
+async def approve(conn: Connection, operation_id: UUID, **author: Unpack[Author]) -> Operation:
     """Approve the request of somebody else, and return the operation.
 
     Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, it has
     expired, or its jobs have outgrown its preview.
     """
-    params = {"id": operation_id, "jobs": None, **checked_author(actor, reason)}
+    params = {"id": operation_id, "jobs": None, **checked_author(**author)}
     async with conn.transaction():
         await counted(conn, operation_id)
         await run.value(conn, "awa.approve_batch_operation", params)
-        operation = operation_from_row(await read.hold(conn, operation_id))
+        operation = await read.locked(conn, operation_id)
         count, _ = count_of(await _count(conn, operation))
         jobs = min(count.jobs, operation.max_jobs or count.jobs)
         if jobs > operation.approval["limit"]:
@@ -55,14 +55,13 @@ async def reject(
     conn: Connection,
     operation_id: UUID,
     *,
-    actor: str | None = None,
-    reason: str | None = None,
     retention_days: float | None = None,
-) -> Row:
+    **author: Unpack[Author],
+) -> Operation:
     """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
     if retention_days is None:
         retention_days = Settings.from_env().batch_op_retention_days
-    params = {"id": operation_id, "retention_days": retention_days, **checked_author(actor, reason)}
+    params = {"id": operation_id, "retention_days": retention_days, **checked_author(**author)}
     await _check_role(conn)
     async with conn.transaction():
         row = await read.hold(conn, operation_id)

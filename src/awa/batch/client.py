@@ -1,6 +1,4 @@
-"""The client's methods for batch operations. Results are dicts with the columns of
-`awa.batch_operations`.
-"""
+"""The client's methods for batch operations."""
 
 from __future__ import annotations
 
@@ -15,12 +13,13 @@ from uuid import UUID
 
 from awa.batch.operation import (
     APPROVAL_EXPIRY_S,
+    FINAL_OPERATION_STATES,
     OperationOptions,
-    OperationState,
     Rate,
     SubmitOptions,
     operation_changes,
 )
+from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
 from awa.batch.shorthands import Shorthands
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
@@ -45,26 +44,19 @@ else:
     remarks = lazy.module("awa.core.query.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
-Row: TypeAlias = dict[str, Any]
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | None
 
 # The shortest and the longest interval between two queries while waiting.
 WAIT_FIRST_S: Final = 0.05
 WAIT_LONGEST_S: Final = 1.0
-FINAL: Final = frozenset(
-    {OperationState.COMPLETED, OperationState.CANCELLED, OperationState.FAILED}
-)
 
 
 class BatchMethods(ClientBase):
     """The client's methods for batch operations."""
 
     async def preview_batch_operation(
-        self,
-        op_kind: str,
-        spec: Mapping[str, Any],
-        filter: Filter = None,
-    ) -> Row:
+        self, op_kind: str, spec: Mapping[str, Any], filter: Filter = None
+    ) -> Preview:
         """Return what an operation would change now: `total_matched`, a `sample`, a breakdown, and
         the expected duration.
 
@@ -83,7 +75,7 @@ class BatchMethods(ClientBase):
         *,
         allow_all: bool = False,
         **options: Unpack[SubmitOptions],
-    ) -> Row:
+    ) -> Operation:
         """Submit an operation, which the maintenance leader runs, and return it.
 
         An empty filter needs `allow_all=True`. Raises ValidationError with the invalid fields, and
@@ -102,11 +94,11 @@ class BatchMethods(ClientBase):
         return remarks.logged(row)
 
     @property
-    def bulk(self) -> Shorthands[Awaitable[Row]]:
+    def bulk(self) -> Shorthands[Awaitable[Operation]]:
         """A method for each operation kind, such as `bulk.cancel(filter)`."""
         return Shorthands(self.submit_batch_operation)
 
-    async def preview_set_priority(self, priority: int, filter: Filter = None) -> Row:
+    async def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
         """Preview `set_priority`."""
         return await self.preview_batch_operation("set_priority", {"priority": priority}, filter)
 
@@ -117,7 +109,7 @@ class BatchMethods(ClientBase):
         *,
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
-    ) -> Row:
+    ) -> Operation:
         """Submit an operation that changes the priority of waiting jobs, and return it."""
         spec = {"priority": priority}
         return await self.submit_batch_operation(
@@ -126,7 +118,7 @@ class BatchMethods(ClientBase):
 
     async def preview_move_queue(
         self, queue: str, priority: int | None = None, filter: Filter = None
-    ) -> Row:
+    ) -> Preview:
         """Preview `move_queue`."""
         spec = {"queue": queue, "priority": priority}
         return await self.preview_batch_operation("move_queue", spec, filter)
@@ -139,7 +131,7 @@ class BatchMethods(ClientBase):
         *,
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
-    ) -> Row:
+    ) -> Operation:
         """Submit an operation that moves waiting jobs to another queue, and return it."""
         spec = {"queue": queue, "priority": priority}
         return await self.submit_batch_operation(
@@ -148,7 +140,7 @@ class BatchMethods(ClientBase):
 
     async def list_batch_operations(
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS
-    ) -> list[Row]:
+    ) -> list[Operation]:
         """Return operations, newest first. `batch_operations_page` returns more than `limit`."""
         read = partial(self.batch_operations_page, state=state, limit=limit)
         return await merge.pages(read, limit)  # a fleet's page can be short
@@ -159,7 +151,7 @@ class BatchMethods(ClientBase):
         state: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
         cursor: str | None = None,
-    ) -> tuple[list[Row], str | None]:
+    ) -> tuple[list[Operation], str | None]:
         """Return operations, newest first, and the cursor of the next page (None: the last
         page).
         """
@@ -167,7 +159,7 @@ class BatchMethods(ClientBase):
             self._databases, state=state, limit=limit, cursor=cursor
         )
 
-    async def get_batch_operation(self, operation_id: UUID | str) -> Row:
+    async def get_batch_operation(self, operation_id: UUID | str) -> Operation:
         """Return an operation with `pending` and its `totals` by outcome and reason. Raises
         NotFound.
         """
@@ -178,7 +170,7 @@ class BatchMethods(ClientBase):
         operation_id: UUID | str,
         *,
         timeout: float | None = None,  # noqa: ASYNC109
-    ) -> Row:
+    ) -> Operation:
         """Wait until an operation has ended, and return it, whatever its final state.
 
         Raises NotFound, and TimeoutError after `timeout` seconds.
@@ -187,7 +179,7 @@ class BatchMethods(ClientBase):
         pause = Backoff(WAIT_FIRST_S, WAIT_LONGEST_S, 1.02)
         while True:
             row = await self.get_batch_operation(operation_id)
-            if row["state"] in FINAL:
+            if row["state"] in FINAL_OPERATION_STATES:
                 return row
             left_s = until_s - monotonic()
             if left_s <= 0:
@@ -198,19 +190,19 @@ class BatchMethods(ClientBase):
 
     async def cancel_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Row:
+    ) -> Operation:
         """Cancel an operation. Changed jobs stay changed. Raises NotFound, Conflict."""
         return await service.cancel(self._databases, operation_id, reason=reason)
 
     async def pause_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Row:
+    ) -> Operation:
         """Pause an operation after its current chunk. Raises NotFound, Conflict."""
         return await service.pause(self._databases, operation_id, reason=reason)
 
     async def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Row:
+    ) -> Operation:
         """Resume a paused operation where it stopped. After a failed trial, it changes all jobs.
 
         Raises NotFound, Conflict.
@@ -219,7 +211,7 @@ class BatchMethods(ClientBase):
 
     async def approve_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Row:
+    ) -> Operation:
         """Approve an operation that another database user has submitted, so that it starts.
 
         Raises NotFound, and Conflict if it doesn't wait for an approval, is your own, has expired,
@@ -229,7 +221,7 @@ class BatchMethods(ClientBase):
 
     async def reject_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Row:
+    ) -> Operation:
         """Reject and cancel an operation that waits for an approval. Raises NotFound, Conflict."""
         days = self.settings.batch_op_retention_days
         return await service.reject(
@@ -271,7 +263,7 @@ class BatchMethods(ClientBase):
         max_rows_per_second: Rate = UNCHANGED,
         priority: int | None = None,
         reason: str | None = None,
-    ) -> Row:
+    ) -> Operation:
         """Change the rate (None: no limit) or the priority of an active operation.
 
         A higher rate applies at once, a lower one after the current chunk. Raises NotFound,
@@ -280,7 +272,7 @@ class BatchMethods(ClientBase):
         changes = operation_changes(max_rows_per_second, priority)
         return await service.change(self._databases, operation_id, changes, reason=reason)
 
-    async def preview_undo_batch_operation(self, operation_id: UUID | str) -> Row:
+    async def preview_undo_batch_operation(self, operation_id: UUID | str) -> Preview:
         """Return how many jobs an undo would restore, and why it can't restore others. As
         `preview_batch_operation`.
 
@@ -293,7 +285,7 @@ class BatchMethods(ClientBase):
 
     async def undo_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
-    ) -> Row:
+    ) -> Operation:
         """Submit an operation that restores what another one changed, and return it.
 
         Jobs that have been changed since are skipped. An undo can be undone. Raises NotFound, and
@@ -304,7 +296,7 @@ class BatchMethods(ClientBase):
         )
 
     @in_each_database(merge.row, ignore=Conflict)
-    async def hold_batch_operations(self, *, reason: str | None = None) -> Row:
+    async def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
         """Hold all operations after their current chunks, until they are released.
 
         Raises Conflict.
@@ -313,13 +305,13 @@ class BatchMethods(ClientBase):
             return await control.hold_all(conn, reason=reason)
 
     @in_each_database(merge.row, ignore=Conflict)
-    async def release_batch_operations(self, *, reason: str | None = None) -> Row:
+    async def release_batch_operations(self, *, reason: str | None = None) -> Hold:
         """Release all operations. Raises Conflict if they aren't held."""
         async with self.connection() as conn:
             return await control.release_all(conn, reason=reason)
 
     @in_each_database(merge.row)
-    async def batch_operations_held(self) -> Row:
+    async def batch_operations_held(self) -> Hold:
         """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
         async with self.connection() as conn:
             return await control.present_hold(conn)
@@ -331,7 +323,7 @@ class BatchMethods(ClientBase):
         outcome: str | None = None,
         reason: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
-    ) -> list[Row]:
+    ) -> list[Item]:
         """Return the items of an operation by job id: pending, processed, skipped or errored, with
         the reason.
 
@@ -342,7 +334,7 @@ class BatchMethods(ClientBase):
         )
         return items
 
-    async def get_unmatched_values(self, operation_id: UUID | str) -> Row:
+    async def get_unmatched_values(self, operation_id: UUID | str) -> Unmatched:
         """Return the values or ids of an operation's list that matched nothing.
 
         `no_job` has those without any job, and `not_eligible` those whose jobs the operation
@@ -358,7 +350,7 @@ class BatchMethods(ClientBase):
         reason: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
         cursor: str | None = None,
-    ) -> tuple[list[Row], str | None]:
+    ) -> tuple[list[Item], str | None]:
         """Return items by job id, and the cursor of the next page (None: the last page). Raises
         NotFound.
         """

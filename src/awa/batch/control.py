@@ -7,18 +7,17 @@ lock that it takes exclusively.
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
+from typing import Any, TypedDict, Unpack, cast
 from uuid import UUID
 
 from awa.batch import metrics, read, trial
 from awa.batch.operation import (
-    BatchOperation,
     OperationState,
     check_changeable,
     check_resumable,
-    operation_from_row,
 )
-from awa.batch.read import as_uuid, hold, move
+from awa.batch.read import as_uuid, move
+from awa.batch.rows import Hold, Operation
 from awa.core.checks import check_actor, check_reason
 from awa.core.db import run
 from awa.core.db.errors import sqlstate
@@ -32,42 +31,38 @@ _LOCK_TIMEOUT = "55P03"
 _IDLE_STATES = frozenset({OperationState.PENDING, OperationState.PAUSED})
 
 
+class Author(TypedDict, total=False):
+    """The actor and the reason of an event. Without an actor, it has the session_user."""
+
+    actor: str | None
+    reason: str | None
+
+
 async def cancel(
     conn: Connection,
     operation_id: UUID | str,
     *,
-    actor: str | None = None,
-    reason: str | None = None,
     retention_days: float | None = None,
     now: datetime | None = None,
-) -> dict[str, Any]:
-    """Cancel an operation, and return it.
-
-    If `actor` is None, the event contains the session_user. Raises `NotFound`, and `Conflict` if it
-    has ended or is being cancelled.
+    **author: Unpack[Author],
+) -> Operation:
+    """Cancel an operation, and return it. Raises `NotFound`, and `Conflict` if it has ended or
+    is being cancelled.
     """
-    who = checked_author(actor, reason)
-    wanted = as_uuid(operation_id)
+    who = checked_author(**author)
     async with conn.transaction():
-        operation = await _held(conn, wanted)
+        operation = await read.locked(conn, operation_id)
         at_once = operation.state in _IDLE_STATES
         after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
         await move(conn, operation, after, **who, retention_days=retention_days, now=now)
-    return await read.get(conn, wanted)
+    return await read.get(conn, operation_id)
 
 
-async def pause(
-    conn: Connection,
-    operation_id: UUID | str,
-    *,
-    actor: str | None = None,
-    reason: str | None = None,
-) -> dict[str, Any]:
+async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
     """Pause an operation, and return it. Raises `NotFound`, `Conflict`."""
-    who = checked_author(actor, reason)
-    wanted = as_uuid(operation_id)
+    who = checked_author(**author)
     async with conn.transaction():
-        operation = await _held(conn, wanted)
+        operation = await read.locked(conn, operation_id)
         if operation.approval.get("state") == "requested":
             raise Conflict(
                 "an operation that waits for an approval can't be paused",
@@ -75,49 +70,36 @@ async def pause(
                 details={"state": operation.state.value},
             )
         await move(conn, operation, OperationState.PAUSED, **who)
-    return await read.get(conn, wanted)
+    return await read.get(conn, operation_id)
 
 
-async def resume(
-    conn: Connection,
-    operation_id: UUID | str,
-    *,
-    actor: str | None = None,
-    reason: str | None = None,
-) -> dict[str, Any]:
+async def resume(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
     """Resume a paused operation, and return it. After a failed trial, it then changes all jobs.
 
     Raises `NotFound`, `Conflict`.
     """
-    who = checked_author(actor, reason)
-    wanted = as_uuid(operation_id)
+    who = checked_author(**author)
     async with conn.transaction():
-        operation = await _held(conn, wanted)
+        operation = await read.locked(conn, operation_id)
         check_resumable(operation.state)
         assert operation.paused_from is not None, "a check of the table"
         await move(conn, operation, operation.paused_from, **who)
         if operation.trial.get("state") == "failed":
             await trial.override(conn, operation, who["actor"])
-    return await read.get(conn, wanted)
+    return await read.get(conn, operation_id)
 
 
 async def change(
-    conn: Connection,
-    operation_id: UUID | str,
-    changes: Mapping[str, Any],
-    *,
-    actor: str | None = None,
-    reason: str | None = None,
-) -> dict[str, Any]:
+    conn: Connection, operation_id: UUID | str, changes: Mapping[str, Any], **author: Unpack[Author]
+) -> Operation:
     """Change the rate or priority of an active operation, and return it.
 
     A higher rate applies at once, a lower one after the current chunk. Raises `NotFound`,
     `Conflict`.
     """
-    who = checked_author(actor, reason)
-    wanted = as_uuid(operation_id)
+    who = checked_author(**author)
     params = {
-        "id": wanted,
+        "id": as_uuid(operation_id),
         "set_rate": "max_rows_per_second" in changes,
         "set_priority": "priority" in changes,
         "max_rows_per_second": None,
@@ -126,35 +108,29 @@ async def change(
         **who,
     }
     async with conn.transaction():
-        check_changeable((await _held(conn, wanted)).state)
+        check_changeable((await read.locked(conn, operation_id)).state)
         await run.row(conn, "batch/adjust", params)
-    return await read.get(conn, wanted)
+    return await read.get(conn, operation_id)
 
 
-async def _held(conn: Connection, operation_id: UUID) -> BatchOperation:
-    return operation_from_row(await hold(conn, operation_id))
-
-
-def checked_author(actor: str | None, reason: str | None) -> Row:
+def checked_author(actor: str | None = None, reason: str | None = None) -> Row:
     """Return the `actor` and the `reason` of a change. Raises ValidationError."""
     checked = None if actor is None else check_actor(actor)
     return {"actor": checked, "reason": check_reason(reason)}
 
 
-RELEASED: Row = {"held": False, "held_at": None, "held_by": None, "reason": None}
+RELEASED: Hold = {"held": False, "held_at": None, "held_by": None, "reason": None}
 
 
-async def present_hold(conn: Connection) -> Row:
+async def present_hold(conn: Connection) -> Hold:
     """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
     row = await run.row(conn, "batch/present_hold")
-    return RELEASED if row is None else {"held": True, **row}
+    return RELEASED if row is None else cast("Hold", {"held": True, **row})
 
 
-async def hold_all(conn: Connection, *, actor: str | None = None, reason: str | None = None) -> Row:
-    """Hold all operations. Returns the same as `present_hold`. Raises `Conflict` if they are held
-    already.
-    """
-    params = checked_author(actor, reason)
+async def hold_all(conn: Connection, **author: Unpack[Author]) -> Hold:
+    """Hold all operations. Raises `Conflict` if they are held already."""
+    params = checked_author(**author)
     async with conn.transaction():
         try:
             async with conn.transaction():
@@ -167,16 +143,12 @@ async def hold_all(conn: Connection, *, actor: str | None = None, reason: str | 
         row = await run.row(conn, "batch/hold_all", params)
         if row is None:
             raise await _held_already(conn)
-    return {"held": True, **row}
+    return cast("Hold", {"held": True, **row})
 
 
-async def release_all(
-    conn: Connection, *, actor: str | None = None, reason: str | None = None
-) -> Row:
-    """Release all operations. Returns the same as `present_hold`. Raises `Conflict` if they aren't
-    held.
-    """
-    params = checked_author(actor, reason)
+async def release_all(conn: Connection, **author: Unpack[Author]) -> Hold:
+    """Release all operations. Raises `Conflict` if they aren't held."""
+    params = checked_author(**author)
     async with conn.transaction():
         await run.row(conn, "batch/switch_alone")
         if await run.row(conn, "batch/release_all", params) is None:

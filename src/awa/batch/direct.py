@@ -15,11 +15,11 @@ from uuid import UUID, uuid4
 
 from awa.batch import approval, control, read
 from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.rows import Operation
 from awa.batch.runner.runner import Runner
-from awa.batch.submit import Submission, submission_of
+from awa.batch.submit import Options, Submission, submission_of
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
-from awa.core.db.run import Row
 from awa.core.engine import runtimes
 from awa.core.engine.leases import LeaseGuard
 from awa.core.errors import AwaError, Conflict, DatabaseError
@@ -42,7 +42,7 @@ RESERVED: Final = timedelta(hours=1)
 class Result:
     """The operation, and the number of jobs that were changed during the call."""
 
-    operation: Row
+    operation: Operation
     changed: int
     warnings: Sequence[str] = ()
 
@@ -70,15 +70,8 @@ class Bulk:
         `DatabaseError` if it fails.
         """
         async with connection(self.pool) as conn:
-            request = await submission_of(
-                conn,
-                op_kind,
-                filter,
-                spec,
-                allow_all=True,
-                actor=self.actor,
-                options={"reason": reason},
-            )
+            options: Options = {"allow_all": True, "actor": self.actor, "reason": reason}
+            request = await submission_of(conn, op_kind, filter, spec, options)
             warnings = await remarks.about(conn, request.subject.filter, request.subject.spec)
         return replace(await self._run(request), warnings=warnings)
 
@@ -94,11 +87,11 @@ class Bulk:
         row = await self._submit(request, until_s)
         if row["state"] == "failed" and row["started_at"] is None:
             # The operation is valid, so the leader that rejected it has an older version.
-            reserved = {"not_before": row["finalized_at"] + RESERVED}
+            reserved = {"not_before": row["updated_at"] + RESERVED}
             row = await self._submit(replace(request, params=params | reserved), until_s)
         return _result(row, changed + row["processed"])
 
-    async def _submit(self, request: Submission, until_s: float) -> Row:
+    async def _submit(self, request: Submission, until_s: float) -> Operation:
         async with connection(self.pool) as conn:
             operation_id = await request.record(conn, None)
         assert operation_id is not None, "it has no idempotency key"
@@ -108,7 +101,7 @@ class Bulk:
             await self._cancel(operation_id)
             raise
 
-    async def _follow(self, operation_id: UUID, until_s: float) -> Row:
+    async def _follow(self, operation_id: UUID, until_s: float) -> Operation:
         """Return the operation when it has ended, or at the time limit."""
         runner = self._runner(operation_id)
         pause, polls, updated_at = Backoff(POLL_FIRST_S, POLL_MAX_S), 0, None
@@ -116,7 +109,7 @@ class Bulk:
             async with connection(self.pool) as conn:
                 row = await read.get(conn, operation_id)
                 is_led = row["not_before"] is None and await runtimes.leader(conn) is not None
-            if approval.is_requested(row["approval"]):
+            if row["approval"] and approval.is_requested(row["approval"]):
                 raise Conflict(
                     f"operation {operation_id} waits for an approval, because "
                     f"{row['approval']['why']}; nothing has been changed yet",
@@ -148,7 +141,7 @@ class Bulk:
         return Runner(self.pool, LeaseGuard(uuid4(), None), self.settings, only=operation_id)
 
 
-def _result(row: Row, changed: int) -> Result:
+def _result(row: Operation, changed: int) -> Result:
     after = f"after changing {row['processed']:,} of its jobs"
     hint = f"see: awa batch-ops show {row['id']}"
     if row["state"] == "cancelled":

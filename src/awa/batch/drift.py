@@ -6,6 +6,7 @@ from typing import Any, ClassVar, Final, Self
 
 from awa.batch.plan import Count
 from awa.core.errors import Conflict
+from awa.core.formatting import quantity
 
 PLACES_MAX: Final = 10
 PLACES_IN_WORDS: Final = 3
@@ -50,10 +51,10 @@ class Drift:
         if not self.is_of_population:
             before, now = self.planned.changing, self.now.changing
             return (
-                f"{_number(before, 'job')} needed a change in the preview, {now:,} now: "
+                f"{quantity(before)} needed a change in the preview, {now:,} now: "
                 f"{_more(before - now)} with the requested values"
             )
-        text = f"{_number(self.planned.jobs, 'job')} in the preview, {self.now.jobs:,} now"
+        text = f"{quantity(self.planned.jobs)} in the preview, {self.now.jobs:,} now"
         return f"{text}: {self.places()}"
 
     def places(self) -> str:
@@ -147,10 +148,6 @@ def _queue(value: str | None) -> str:
 
 def _more(by: int) -> str:
     return f"{by:,} more" if by > 0 else f"{-by:,} fewer"
-
-
-def _number(count: int, noun: str) -> str:
-    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def _share_document(name: str, one: Share) -> dict[str, Any]:

@@ -1,26 +1,21 @@
-"""Report the values or ids of a filter's list that select no job.
-
-A report has the `path` of the argument (None for ids), and the values by reason:
-
-- `no_job`: no job has the value and matches the rest of the filter, apart from its states;
-- `not_eligible`: there are such jobs, but the operation changes none of them;
-- `unchecked`: the operation changes none, and the other jobs couldn't all be searched.
-"""
+"""Report the values or ids of a filter's list that select no job."""
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 from uuid import UUID
 
 from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch.read import as_uuid, no_such_operation
+from awa.batch.rows import Unmatched
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Params, Row
 from awa.core.errors import Conflict, TooSlow
 from awa.core.formatting import quantity
+from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.secrets import refuse_hidden_fields
 from awa.core.query.sql import ARG_KEY, compile_filter
@@ -77,7 +72,7 @@ async def with_values(conn: Connection, stored: Row) -> Row:
 
 async def look_up(
     conn: Connection, given: JobFilter, eligible: sql.Composable, params: Params
-) -> tuple[JobFilter, Row]:
+) -> tuple[JobFilter, Unmatched]:
     """Compare a filter's list with the `eligible` jobs. Raises ValidationError for an unknown list.
 
     Returns an equivalent filter, which has the ids of the jobs if they are few, and the report.
@@ -92,7 +87,7 @@ async def look_up(
     others = [value for value in await values_of(conn, given) if value not in matched]
     ids = [job_id for row in rows for job_id in row["ids"]]
     narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
-    return narrowed, await _explained(conn, given, others)
+    return narrowed, cast("Unmatched", await _explained(conn, given, others))
 
 
 async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> Row:
@@ -119,7 +114,7 @@ async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> R
     return report
 
 
-def merged(parts: Sequence[Row], *, is_complete: bool) -> Row:
+def merged(parts: Sequence[Mapping[str, Any]], *, is_complete: bool) -> Unmatched:
     """Return the report of a fleet: the values that select a job in none of its databases."""
     reasons = [{value: why for why in REASONS for value in part[why]} for part in parts]
     report: Row = {"path": parts[0]["path"], **{reason: [] for reason in REASONS}}
@@ -132,10 +127,10 @@ def merged(parts: Sequence[Row], *, is_complete: bool) -> Row:
         else:
             report["not_eligible" if "not_eligible" in found else "no_job"].append(value)
     erased = any("warnings" in part for part in parts)
-    return report | ({"warnings": [ERASED]} if erased else {})
+    return remarks.added(cast("Unmatched", report), [ERASED] if erased else [])
 
 
-def warnings(given: JobFilter, report: Row | None) -> list[str]:
+def warnings(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:
     """Return the `summary` of a report, and a hint if its values look like formatted numbers."""
     grouped = next(filter(_GROUPED.fullmatch, report["no_job"]), None) if report else None
     hint = (
@@ -145,7 +140,7 @@ def warnings(given: JobFilter, report: Row | None) -> list[str]:
     return summary(given, report) + ([hint] if grouped else [])
 
 
-def summary(given: JobFilter, report: Row | None) -> list[str]:
+def summary(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:
     """Return a sentence for each reason. Unknown `ids` already have a remark."""
     if report is None or (given.args_in is None and given.ids is not None):
         return []
@@ -164,7 +159,7 @@ def _some(values: Sequence[str]) -> str:
     return ", ".join(shown) + (f" and {more:,} more" if more else "")
 
 
-async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
+async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
     """Return the report that the scan of an operation made.
 
     Raises NotFound, Conflict if there is no report, and Forbidden for a hidden argument.
@@ -183,7 +178,9 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Row:
         )
     if found["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": found["path"]}))
-    return found | {"unchecked": []} | ({"warnings": [ERASED]} if is_erased else {})
+    return remarks.added(
+        cast("Unmatched", found | {"unchecked": []}), [ERASED] if is_erased else []
+    )
 
 
 def as_csv(report: Mapping[str, Any]) -> bytes:

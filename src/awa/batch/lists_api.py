@@ -1,15 +1,13 @@
 """The HTTP API for the values of an operation's list that matched nothing."""
 
 from fastapi import Request, Response
-from pydantic import BaseModel, Field
 
-from awa.batch import lists, service
-from awa.core.db.run import Row
+from awa.batch import lists, rows, service
 from awa.core.tables import CSV
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
 from awa.toolkit.http.fleet import reading_all, with_gaps
-from awa.toolkit.http.openapi import as_text, problems, shown
+from awa.toolkit.http.openapi import as_text, fields_of, problems, shown
 from awa.toolkit.http.route import OperationId, api_router
 
 router = api_router("/api/batch-ops", "batch operations")
@@ -17,17 +15,12 @@ router = api_router("/api/batch-ops", "batch operations")
 _EXAMPLE = "order_id,reason\r\n17,no_job\r\n"
 
 
-class Unmatched(BaseModel):
+class Unmatched(fields_of(rows.Unmatched)):  # type: ignore[misc]
     """The values or ids of a list that select no job."""
 
     model_config = shown(
         {"path": "order_id", "no_job": ["17"], "not_eligible": ["18"], "unchecked": []}
     )
-
-    path: str | None = Field(description="the argument; null for job ids")
-    no_job: list[str] = Field(description="no job has the value and matches the rest of the filter")
-    not_eligible: list[str] = Field(description="the operation changes none of the value's jobs")
-    unchecked: list[str] = Field(description="no job to change; other jobs weren't all searched")
 
 
 @router.get(
@@ -41,7 +34,7 @@ async def unmatched(request: Request, id: OperationId) -> Response:
     """List the values or ids of an operation's list for which its scan found no job to change."""
     async with reading_all(request) as target:
         report = await service.unmatched(target, id)
-    return with_etag(request, with_gaps(request, report))
+    return with_etag(request, with_gaps(request, {**report}))
 
 
 @router.get(
@@ -57,7 +50,7 @@ async def unmatched_csv(request: Request, id: OperationId) -> Response:
         return download(await service.unmatched(target, id))
 
 
-def download(report: Row) -> Response:
+def download(report: rows.Unmatched) -> Response:
     """Return a report as a file."""
     headers = {"Content-Disposition": 'attachment; filename="awa-unmatched.csv"'}
     return Response(lists.as_csv(report), media_type=CSV.media_type, headers=headers)

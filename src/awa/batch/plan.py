@@ -192,14 +192,6 @@ def _not_ours(why: str) -> ValidationError:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Seal:
-    """The signing key and the current time."""
-
-    secret: bytes
-    now: datetime
-
-
 async def make(
     conn: Connection, subject: PlanSubject, count: Count, limits: PlanLimits
 ) -> tuple[str | None, datetime | None]:
@@ -210,8 +202,9 @@ async def make(
     known = await _seal(conn)
     if known is None:
         return None, None
-    plan = Plan.make(subject, count, known.now, limits.minutes)
-    return seal(plan, known.secret), plan.expires_at
+    secret, now = known
+    plan = Plan.make(subject, count, now, limits.minutes)
+    return seal(plan, secret), plan.expires_at
 
 
 async def unsealed(conn: Connection, token: object, subject: PlanSubject) -> tuple[Plan, datetime]:
@@ -226,14 +219,16 @@ async def unsealed(conn: Connection, token: object, subject: PlanSubject) -> tup
             "nothing was submitted",
             hint="GRANT SELECT ON awa.plan_secret to it, or submit without a plan token",
         )
-    plan = unseal(token, known.secret)
+    secret, now = known
+    plan = unseal(token, secret)
     plan.check_fits(subject)
-    return plan, known.now
+    return plan, now
 
 
-async def _seal(conn: Connection) -> Seal | None:
-    """Check the privilege first, because an error would end the caller's transaction."""
+async def _seal(conn: Connection) -> tuple[bytes, datetime] | None:
+    """Return the signing key and the current time, if the role may read the key."""
+    # Check the privilege first, because an error would end the caller's transaction.
     if not await run.value(conn, "batch/plan_readable"):
         return None
     found = await run.row(conn, "batch/plan_secret")
-    return None if found is None else Seal(bytes(found["secret"]), found["now"])
+    return None if found is None else (bytes(found["secret"]), found["now"])

@@ -10,9 +10,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import approval, read, service, trial
+from awa.batch import approval, read, service, trial, wording
 from awa.batch.operation import (
-    ACTIVE_OPERATION_STATES,
     FINAL_OPERATION_STATES,
     OperationState,
     throttle_in_words,
@@ -23,7 +22,6 @@ from awa.core.rates import per_second, with_sample
 from awa.toolkit.fleet import Target
 
 RATE_WINDOW_S: Final = 10.0
-_FINAL: Final = frozenset(state.value for state in FINAL_OPERATION_STATES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +38,7 @@ class Progress:
     @property
     def is_over(self) -> bool:
         """Return whether the operation has ended."""
-        return self.operation is None or self.operation["state"] in _FINAL
+        return self.operation is None or self.operation["state"] in FINAL_OPERATION_STATES
 
     def seconds_left(self) -> float | None:
         """Return the remaining time at the current rate, or None."""
@@ -68,7 +66,7 @@ async def read_progress(
 ) -> Progress:
     """Read the operation again. The first call raises `NotFound`."""
     try:
-        operation = {
+        operation: dict[str, Any] = {
             **await service.get(target, operation_id),
             "held": (await service.present_hold(target))["held"],
         }
@@ -79,7 +77,7 @@ async def read_progress(
             raise
         return Progress(None, before.events)
     now_s = time.monotonic() if now_s is None else now_s
-    done = operation["processed"] + operation["skipped"] + operation["errored"]
+    done = wording.accounted(operation)
     samples = with_sample(before.samples if before else (), (now_s, done), RATE_WINDOW_S)
     is_held = operation["held"] or _is_held_by_guard(operation)
     is_moving = operation["state"] == OperationState.RUNNING and not is_held
@@ -87,7 +85,6 @@ async def read_progress(
     return Progress(operation, events, rate and round(rate, 1), samples)
 
 
-RATE_OVER_S: Final = 10.0
 SILENT_AFTER_S: Final = 10.0
 _NO_LEADER_TEXT: Final = (
     "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or awa "
@@ -123,7 +120,7 @@ def operation_status(
     whether all are held, as returned by `present_hold`.
     """
     state = OperationState(operation["state"])
-    if state not in ACTIVE_OPERATION_STATES:
+    if state in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
     rate = _present_rate(operation, now) if state is OperationState.RUNNING else None
     pending = operation.get("pending")
@@ -132,9 +129,7 @@ def operation_status(
     left = pending / rate if rate and pending and state is OperationState.RUNNING else None
     held: str | None = None
     if state is OperationState.PAUSED:
-        by_trial = (operation.get("trial") or {}).get("state") == "failed"
-        who = "the trial" if by_trial else operation["paused_by"]
-        held = _by_whom("Paused by", who, operation["paused_reason"])
+        held = _by_whom("Paused by", wording.paused_by(operation), operation["paused_reason"])
     elif approval.is_requested(operation.get("approval")):
         held = "Waiting for an approval."
     elif not led:
@@ -154,7 +149,7 @@ def fleet_status(
     operation: Mapping[str, Any], parts: Mapping[str, OperationStatus]
 ) -> OperationStatus:
     """Return the status of a fleet's operation, given that of each part."""
-    if operation["state"] in _FINAL:
+    if operation["state"] in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
     active = [part for part in parts.values() if part.active]
     reasons: dict[str, list[str]] = {}
@@ -185,10 +180,8 @@ def _not_begun(
     if not_before is not None and not_before > now:
         begins = not_before.astimezone(UTC)
         return f"Scheduled to start at {begins:%Y-%m-%d %H:%M:%S} UTC."
-    return _waits_for_turn(ahead, side_by_side) if ahead >= side_by_side else None
-
-
-def _waits_for_turn(ahead: int, side_by_side: int) -> str:
+    if ahead < side_by_side:
+        return None
     return (
         f"Waiting for its turn. Operations ahead: {ahead}. At most {side_by_side} run at the same "
         "time."
@@ -226,7 +219,7 @@ def _present_rate(operation: Mapping[str, Any], now: datetime) -> float | None:
     if not points or operation.get("started_at") is None:
         return None
     newest = points[-1]["at_s"]
-    recent = [point for point in points if point["at_s"] > newest - RATE_OVER_S]
+    recent = [point for point in points if point["at_s"] > newest - RATE_WINDOW_S]
     began = points[-len(recent) - 1]["at_s"] if len(recent) < len(points) else None
     if began is None:
         # The first chunk began before its recorded end.
@@ -243,5 +236,5 @@ def _whole_rate(operation: Mapping[str, Any]) -> float | None:
     if began is None or ended is None:
         return None
     seconds = (ended - began).total_seconds()
-    accounted = operation["processed"] + operation["skipped"] + operation["errored"]
+    accounted = wording.accounted(operation)
     return accounted / seconds if seconds > 0 and accounted else None

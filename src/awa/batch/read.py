@@ -4,7 +4,7 @@ Every state change goes through `move`, which checks it and records an event.
 """
 
 from datetime import datetime
-from typing import Any
+from typing import Any, cast
 from uuid import UUID
 
 from awa.batch import metrics
@@ -19,6 +19,7 @@ from awa.batch.operation import (
     chunk_times,
     operation_from_row,
 )
+from awa.batch.rows import Item, Operation
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_page
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -30,12 +31,17 @@ from awa.core.settings import Settings
 DAY_S = 86_400.0
 
 
-async def hold(conn: Connection, operation_id: UUID) -> dict[str, Any]:
+async def hold(conn: Connection, operation_id: UUID | str) -> dict[str, Any]:
     """Lock an operation until the transaction ends, and return its row."""
-    row = await run.row(conn, "batch/hold", {"id": operation_id})
+    row = await run.row(conn, "batch/hold", {"id": as_uuid(operation_id)})
     if row is None:
         raise no_such_operation(operation_id)
     return row
+
+
+async def locked(conn: Connection, operation_id: UUID | str) -> BatchOperation:
+    """As `hold`, for callers that go on to change the operation."""
+    return operation_from_row(await hold(conn, operation_id))
 
 
 async def move(
@@ -94,10 +100,7 @@ def as_uuid(operation_id: UUID | str) -> UUID:
         raise no_such_operation(operation_id) from None
 
 
-Page = tuple[list[Row], str | None]
-
-
-async def get(conn: Connection, operation_id: UUID | str) -> Row:
+async def get(conn: Connection, operation_id: UUID | str) -> Operation:
     """Return an operation with `pending`, `totals` by outcome and reason, and `chunk_times`. Raises
     `NotFound`.
     """
@@ -105,7 +108,7 @@ async def get(conn: Connection, operation_id: UUID | str) -> Row:
     if row is None:
         raise no_such_operation(operation_id)
     mask_filters([row])
-    return {**row, "chunk_times": chunk_times(row.pop("chunks"))}
+    return cast("Operation", {**row, "chunk_times": chunk_times(row.pop("chunks"))})
 
 
 async def submitted_with(conn: Connection, idempotency_key: str) -> UUID | None:
@@ -122,7 +125,7 @@ async def operations_page(
     state: str | None = None,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> Page:
+) -> tuple[list[Operation], str | None]:
     """Return operations, newest first, and the cursor of the next page."""
     before_at, before_id = BY_TIME.decode(cursor) or (None, None)
     params = {
@@ -134,7 +137,8 @@ async def operations_page(
     found = mask_filters(await run.rows(conn, "batch/list", params))
     for row in found:
         del row["chunks"]  # `get` returns them as `chunk_times`
-    return BY_TIME.page(found, limit, lambda row: (row["submitted_at"], row["id"]))
+    rows = cast("list[Operation]", found)
+    return BY_TIME.page(rows, limit, lambda row: (row["submitted_at"], row["id"]))
 
 
 async def items_page(
@@ -145,20 +149,40 @@ async def items_page(
     reason: str | None = None,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> Page:
+) -> tuple[list[Item], str | None]:
     """Return items by job id, and the cursor of the next page."""
-    wanted = as_uuid(operation_id)
-    params = {
-        "id": wanted,
-        "outcome": checked_outcome(outcome),
-        "reason": reason,
-        "after": BY_JOB.decode(cursor) or 0,
-        "limit": check_page(limit) + 1,
-    }
-    found = shown_items(await run.rows(conn, "batch/item_page", params))
-    if not found:
-        await get(conn, wanted)
+    after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
+    found = await items(conn, operation_id, after, rows, outcome=outcome, reason=reason)
     return BY_JOB.page(found, limit, lambda row: row["job_id"])
+
+
+async def items(
+    conn: Connection,
+    operation_id: UUID | str,
+    after: int,
+    limit: int,
+    *,
+    outcome: str | None = None,
+    reason: str | None = None,
+    with_jobs: bool = False,
+) -> list[Item]:
+    """Return the items after a job id. Raises `NotFound`.
+
+    `with_jobs` adds the current state of each job, which takes twenty times as long.
+    """
+    params = {
+        "id": as_uuid(operation_id),
+        "outcome": None if outcome is None else _choice(ItemState, "outcome", outcome),
+        "reason": reason,
+        "after": after,
+        "limit": limit,
+    }
+    page = run.statement("batch/item_page")
+    statement = run.statement("batch/item_page_with_jobs").format(page=page) if with_jobs else page
+    found = shown_items(await run.rows_of(conn, statement, params))
+    if not found:
+        await get(conn, operation_id)
+    return cast("list[Item]", found)
 
 
 async def events(conn: Connection, operation_id: UUID | str) -> list[Row]:
@@ -179,11 +203,6 @@ async def active_counts(conn: Connection) -> dict[str, int]:
         for state in OperationState
         if state in ACTIVE_OPERATION_STATES
     }
-
-
-def checked_outcome(outcome: str | None) -> str | None:
-    """Return the requested item state, or None for any. Raises `ValidationError`."""
-    return None if outcome is None else _choice(ItemState, "outcome", outcome)
 
 
 def _choice(states: type[OperationState] | type[ItemState], field: str, given: object) -> str:

@@ -3,7 +3,7 @@
 Each function takes a connection or the databases of a fleet.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
@@ -21,6 +21,7 @@ from awa.batch.fleet.previews import _packed, tokens_in
 from awa.batch.fleet.submissions import refuse_stopped
 from awa.batch.fleet.totals import grouped, jobs_left, total
 from awa.batch.plan import Count, Plan, PlanSubject
+from awa.batch.rows import Hold, Operation, Preview, Unmatched
 from awa.batch.short_ids import by_short_id, resolve
 from awa.batch.since import Since, since
 from awa.batch.trial import KINDS_WITHOUT_RUNS
@@ -52,17 +53,17 @@ reject: Final = by_short_id(either(answers.reject, fleet.reject))
 counted: Final = by_short_id(either(answers.counted, fleet.counted))
 
 
-async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
+async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Preview:
     """Preview an operation, with a warning if it would wait for an approval."""
     return await _with_policy(target, await plain_preview(target, op_kind, filter, spec, **limits))
 
 
-async def preview_undo(target: Target, operation_id: UUID | str, **limits: Any) -> Row:
+async def preview_undo(target: Target, operation_id: UUID | str, **limits: Any) -> Preview:
     """Preview an undo, with a warning if it would wait for an approval."""
     return await _with_policy(target, await _preview_undo(target, operation_id, **limits))
 
 
-async def _with_policy(target: Target, seen: Row) -> Row:
+async def _with_policy(target: Target, seen: Preview) -> Preview:
     away = seen.get("unreachable", ())
     reachable = {name: one for name, one in as_databases(target).items() if name not in away}
     if why := await approval.reason_for(reachable, seen, seen["total_matched"]):
@@ -71,12 +72,12 @@ async def _with_policy(target: Target, seen: Row) -> Row:
     return seen
 
 
-def is_followed(operation: Row) -> bool:
+def is_followed(operation: Mapping[str, Any]) -> bool:
     """Return whether it is of interest if the jobs of an operation have run since."""
     return operation["op_kind"] not in KINDS_WITHOUT_RUNS
 
 
-async def fates(target: Target, operation: Row) -> Since:
+async def fates(target: Target, operation: Mapping[str, Any]) -> Since:
     """Return what became of the jobs that an operation changed. Raises `TooSlow`."""
     parts = operation.get("databases", (SOLE,))
     databases = {name: one for name, one in as_databases(target).items() if name in parts}
@@ -100,8 +101,8 @@ async def _events(databases: Databases, operation_id: UUID | str) -> list[Row]:
     return sorted(merge.labelled(found), key=lambda row: row["at"])
 
 
-async def _present_hold(databases: Databases) -> Row:
-    """Return the first hold. `only_in` names the held databases if others aren't held."""
+async def _present_hold(databases: Databases) -> Hold:
+    """Return the hold of the first database that has one."""
     found = (await gather(databases, lambda _, conn: control.present_hold(conn))).check()
     held = {name: row for name, row in found.results.items() if row["held"]}
     return next(iter(held.values()), control.RELEASED) | {
@@ -110,13 +111,13 @@ async def _present_hold(databases: Databases) -> Row:
     }
 
 
-async def _switch(action: Callable[..., Awaitable[Row]], databases: Databases, **who: Any) -> Row:
+async def _switch(action: Callable[..., Awaitable[Hold]], databases: Databases, **who: Any) -> Hold:
     # A Conflict means that a database has the requested state already.
     found = (await gather(databases, lambda _, conn: action(conn, **who))).check(Conflict)
     return {**await _present_hold(databases), "unreachable": found.unreachable}
 
 
-async def _unmatched(databases: Databases, operation_id: UUID | str) -> Row:
+async def _unmatched(databases: Databases, operation_id: UUID | str) -> Unmatched:
     operation = await fleet.get(databases, operation_id)
     parts = {name: databases[name] for name in operation["databases"]}
     found = await each(parts, lambda conn: lists.of_operation(conn, operation_id))
@@ -175,7 +176,7 @@ async def without_newer_jobs(
     return given, tokens.get(SOLE) or _packed(tokens)
 
 
-async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Row:
+async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Preview:
     """Preview the parts of an operation that haven't been submitted. Raises Conflict."""
     databases, operation = _fleet(target), await get(target, operation_id)
     missing = {name: databases[name] for name in operation["missing"]}
@@ -192,12 +193,13 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     seen = await fleet_previews.preview(
         missing, stored["op_kind"], stored["filter"], stored["spec"], **limits
     )
-    for part in (seen, *seen["databases"].values()):
+    seen["filter"] = operation["filter"]
+    for part in seen["databases"].values():
         part["filter"] = operation["filter"]
     return with_limit(seen, jobs_left(operation))
 
 
-def with_limit(seen: Row, max_jobs: int | None) -> Row:
+def with_limit(seen: Preview, max_jobs: int | None) -> Preview:
     """Return a preview with a warning if `max_jobs` keeps some of its jobs from changing."""
     if max_jobs is None or max_jobs >= seen["total_matched"]:
         return seen
@@ -206,7 +208,7 @@ def with_limit(seen: Row, max_jobs: int | None) -> Row:
     return seen | {"warnings": [warning, *seen["warnings"]]}
 
 
-async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Row:
+async def submit_missing(target: Target, operation_id: UUID | str, **options: Any) -> Operation:
     """Submit the parts of an operation for the databases that were unreachable."""
     return await fleet_submissions.submit_missing(
         _fleet(target), await resolve(target, operation_id), **options

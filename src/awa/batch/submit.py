@@ -5,8 +5,9 @@ millions of jobs. With a plan token, the statement that records the operation co
 in one snapshot, and is rolled back if they have grown or changed since the preview.
 """
 
-from dataclasses import dataclass, field, replace
-from typing import Any, Self, Unpack
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Any, Unpack, cast
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
@@ -16,6 +17,7 @@ from awa.batch.drift import PlanDrifted, drift_between
 from awa.batch.operation import SubmitOptions
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
+from awa.batch.rows import Operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.trial import new_trial
 from awa.core.checks import (
@@ -29,45 +31,39 @@ from awa.core.checks import (
     check_whole_number,
 )
 from awa.core.db import run
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
-from awa.core.errors import Conflict, invalid_field
+from awa.core.errors import Conflict, invalid_field, invalid_fields
 from awa.core.options import check_run_at
+from awa.core.pydantic_errors import unknown_field
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target, each
 
-Row = dict[str, Any]
+
+class Options(SubmitOptions, total=False):
+    """The options of a submission, with those that the interface sets."""
+
+    actor: str | None  # the authenticated caller; None records the database's session_user
+    allow_all: bool  # confirms an empty filter
+    plan_limits: PlanLimits | None
+    plan_max_ms: int
 
 
 async def submit(
-    conn: Connection,
-    op_kind: str,
-    filter: Any,
-    spec: Any,
-    *,
-    actor: str | None = None,
-    allow_all: bool = False,
-    plan_limits: PlanLimits | None = None,
-    plan_max_ms: int = PREVIEW_MAX_MS,
-    **options: Unpack[SubmitOptions],
-) -> Row:
+    conn: Connection, op_kind: str, filter: Any, spec: Any, **options: Unpack[Options]
+) -> Operation:
     """Record an operation and return it as `read.get` does.
 
-    `actor` is the authenticated caller; None records the database's session_user. An empty filter
-    needs `allow_all`. Repeating a request with the same `idempotency_key` returns the existing
-    operation.
+    Repeating a request with the same `idempotency_key` returns the existing operation.
 
     Raises `ValidationError` with the invalid fields, and `Conflict` if another request has used the
     key. With a plan token it also raises `PlanDrifted`, `PlanExpired`, and `TooSlow` if counting
     the jobs takes longer than `plan_max_ms`.
     """
-    submission = await submission_of(
-        conn, op_kind, filter, spec, allow_all=allow_all, actor=actor, options=options
-    )
-    submission = submission.within(plan_limits, plan_max_ms)
+    submission = await submission_of(conn, op_kind, filter, spec, options)
     warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
     submitted = await submission.record(conn, options.get("plan_token"))
     row = await read.get(conn, submitted or await existing(conn, submission.params))
@@ -75,7 +71,7 @@ async def submit(
     return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
-async def confirm_hold(target: Target, operation: Row) -> Row:
+async def confirm_hold(target: Target, operation: Operation) -> Operation:
     """With hold_jobs, wait until no job of a committed operation can start before it is reached."""
     if not operation["hold_jobs"]:
         return operation
@@ -86,26 +82,16 @@ async def confirm_hold(target: Target, operation: Row) -> Row:
 
 
 async def submission_of(
-    conn: Connection,
-    op_kind: str,
-    filter: Any,
-    spec: Any,
-    *,
-    allow_all: bool,
-    actor: str | None,
-    options: SubmitOptions,
+    conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
 ) -> "Submission":
     """Check a request. Raises `ValidationError`."""
     operation = ParsedOperation.parse(op_kind, filter, spec)
-    if operation.filter.is_empty() and not allow_all:
+    if operation.filter.is_empty() and not options.get("allow_all"):
         raise empty_filter(operation.filter)
     if operation.filter.args_match is not None:
         await run.value(conn, "awa.json_predicate", {"text": operation.filter.args_match})
-    return Submission(
-        operation.subject,
-        candidates(operation, compile_filter(operation.filter)),
-        submit_params(operation.subject, actor, options),
-    )
+    jobs = candidates(operation, compile_filter(operation.filter))
+    return Submission(operation.subject, jobs, options, submit_params(operation.subject, options))
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,21 +100,20 @@ class Submission:
 
     subject: PlanSubject
     candidates: Candidates
+    options: Options
     params: Row
-    plan_limits: PlanLimits = field(default_factory=PlanLimits)
-    plan_max_ms: int = PREVIEW_MAX_MS
-
-    def within(self, plan_limits: PlanLimits | None, plan_max_ms: int) -> Self:
-        """Return the request with these limits for its plan."""
-        return replace(self, plan_limits=plan_limits or PlanLimits(), plan_max_ms=plan_max_ms)
 
     async def count(self, conn: Connection) -> int:
         """Return how many jobs match now."""
         return count_of(await self._counts(conn))[0].jobs
 
     async def _counts(self, conn: Connection) -> list[Row]:
-        async with self.candidates.reading(conn, self.plan_max_ms, "nothing was submitted"):
+        async with self._reading(conn):
             return await self.candidates.read(conn, self.candidates.counts)
+
+    def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
+        max_ms = self.options.get("plan_max_ms", PREVIEW_MAX_MS)
+        return self.candidates.reading(conn, max_ms, "nothing was submitted")
 
     async def record(
         self, conn: Connection, plan_token: str | None, why: str | None = None
@@ -138,48 +123,44 @@ class Submission:
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         """
         if why is None and await approval.policy(conn) is None:
-            submitted = await self._insert(conn, plan_token)
+            submitted = await self.insert(conn, plan_token)
         else:
             async with conn.transaction():
-                if submitted := await self._insert(conn, plan_token):
+                if submitted := await self.insert(conn, plan_token):
                     await approval.note_preview(conn, submitted, await self._counts(conn), why)
         if submitted is not None:
             metrics.SUBMITTED.add(1, self.subject.op_kind)
         return submitted
 
-    async def _insert(self, conn: Connection, plan_token: str | None) -> UUID | None:
-        if plan_token is not None:
-            return await self.record_as_planned(conn, plan_token)
-        submitted: UUID | None = await run.value(conn, "batch/submit", self.params)
-        return submitted
-
-    async def record_as_planned(self, conn: Connection, token: str) -> UUID | None:
-        """Record the operation if the jobs still match the plan."""
-        planned, now = await plan.unsealed(conn, token, self.subject)
+    async def insert(self, conn: Connection, plan_token: str | None) -> UUID | None:
+        """As `record`, without counting the jobs for an approval."""
+        if plan_token is None:
+            return cast("UUID | None", await run.value(conn, "batch/submit", self.params))
+        planned, now = await plan.unsealed(conn, plan_token, self.subject)
         # A repeated request returns the first operation, however much has changed since.
         key = self.params["idempotency_key"]
         if key is not None and await read.submitted_with(conn, key):
             return None
         planned.check_fresh(now)
-        tolerance = self.plan_limits.tolerance(planned.count.jobs)
-        async with self.candidates.reading(conn, self.plan_max_ms, "nothing was submitted"):
+        tolerance = (self.options.get("plan_limits") or PlanLimits()).tolerance(planned.count.jobs)
+        async with self._reading(conn):
             rows = await self.candidates.read(conn, "batch/submit_planned", **self.params)
-            drift = drift_between(planned.count, count_of(rows)[0], tolerance)
-            if drift is not None:
+            if drift := drift_between(planned.count, count_of(rows)[0], tolerance):
                 raise PlanDrifted.of(drift)
-        submitted: UUID | None = rows[0]["id"]
-        return submitted
+        return cast("UUID | None", rows[0]["id"])
 
 
-def submit_params(
-    subject: PlanSubject, actor: str | None, options: SubmitOptions, undo_of: UUID | None = None
-) -> Row:
+def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None = None) -> Row:
     """Check the options and return the parameters of the statements that record an operation."""
+    # An ignored `max_job` would change every matching job.
+    if unknown := sorted(options.keys() - Options.__annotations__.keys()):
+        known = SubmitOptions.__annotations__
+        raise invalid_fields("options", [unknown_field(name, known) for name in unknown])
     rate, jobs = options.get("max_rows_per_second"), options.get("max_jobs")
     key, not_before = options.get("idempotency_key"), options.get("not_before")
     if not isinstance(hold := options.get("hold_jobs"), bool | None):
         raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
-    trial = new_trial(subject.op_kind, options.get("trial"))
+    trial, actor = new_trial(subject.op_kind, options.get("trial")), options.get("actor")
     return {
         "hold_jobs": bool(hold),
         "trial": trial and Jsonb(trial),

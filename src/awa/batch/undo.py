@@ -20,13 +20,14 @@ from awa.batch import read, relatives
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
-from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, SubmitOptions
+from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import PREVIEW_MAX_MS, Candidates, Counts, preview_candidates, rows_if_quick
 from awa.batch.read import as_uuid, hold, no_such_operation
-from awa.batch.submit import Submission, existing, submit_params
+from awa.batch.rows import Operation, Preview
+from awa.batch.submit import Options, Submission, existing, submit_params
 from awa.core.db import run
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
@@ -116,8 +117,6 @@ BY_ID_MAX_JOBS: Final = 2_000
 GONE_MAX_JOBS: Final = 10_000
 _NOT_WAITING: Final = "not_waiting"
 
-Row = dict[str, Any]
-
 
 @dataclass(frozen=True, slots=True)
 class UndoTarget:
@@ -149,38 +148,29 @@ class UndoTarget:
         )
 
 
-async def undo(
-    conn: Connection,
-    operation_id: UUID | str,
-    *,
-    actor: str | None = None,
-    plan_limits: PlanLimits | None = None,
-    plan_max_ms: int = PREVIEW_MAX_MS,
-    **options: Unpack[SubmitOptions],
-) -> Row:
+async def undo(conn: Connection, operation_id: UUID | str, **options: Unpack[Options]) -> Operation:
     """Record the undo of an operation and return it as `read.get` does.
 
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
     async with conn.transaction():
-        submission = await undo_submission(conn, operation_id, actor, options)
-        submission = submission.within(plan_limits, plan_max_ms)
+        submission = await undo_submission(conn, operation_id, options)
         submitted = await submission.record(conn, options.get("plan_token"))
         undo_id = submitted or await existing(conn, submission.params)
     return await read.get(conn, undo_id)
 
 
 async def undo_submission(
-    conn: Connection, operation_id: UUID | str, actor: str | None, options: SubmitOptions
+    conn: Connection, operation_id: UUID | str, options: Options
 ) -> Submission:
     """Check the request for an undo, and lock the operation until the transaction ends."""
-    operation = await hold(conn, as_uuid(operation_id))
+    operation = await hold(conn, operation_id)
     key = options.get("idempotency_key")
     # A repeated request returns the existing undo instead of conflicting with it.
     repeated = key is not None and await read.submitted_with(conn, key)
     target = await _target(conn, operation, check=not repeated)
-    params = submit_params(target.subject, actor, options, undo_of=operation["id"])
-    return Submission(target.subject, target.candidates, params)
+    params = submit_params(target.subject, options, undo_of=operation["id"])
+    return Submission(target.subject, target.candidates, options, params)
 
 
 async def preview_undo(
@@ -189,7 +179,7 @@ async def preview_undo(
     *,
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
-) -> Row:
+) -> Preview:
     """Count and sample the jobs that an undo would restore now, as `preview` does.
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.

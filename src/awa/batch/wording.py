@@ -117,6 +117,16 @@ def phase(row: Row) -> str:
     return str(row.get("paused_from") or row["state"])
 
 
+def accounted(row: Row) -> int:
+    """Return the number of items that have a result."""
+    return int(row["processed"] + row["skipped"] + row["errored"])
+
+
+def paused_by(row: Row) -> str:
+    """Return who or what has paused an operation."""
+    return "the trial" if (row.get("trial") or {}).get("state") == "failed" else row["paused_by"]
+
+
 def pace(row: Row) -> str:
     """Return the rate limit and the priority of an operation."""
     limit = row["max_rows_per_second"]

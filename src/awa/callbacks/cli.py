@@ -24,8 +24,7 @@ def complete(
     context: typer.Context, callback_id: CallbackId, *, payload: Payload = None, by: By = None
 ) -> None:
     """Complete the waiting job. Its metadata keeps the payload."""
-    respond = {"payload": None if payload is None else json_value(payload, "--payload")}
-    _respond(context, callback_id, Action.COMPLETE, by, respond)
+    _respond(context, callback_id, Action.COMPLETE, by=by, payload=_payload(payload))
 
 
 @app.command("fail")
@@ -33,7 +32,7 @@ def fail(
     context: typer.Context, callback_id: CallbackId, *, error: Error = None, by: By = None
 ) -> None:
     """Fail the waiting job permanently."""
-    _respond(context, callback_id, Action.FAIL, by, {"error": error})
+    _respond(context, callback_id, Action.FAIL, by=by, error=error)
 
 
 @app.command("retry")
@@ -41,7 +40,7 @@ def retry(
     context: typer.Context, callback_id: CallbackId, *, error: Error = None, by: By = None
 ) -> None:
     """Retry the waiting job after a backoff."""
-    _respond(context, callback_id, Action.RETRY, by, {"error": error})
+    _respond(context, callback_id, Action.RETRY, by=by, error=error)
 
 
 @app.command("resume")
@@ -49,8 +48,7 @@ def resume(
     context: typer.Context, callback_id: CallbackId, *, payload: Payload = None, by: By = None
 ) -> None:
     """Continue the waiting job at once, with the payload. This doesn't count as an attempt."""
-    respond = {"payload": None if payload is None else json_value(payload, "--payload")}
-    _respond(context, callback_id, Action.RESUME, by, respond)
+    _respond(context, callback_id, Action.RESUME, by=by, payload=_payload(payload))
 
 
 @app.command("heartbeat")
@@ -65,7 +63,7 @@ def heartbeat(
     by: By = None,
 ) -> None:
     """Extend the timeout, because the response will take longer."""
-    _respond(context, callback_id, Action.HEARTBEAT, by, {"timeout_seconds": timeout})
+    _respond(context, callback_id, Action.HEARTBEAT, by=by, timeout_seconds=timeout)
 
 
 @app.command("show")
@@ -79,18 +77,16 @@ def show(context: typer.Context, callback_id: CallbackId) -> None:
     run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
 
-def _respond(
-    context: typer.Context,
-    callback_id: str,
-    action: Action,
-    by: str | None,
-    respond: dict[str, Any],
-) -> None:
+def _payload(text: str | None) -> Any:
+    return None if text is None else json_value(text, "--payload")
+
+
+def _respond(context: typer.Context, callback_id: str, action: Action, **respond: Any) -> None:
     check_callback_id(callback_id, field="ID")
 
     async def work(session: Session[CallbackMethods]) -> None:
         async with session.client.connection() as conn:
-            came = await service.respond(conn, callback_id, action, by=by, **respond)
+            came = await service.respond(conn, callback_id, action, **respond)
         session.out.result(came, _result_text(came))
 
     run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))

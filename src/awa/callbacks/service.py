@@ -185,12 +185,6 @@ async def use(conn: Connection, callback_id: UUID) -> None:
     await run.count(conn, "callbacks/use_callback", {"callback_id": callback_id})
 
 
-async def read_callback(conn: Connection, callback_id: UUID) -> Callback | None:
-    """Return a callback, or None."""
-    found = await run.row(conn, "callbacks/get_callback", {"callback_id": callback_id})
-    return cast("Callback | None", found)
-
-
 async def of_job(conn: Connection, job_id: int) -> list[JobCallback]:
     """Return the newest 50 callbacks of a job."""
     params = {"job_id": job_id, "max_rows": LIST_MAX_ROWS}
@@ -311,10 +305,10 @@ async def respond(
 async def get(conn: Connection, callback_id: UUID | str) -> Callback:
     """Return a callback with its state. Raises NotFound, ValidationError."""
     found_id = check_callback_id(callback_id)
-    found = await read_callback(conn, found_id)
+    found = await run.row(conn, "callbacks/get_callback", {"callback_id": found_id})
     if found is None:
         raise _unknown(found_id)
-    return found
+    return cast("Callback", found)
 
 
 def _refuse(callback_id: UUID, resolved: Resolved) -> None:

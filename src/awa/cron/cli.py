@@ -9,11 +9,18 @@ from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.toolkit.cli.flags import Limit
 from awa.toolkit.cli.output import Column
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session
 
 app = typer.Typer(help="List, pause and trigger schedules.", no_args_is_help=True)
 
-ScheduleName = Annotated[str, typer.Argument(metavar="NAME", help="The schedule's name.")]
+
+def _check_name(name: str) -> str:
+    return check_schedule_name(name)
+
+
+ScheduleName = Annotated[
+    str, typer.Argument(metavar="NAME", help="The schedule's name.", callback=_check_name)
+]
 Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
@@ -47,39 +54,32 @@ async def list_schedules(
 
 
 @app.command("show")
-def show(context: typer.Context, name: ScheduleName) -> None:
+@in_session(CronMethods)
+async def show(session: Session[CronMethods], name: ScheduleName) -> None:
     """Show a schedule with its next runs."""
-    check_schedule_name(name)
-
-    async def work(session: Session[CronMethods]) -> None:
-        session.out.record(await session.client.get_cron_job(name))
-
-    run(context, work, CronMethods)
+    session.out.record(await session.client.get_cron_job(name))
 
 
 @app.command("trigger")
-def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
+@in_session(CronMethods, Scope.CHOSEN)
+async def trigger(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
     """Enqueue a schedule's job now. This doesn't change its times, and a paused schedule stays
     paused.
     """
-    check_schedule_name(name)
-
-    async def work(session: Session[CronMethods]) -> None:
-        job = await session.client.trigger_cron_job(name, reason=reason)
-        document = {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
-        words = {
-            "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
-            "replaced": f"Job {job.id} holds the unique key and was updated.",
-            "ignored": f"Job {job.id} holds the unique key and was not changed.",
-        }
-        session.out.result(document, words[str(job.insertion)])
-
-    run(context, work, CronMethods, Scope.CHOSEN)
+    job = await session.client.trigger_cron_job(name, reason=reason)
+    document = {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
+    words = {
+        "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
+        "replaced": f"Job {job.id} holds the unique key and was updated.",
+        "ignored": f"Job {job.id} holds the unique key and was not changed.",
+    }
+    session.out.result(document, words[str(job.insertion)])
 
 
 @app.command("pause")
-def pause(
-    context: typer.Context,
+@in_session(CronMethods)
+async def pause(
+    session: Session[CronMethods],
     name: ScheduleName,
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it, shown in the list.")
@@ -87,25 +87,16 @@ def pause(
     reason: Reason = None,
 ) -> None:
     """Pause a schedule. Jobs that it has enqueued still run."""
-    check_schedule_name(name)
-
-    async def work(session: Session[CronMethods]) -> None:
-        row = await session.client.pause_cron_job(name, paused_by=by, reason=reason)
-        session.out.result(row, f"The schedule {name} is paused.")
-
-    run(context, work, CronMethods)
+    row = await session.client.pause_cron_job(name, paused_by=by, reason=reason)
+    session.out.result(row, f"The schedule {name} is paused.")
 
 
 @app.command("resume")
-def resume(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
+@in_session(CronMethods)
+async def resume(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
     """Resume a paused schedule. Missed runs are skipped."""
-    check_schedule_name(name)
-
-    async def work(session: Session[CronMethods]) -> None:
-        row = await session.client.resume_cron_job(name, reason=reason)
-        session.out.result(row, f"The schedule {name} is not paused.")
-
-    run(context, work, CronMethods)
+    row = await session.client.resume_cron_job(name, reason=reason)
+    session.out.result(row, f"The schedule {name} is not paused.")
 
 
 def _line(row: CronJob) -> dict[str, Any]:

@@ -43,7 +43,7 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
     """Store the schedules of a program. Returns the entries for its row in awa.runtimes."""
     entries: list[str] = []
     async with conn.transaction():
-        now = await run.value(conn, "cron/clock")
+        now = await run.value(conn, "db/now")
         # Sorted, so that programs that start at the same time can't deadlock.
         for schedule in sorted(schedules, key=lambda one: one.name):
             params = _declaration(schedule, app, now)

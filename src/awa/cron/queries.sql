@@ -11,11 +11,6 @@ SELECT k.* FROM (SELECT c.name, c.cron_expr, c.every_s, c.timezone, c.next_fire_
  ORDER BY k.next_fire_at DESC LIMIT %(max_rows)s
 
 
--- name: clock
--- Returns the database's time.
-SELECT clock_timestamp() AS now
-
-
 -- name: due
 -- Returns schedules that are due.
 -- index: cron_jobs (next_fire_at), partial

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from cronsim import CronSim, CronSimError
 
@@ -14,26 +14,11 @@ from awa.core import context
 from awa.core.checks import check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.formatting import quantity
-from awa.core.options import check_options
+from awa.core.options import JobOptions, check_options
 from awa.core.prepare import NewJob, prepare
 from awa.core.task import Tasks
 from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezone, read_expression
-from awa.cron.ticks import latest_tick, next_tick, next_ticks
-
-if TYPE_CHECKING:
-    from awa.core.options import JobOptions
-
-__all__ = [
-    "Missed",
-    "Schedule",
-    "check_schedule_name",
-    "check_timezone",
-    "explain",
-    "latest_tick",
-    "make_schedule",
-    "next_tick",
-    "next_ticks",
-]
+from awa.cron.ticks import next_tick
 
 
 class Missed(StrEnum):

@@ -2,9 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
 from functools import partial
-from typing import Annotated, Any, Final, TypedDict
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -166,7 +165,8 @@ def retry(
     yes: Yes = False,
 ) -> None:
     """Retry one dead letter, or all that match, with all their attempts."""
-    way: _Way = {"queue": to_queue, "priority": priority, "run_at": aware_time(run_at, "--run-at")}
+    way: dict[str, Any] = {"queue": to_queue, "priority": priority}
+    way["run_at"] = aware_time(run_at, "--run-at")
     chosen = flags.filter(context)
     if job_id is not None and (everything or chosen != DeadLetterFilter()):
         raise wrong(
@@ -176,7 +176,7 @@ def retry(
             "To move the retried job, use --to-queue and --priority.",
         )
 
-    async def one(session: Session[DeadLetterMethods], letter: int) -> None:
+    async def one(letter: int, session: Session[DeadLetterMethods]) -> None:
         warnings: list[str] = []
         async with session.client.connection() as conn:
             job = await service.retry_one(conn, letter, **way, warn=warnings.extend)
@@ -184,26 +184,18 @@ def retry(
         result = {"id": letter, "state": str(job.state), "queue": job.queue}
         session.out.result(remarks.added(result, warnings), words)
 
-    async def work(session: Session[DeadLetterMethods]) -> None:
-        if job_id is not None:
-            await one(session, job_id)
-        else:
-            chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
-            done = await _go_on(
-                session, chosen, "Retry", yes, partial(service.retry_all, **way), to_queue=to_queue
-            )
-            kept = done.operation["errored"]
-            note = (
-                f" Not retried, because other jobs hold their unique keys: {kept:,}."
-                if kept
-                else ""
-            )
-            session.out.result(
-                remarks.added({"retried": done.changed, "kept": kept}, done.warnings),
-                f"Retried {quantity(done.changed, 'dead letter')}.{note}",
-            )
+    async def many(session: Session[DeadLetterMethods]) -> None:
+        chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
+        retry_all = partial(service.retry_all, **way)
+        done = await _go_on(session, chosen, "Retry", yes, retry_all, to_queue=to_queue)
+        kept = done.operation["errored"]
+        note = f" Not retried, because other jobs hold their unique keys: {kept:,}." if kept else ""
+        session.out.result(
+            remarks.added({"retried": done.changed, "kept": kept}, done.warnings),
+            f"Retried {quantity(done.changed, 'dead letter')}.{note}",
+        )
 
-    run(context, work, DeadLetterMethods)
+    run(context, many if job_id is None else partial(one, job_id), DeadLetterMethods)
 
 
 @app.command("purge")
@@ -223,14 +215,6 @@ def purge(
         )
 
     run(context, work, DeadLetterMethods)
-
-
-class _Way(TypedDict):
-    """The new values of retried jobs."""
-
-    queue: str | None
-    priority: int | None
-    run_at: datetime | None
 
 
 async def _go_on(

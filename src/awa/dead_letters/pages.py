@@ -1,5 +1,6 @@
 """The console pages of dead letters."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from fastapi import APIRouter, Request, Response
@@ -20,7 +21,7 @@ from awa.toolkit.http.forms import read_form
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 PATH = "/dead-letters"
-NAMES = ("queue", "kind", "fingerprint", "before")
+NAMES = ("queue", "kind", "fingerprint")
 
 
 @router.get(PATH)
@@ -43,15 +44,9 @@ async def groups(request: Request, queue: str = "") -> Response:
 
 @router.get(PATH + "/list")
 @needs(Right.READ)
-async def letters(
-    request: Request,
-    queue: str = "",
-    kind: str = "",
-    fingerprint: str = "",
-    cursor: str | None = None,
-) -> Response:
+async def letters(request: Request, cursor: str | None = None) -> Response:
     """Show the dead letters of a group, newest first."""
-    chosen = _chosen(queue, kind, fingerprint)
+    chosen = _chosen(request.query_params)
     async with reading(request) as conn:
         rows, next_cursor = await service.page(
             conn, chosen, limit=page_rows(request), cursor=cursor
@@ -72,12 +67,9 @@ async def letters(
 
 @router.get(PATH + "/purge/confirm")
 @needs(Right.ADMIN)
-async def ask_purge(
-    request: Request, queue: str = "", kind: str = "", fingerprint: str = ""
-) -> Response:
+async def ask_purge(request: Request) -> Response:
     """Ask before purging a group."""
-    chosen = _chosen(queue, kind, fingerprint)
-    return await _ask(request, chosen)
+    return await _ask(request, _chosen(request.query_params))
 
 
 @router.post(PATH + "/retry/one")
@@ -109,7 +101,7 @@ async def keep(request: Request) -> Response:
 async def purge(request: Request) -> Response:
     """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
-    chosen = _chosen(*map(form.get, NAMES))
+    chosen = _chosen({name: form.get(name) for name in NAMES}, form.get("before"))
     seen = int(form.one("seen")) if form.one("seen").isdecimal() else -1
     async with reading(request) as conn:
         now = await service.count(conn, chosen)
@@ -157,6 +149,6 @@ async def _ask(
     )
 
 
-def _chosen(queue: str, kind: str, fingerprint: str, before: str = "") -> DeadLetterFilter:
+def _chosen(given: Mapping[str, str], before: str = "") -> DeadLetterFilter:
     moment = check_run_at(before, field="before") if before else None
-    return DeadLetterFilter(queue or None, kind or None, fingerprint or None, before=moment)
+    return DeadLetterFilter(**{name: given.get(name) or None for name in NAMES}, before=moment)

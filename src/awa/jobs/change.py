@@ -178,7 +178,7 @@ async def _change(
         await engine.record_change(conn, job_id, done, actor)
 
     check_job_id(job_id)
-    until_s = monotonic() + LOCKED_TIMEOUT_S
+    began_s = monotonic()
     while True:
         async with conn.transaction():
             locked = await engine.lock_waiting(conn, [job_id])
@@ -193,14 +193,19 @@ async def _change(
                     break
         if why not in ("locked", "claimed") or (why == "claimed" and claimed is None):
             raise _conflict(await get_job(conn, job_id), done)
-        if monotonic() > until_s:
-            raise Conflict(
-                f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
-                hint="try again after that transaction has ended",
-            )
-        # On the server, because a call on Django's connection has no event loop.
-        await run.rows(conn, "db/pause", {"seconds": LOCKED_PAUSE_S})
+        await wait_for_lock(conn, job_id, began_s)
     return await get_job(conn, job_id)
+
+
+async def wait_for_lock(conn: Connection, job_id: int, began_s: float) -> None:
+    """Pause before the next try to change a locked job. Raises Conflict after too many."""
+    if monotonic() > began_s + LOCKED_TIMEOUT_S:
+        raise Conflict(
+            f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
+            hint="try again after that transaction has ended",
+        )
+    # On the server, because a call on Django's connection has no event loop.
+    await run.rows(conn, "db/pause", {"seconds": LOCKED_PAUSE_S})
 
 
 def _relocated(outcomes: list[engine.Relocated]) -> bool:

@@ -1,6 +1,5 @@
 """Edit the arguments of a single job, as the operation kind `edit_args` does for many."""
 
-import asyncio
 from collections.abc import Callable, Mapping
 from time import monotonic
 from typing import Any
@@ -14,7 +13,7 @@ from awa.core.engine.change import check_job_id, get_job, record_change
 from awa.core.errors import Conflict, UniqueConflict
 from awa.core.job import Job
 from awa.core.query import remarks
-from awa.jobs.change import LOCKED_PAUSE_S, LOCKED_TIMEOUT_S
+from awa.jobs.change import wait_for_lock
 
 
 async def edit_job_args(
@@ -34,7 +33,7 @@ async def edit_job_args(
     params = {"id": check_job_id(job_id), "edits": Jsonb(spec.to_json())}
     async with conn.transaction(force_rollback=True):  # a preview leaves its time limits behind
         seen = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
-    until_s = monotonic() + LOCKED_TIMEOUT_S
+    began_s = monotonic()
     while True:
         async with conn.transaction():
             edited = await run.row(conn, "jobs/edit_args", params) or {"outcome": "locked"}
@@ -46,12 +45,7 @@ async def edit_job_args(
             return job
         if edited["outcome"] != "locked" or job.state not in spec.states:
             raise _refusal(job, edited)
-        if monotonic() > until_s:
-            raise Conflict(
-                f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
-                hint="try again after that transaction has ended",
-            )
-        await asyncio.sleep(LOCKED_PAUSE_S)
+        await wait_for_lock(conn, job_id, began_s)
 
 
 def _refusal(job: Job[Any], edited: Row) -> Exception:

@@ -41,22 +41,17 @@ def tabs(
     request: Request, wanted: search.Search, counts: dict[str, Count] | None
 ) -> list[dict[str, Any]]:
     """Return a tab for all jobs, and one for each state."""
-    every = {
-        "label": "All",
-        "href": jobs_url(request, wanted.having("state", None)),
-        "count": total(counts.values()) if counts is not None else None,
-        "current": wanted.filter.state is None,
-    }
-    return [every] + [
+    every = None if counts is None else total(counts.values())
+    return [
         {
-            "label": state.value.replace("_", " ").capitalize(),
+            "label": (state or "all").replace("_", " ").capitalize(),
             "href": jobs_url(
-                request, wanted.having("state", search_words.word("state", state.value))
+                request, wanted.having("state", state and search_words.word("state", state.value))
             ),
-            "count": counts.get(state.value) if counts is not None else None,
+            "count": every if state is None else (counts or {}).get(state),
             "current": wanted.filter.state is state,
         }
-        for state in STATES
+        for state in (None, *STATES)
     ]
 
 

@@ -190,120 +190,90 @@ async def job_page(request: Request, job_id: str, steps: str | None = None) -> R
     return await _job_page(request, job_number(job_id), steps=steps)
 
 
-@router.post("/jobs/{job_id}/cancel")
-@needs(Right.CHANGE)
-async def cancel(request: Request, job_id: str) -> Response:
+Change = Callable[[Request, Connection, int, Form], Awaitable[str]]
+
+
+def _action(path: str) -> Callable[[Change], None]:
+    """Serve a form of a job's page, which then shows the returned notice or the error."""
+
+    def add(change_job: Change) -> None:
+        @router.post("/jobs/{job_id}/" + path, name=change_job.__name__)
+        @needs(Right.CHANGE)
+        async def act(request: Request, job_id: str) -> Response:
+            form, number = await read_form(request), job_number(job_id)
+            try:
+                async with changing(request) as conn:
+                    notice = await change_job(request, conn, number, form)
+            except (Conflict, ValidationError) as refusal:
+                status, typed = 409 if isinstance(refusal, Conflict) else 422, form.get("payload")
+                return await _job_page(
+                    request, number, status=status, refusal=refusal, payload=typed.strip()
+                )
+            return go_to(request, job_url(request, number), notice=notice)
+
+    return add
+
+
+@_action("cancel")
+async def cancel(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Cancel the job."""
-    form = await read_form(request)
     reason = with_actor(request, form.get("reason").strip() or None)
-
-    async def change_job(conn: Connection, identity: int) -> str:
-        job = await jobs.cancel_job(conn, identity, reason=reason, actor=actor_of(request).name)
-        if job.state == "cancelled":
-            return f"Job {identity} is cancelled. To run it after all, retry it."
-        return f"Job {identity} is running. Its handler has been asked to stop."
-
-    return await _do(request, job_id, change_job)
+    job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor_of(request).name)
+    if job.state == "cancelled":
+        return f"Job {job_id} is cancelled. To run it after all, retry it."
+    return f"Job {job_id} is running. Its handler has been asked to stop."
 
 
-@router.post("/jobs/{job_id}/retry")
-@needs(Right.CHANGE)
-async def retry(request: Request, job_id: str) -> Response:
+@_action("retry")
+async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Run the job now."""
-
-    async def change_job(conn: Connection, identity: int) -> str:
-        job = await jobs.retry_job(conn, identity, actor=actor_of(request).name)
-        return f"Job {identity} is back in the queue {job.queue}."
-
-    return await _do(request, job_id, change_job)
+    job = await jobs.retry_job(conn, job_id, actor=actor_of(request).name)
+    return f"Job {job_id} is back in the queue {job.queue}."
 
 
-@router.post("/jobs/{job_id}/stack")
-@needs(Right.CHANGE)
-async def request_stack(request: Request, job_id: str) -> Response:
+@_action("stack")
+async def request_stack(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Ask the worker for the stack of the handler."""
-
-    async def ask(conn: Connection, identity: int) -> str:
-        await whereabouts.request_stack(conn, identity)
-        return ""
-
-    return await _do(request, job_id, ask)
+    await whereabouts.request_stack(conn, job_id)
+    return ""
 
 
-@router.post("/jobs/{job_id}/callbacks/{callback_id}")
-@needs(Right.CHANGE)
-async def respond(request: Request, job_id: str, callback_id: str) -> Response:
+@_action("callbacks/{callback_id}")
+async def respond(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Respond to the callback that the job waits for."""
-    form = await read_form(request)
-    action, text = form.one("response"), form.get("payload").strip()
-
-    async def change_job(conn: Connection, identity: int) -> str:
-        who = actor_of(request).name
-        came = await callbacks.respond(
-            conn, callback_id, action, by=who, **_response_fields(action, text)
-        )
-        return f"The callback is resolved. Job {identity} is now {came['state']}."
-
-    return await _do(request, job_id, change_job)
+    action, text = form.one("response"), form.get("payload").strip() or None
+    fields: Row = {"error": text} if action in {"fail", "retry"} else {"payload": _payload(form)}
+    callback_id, who = request.path_params["callback_id"], actor_of(request).name
+    came = await callbacks.respond(conn, callback_id, action, by=who, **fields)
+    return f"The callback is resolved. Job {job_id} is now {came['state']}."
 
 
-@router.post("/jobs/{job_id}/signals")
-@needs(Right.CHANGE)
-async def send_signal(request: Request, job_id: str) -> Response:
+@_action("signals")
+async def send_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Send a signal to the workflow."""
-    form = await read_form(request)
-    name, text = form.one("name"), form.get("payload").strip()
-
-    async def change_job(conn: Connection, identity: int) -> str:
-        payload, actor = _payload(text) if text else None, actor_of(request).name
-        sent = await workflows.send_as_operator(conn, identity, name, payload, actor=actor)
-        return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
-
-    return await _do(request, job_id, change_job, payload=text)
+    name, actor = form.one("name"), actor_of(request).name
+    sent = await workflows.send_as_operator(conn, job_id, name, _payload(form), actor=actor)
+    return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
 
 
-@router.post("/jobs/{job_id}/priority")
-@needs(Right.CHANGE)
-async def set_priority(request: Request, job_id: str) -> Response:
+@_action("priority")
+async def set_priority(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Change the priority."""
-    priority = _priority(await read_form(request), "priority")
+    text = form.one("priority").strip()
+    if text not in map(str, PRIORITIES):
+        problem = f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
+        raise invalid_field("priority", problem)
+    await jobs.set_job_priority(conn, job_id, int(text), actor=actor_of(request).name)
+    return f"Job {job_id} now has priority {text}."
 
-    async def change_job(conn: Connection, identity: int) -> str:
-        await jobs.set_job_priority(conn, identity, priority, actor=actor_of(request).name)
-        return f"Job {identity} now has priority {priority}."
 
-    return await _do(request, job_id, change_job)
-
-
-@router.post("/jobs/{job_id}/move")
-@needs(Right.CHANGE)
-async def move(request: Request, job_id: str) -> Response:
+@_action("move")
+async def move(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Move the job to another queue."""
-    queue = (await read_form(request)).get("queue")
-
-    async def change_job(conn: Connection, identity: int) -> str:
-        lines = [f"Job {identity} is now in the queue {queue}."]
-        await jobs.move_job(conn, identity, queue, actor=actor_of(request).name, warn=lines.extend)
-        return "\n".join(lines)
-
-    return await _do(request, job_id, change_job)
-
-
-async def _do(
-    request: Request,
-    job_id: str,
-    change_job: Callable[[Connection, int], Awaitable[str]],
-    payload: str = "",
-) -> Response:
-    """Change the job, and show the result or the error on its page."""
-    identity = job_number(job_id)
-    try:
-        async with changing(request) as conn:
-            notice = await change_job(conn, identity)
-    except (Conflict, ValidationError) as refusal:
-        status = 409 if isinstance(refusal, Conflict) else 422
-        return await _job_page(request, identity, status=status, refusal=refusal, payload=payload)
-    return go_to(request, job_url(request, identity), notice=notice)
+    queue = form.get("queue")
+    lines = [f"Job {job_id} is now in the queue {queue}."]
+    await jobs.move_job(conn, job_id, queue, actor=actor_of(request).name, warn=lines.extend)
+    return "\n".join(lines)
 
 
 async def _job_page(
@@ -345,18 +315,10 @@ async def _job_page(
     )
 
 
-def _response_fields(action: str, text: str) -> dict[str, Any]:
-    """Return the data of a response to a callback."""
-    if not text:
-        return {}
-    if action in {"fail", "retry"}:
-        return {"error": text}
-    return {"payload": _payload(text)}
-
-
-def _payload(text: str) -> Any:
+def _payload(form: Form) -> Any:
+    text = form.get("payload").strip()
     try:
-        return loads_strictly(text)
+        return loads_strictly(text) if text else None
     except ValueError as problem:
         raise invalid_field("payload", f"is not JSON: {problem}") from None
 
@@ -371,12 +333,3 @@ def _unknown_kind(job: dict[str, Any]) -> dict[str, Any] | None:
     """Return the error of a job that waits for a worker that knows its kind."""
     last = job["errors"][-1] if job["errors"] and job["state"] == "scheduled" else None
     return last if is_of_unknown_kind(last) else None
-
-
-def _priority(form: Form, name: str) -> int:
-    text = form.one(name).strip()
-    if text not in {str(priority) for priority in PRIORITIES}:
-        raise invalid_field(
-            name, f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
-        )
-    return int(text)

@@ -14,44 +14,35 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.engine.change import check_job_id
 from awa.core.engine.limited import concurrency_of
-from awa.core.masking import CALLBACK_COLUMNS, DEFAULT_MASK, NO_MASK, Mask
+from awa.core.masking import CALLBACK_COLUMNS, DEFAULT_MASK, Mask
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.walk import NARROW_HINT, Walk
 from awa.core.rows import StoredJob
-from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change, timeline
 
 HISTORY_MAX_ROWS: Final = 200
 OPERATIONS_MAX_ROWS: Final = 50
 OPERATIONS_SCAN_MAX_ROWS: Final = 500
 
-_CANCELLABLE: Final = WAITING_STATES | {JobState.RUNNING, JobState.WAITING_EXTERNAL}
-_RETRYABLE: Final = frozenset(
-    {JobState.FAILED, JobState.CANCELLED, JobState.RETRYABLE, JobState.SCHEDULED}
-)
-_ACTIONS: Final = {
-    "cancel": _CANCELLABLE,
-    "retry": _RETRYABLE,
-    "set_priority": WAITING_STATES,
-    "move": WAITING_STATES,
-}
 _ENDED: Final = {
-    "completed": "completed",
-    "failed": "failed",
-    "cancelled": "been cancelled",
+    "completed": "it has completed",
+    "failed": "it has failed",
+    "cancelled": "it has been cancelled",
 }
-# Why an action isn't possible, by action and state.
+_TAKEN: Final = {"running": "it has been claimed", "waiting_external": "it waits for a callback"}
+# Why an action isn't possible, by action and state. It is possible in the other states.
 _WHY_NOT: Final = {
-    "cancel": {"completed": "it has completed", "failed": "it has failed", "cancelled": "it is "
-    "already cancelled"},
+    "cancel": _ENDED | {"cancelled": "it is already cancelled"},
     "retry": {
         "completed": "it has completed; enqueue it again instead",
         "available": "it is already waiting to run",
         "running": "it is running",
         "waiting_external": "it waits for a callback; respond to the callback instead",
     },
-}  # fmt: skip
+    "set_priority": _ENDED | _TAKEN,
+    "move": _ENDED | _TAKEN,
+}
 
 
 class JobColumns(StoredJob):
@@ -90,10 +81,8 @@ class JobDetail(TypedDict):
     ]
 
 
-async def detail(
-    conn: Connection, job_id: int, *, mask: Mask = DEFAULT_MASK, reveal: bool = False
-) -> JobDetail:
-    """Return a job. Secrets are hidden unless `reveal` is set. Raises NotFound, ValidationError."""
+async def detail(conn: Connection, job_id: int, *, mask: Mask = DEFAULT_MASK) -> JobDetail:
+    """Return a job. `mask` hides its secrets. Raises NotFound, ValidationError."""
     check_job_id(job_id)
     async with bounded(conn, "reading this job's history", "try again in a moment"):
         job = await engine.read_job(conn, job_id)
@@ -110,7 +99,6 @@ async def detail(
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
     events = timeline.events(job, stays, operations, responses, changes)
-    mask = NO_MASK if reveal else mask
     shown, masked = mask.row(job)
     return {
         "job": shown,
@@ -127,21 +115,7 @@ async def detail(
 
 def actions(state: str) -> dict[str, str | None]:
     """Return for each action None if it is possible in this state, otherwise the reason."""
-    return {
-        name: None if state in possible else _why_not(name, state)
-        for name, possible in _ACTIONS.items()
-    }
-
-
-def _why_not(action: str, state: str) -> str:
-    reason = _WHY_NOT.get(action, {}).get(state)
-    if reason is not None:
-        return reason
-    if state == "waiting_external":
-        return "it waits for a callback"
-    if state == "running":
-        return "it has been claimed"
-    return f"it has {_ENDED[state]}"
+    return {action: reasons.get(state) for action, reasons in _WHY_NOT.items()}
 
 
 async def _runtime(conn: Connection, job: Row, stays: list[Row]) -> Row | None:

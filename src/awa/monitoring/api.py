@@ -1,7 +1,6 @@
 """The HTTP API for health, metrics, kinds, runtimes and statistics."""
 
 import asyncio
-from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any
@@ -282,15 +281,8 @@ data: {"at":"2026-06-01T09:30:00Z","throughput":{"started_per_s":812.0}}
 async def watch_stats(request: Request) -> Response:
     """Send the overview as `overview` events, every two seconds."""
     context = served(request)
-
-    async def read(_before: dict[str, Any] | None) -> dict[str, Any]:
-        return await overview(context)
-
-    return EventStream(request, Topic("stats", read, POLL_INTERVAL_S), _events_of)
-
-
-def _events_of(overview: dict[str, Any]) -> Iterable[Event]:
-    yield Event("overview", overview)
+    topic: Topic[dict[str, Any]] = Topic("stats", lambda _: overview(context), POLL_INTERVAL_S)
+    return EventStream(request, topic, lambda seen: [Event("overview", seen)])
 
 
 ROUTERS = (router, kinds_router, runtime_router, stats_router)

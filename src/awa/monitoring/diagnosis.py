@@ -6,10 +6,9 @@ The checks of schema, server and rights, which only `awa doctor` makes, are in `
 """
 
 from collections.abc import Iterator, Mapping
-from datetime import datetime
 from typing import Any, Final
 
-from awa import batch, queues, rules, workflows
+from awa import queues, rules, workflows
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
@@ -17,10 +16,7 @@ from awa.core.formatting import format_span, quantity, total
 from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.celery_findings import about_celery, about_chords
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
-from awa.monitoring.gate_findings import about_gates
-from awa.monitoring.rule_findings import about_rules
-from awa.monitoring.standby_findings import about_standby
-from awa.monitoring.stranded_findings import about_stranded
+from awa.monitoring.operation_findings import about_operations
 from awa.monitoring.workflow_findings import about_workflows
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
@@ -74,11 +70,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
     return {
         "now": clock_query(),
         "lanes": queues.backlog_query(None),
-        "paused": Query(
-            "monitoring/paused",
-            {"max_rows": PAUSED_MAX_ROWS},
-            lambda rows: {row["queue"]: row for row in rows},
-        ),
+        "paused": Query("monitoring/paused", {"max_rows": PAUSED_MAX_ROWS}, _by_queue),
         "runtimes": runtimes.counts_query(stale_after_s),
         "trouble": Query(
             "monitoring/runtime_trouble",
@@ -89,9 +81,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "statistics": statistics.freshness(),
         "recent": statistics.sums("queue", None, FAILURE_WINDOW_S),
         "rates": statistics.sums("queue", None, statistics.NOW_S),
-        "limits": Query(
-            "monitoring/rate_limits", {}, lambda rows: {row["queue"]: row for row in rows}
-        ),
+        "limits": Query("monitoring/rate_limits", {}, _by_queue),
         "hold": Query("batch/present_hold", {}, first),
         "rules": rules.active_query(),
         "notice": Query("batch/failed_notice", {}, first),
@@ -106,7 +96,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "long_running": Query(
             "monitoring/long_running",
             {"longer_than_s": queue_findings.LONG_WAIT_S, "max_rows": RUNNING_MAX_ROWS},
-            lambda rows: {row["queue"]: row for row in rows},
+            _by_queue,
         ),
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
@@ -120,6 +110,10 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
     }
 
 
+def _by_queue(rows: list[Row]) -> dict[str, Row]:
+    return {row["queue"]: row for row in rows}
+
+
 def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list[Finding]:
     """Return the findings for these facts and per-queue backlogs, the most severe first."""
     backlogs = {name: backlog for name, backlog in waiting.items() if backlog.total.jobs}
@@ -129,24 +123,20 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *map(_foreign_lock, facts["locks"]),
             *_maintenance(facts),
             *_runtimes(facts, backlogs),
-            *about_stranded(facts["stranded"]),
+            *_stranded(facts["stranded"]),
             *_lost_slots([row for row in responding if row["lost_slots"]]),
             *_blocked([row for row in responding if row["blocked_s"]]),
             *queue_findings.about_queues(facts, backlogs),
             *queue_findings.about_unknown_kinds(facts["unknown_kinds"], facts["now"]),
             *_failures(facts["recent"]),
-            *_hold(facts["hold"], facts["now"]),
-            *about_rules(facts["rules"], facts["now"]),
-            *_webhook(facts["notice"]),
-            *about_gates(facts["gates"]),
-            *_throttled(facts["throttled"]),
+            *about_operations(facts),
             *about_workflows(facts["workflows"], facts["leader"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
             *about_celery(facts["celery"]),
             *about_chords(facts["chords"]),
             *_transaction(facts["transaction"]),
-            *about_standby(facts["standby"]),
+            *_standby(facts["standby"]),
             *_ring(facts["ring"]),
         ]
     )
@@ -224,6 +214,35 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
         )
 
 
+def _stranded(rows: list[Row]) -> Iterator[Finding]:
+    """Report jobs that are shown as running although no worker holds them."""
+    for row in rows:
+        jobs, ids = quantity(row["jobs"], "stranded job"), row["ids"][:NAMES_MAX]
+        more = f" and {row['jobs'] - len(ids):,} more" if row["jobs"] > len(ids) else ""
+        named = f"Jobs: {', '.join(map(str, ids))}{more}."
+        if row["rescued"]:
+            yield Finding(
+                "stranded_jobs_rescued",
+                Severity.WARNING,
+                f"The maintenance leader rescued {jobs} in the last hour",
+                f"A running attempt that no worker holds counts as failed. {named}",
+                "Check the workers' logs for database errors. If there are none, report this as a "
+                "bug in Awa.",
+                f"awa job show {ids[0]}",
+            )
+        else:
+            yield Finding(
+                "stranded_jobs",
+                Severity.PROBLEM,
+                f"Found {jobs}",
+                f"A stranded job is shown as running although no worker holds it. {named}",
+                "A maintenance leader of this version rescues such jobs within a minute. Start one "
+                "if this finding stays.",
+                "awa maintenance run",
+                page="runtimes",
+            )
+
+
 def _lost_slots(found: list[Row]) -> Iterator[Finding]:
     """Report handlers that never return."""
     if found:
@@ -288,46 +307,6 @@ def _failures(recent: Mapping[str, Row]) -> Iterator[Finding]:
         )
 
 
-def _hold(hold: Row | None, now: datetime) -> Iterator[Finding]:
-    if hold is not None:
-        since = format_span((now - hold["held_at"]).total_seconds())
-        reason = f" with the reason “{hold['reason']}”" if hold["reason"] else ""
-        yield Finding(
-            "operations_held",
-            Severity.WARNING,
-            "All batch operations are on hold",
-            f"{hold['held_by']} put them on hold {since} ago{reason}.",
-            "Release them when they may continue.",
-            "awa batch-ops release",
-            page="operations",
-        )
-
-
-def _webhook(notice: Mapping[str, Any] | None) -> Iterator[Finding]:
-    if notice:
-        yield Finding(
-            "webhook",
-            Severity.WARNING,
-            "The webhook for operations has failed",
-            f"The notice for operation {notice['id']} was not delivered: {notice['error']}.",
-            "Check AWA_OPERATION_WEBHOOK_URL and its receiver. Notices are retried for an hour.",
-        )
-
-
-def _throttled(found: list[Row]) -> Iterator[Finding]:
-    if found:
-        yield Finding(
-            "operations_throttled",
-            Severity.WARNING,
-            f"The dispatch guard throttles {quantity(len(found), 'batch operation')}",
-            batch.throttle_in_words(found[0]["throttle"]),
-            "Operations return to full speed by themselves. If this lasts, remove the cause or "
-            "raise the limit. Operations with priority 1 are never held.",
-            f"awa batch-ops show {found[0]['id']}",
-            page="operations",
-        )
-
-
 def _follow_ups(pending: list[Row]) -> Iterator[Finding]:
     stuck = [row for row in pending if not row["known"] or row["oldest_s"] > LATE_FOLLOW_UP_S]
     if stuck:
@@ -361,6 +340,20 @@ def _transaction(oldest: Row | None) -> Iterator[Finding]:
         "End it if it isn't needed.",
         f'psql "$AWA_DATABASE_URL" -c "SELECT pg_terminate_backend({oldest["pid"]})"',
     )
+
+
+def _standby(waited_s: float | None) -> Iterator[Finding]:
+    """Report a standby whose snapshot keeps the leader from freeing space."""
+    if waited_s is not None:
+        yield Finding(
+            "standby_snapshot",
+            Severity.WARNING,
+            f"A standby has held a snapshot for {format_span(waited_s)}",
+            "Awa doesn't free the space of completed jobs and results meanwhile, because its locks "
+            "would stop the standby's replay and cancel readers such as pg_dump.",
+            "Let a backup finish. Otherwise, find the session in pg_stat_activity on the standby "
+            "and end it, or check that the standby still replays.",
+        )
 
 
 def _ring(ring: Row) -> Iterator[Finding]:

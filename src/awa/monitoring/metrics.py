@@ -1,14 +1,12 @@
 """The metrics that describe the whole database. Every process that reads them reports the same."""
 
-from __future__ import annotations
-
-from collections.abc import Mapping, Sequence
-from datetime import datetime
 from typing import Any, Final
 
-from awa import queues
-from awa.core.db.run import Row
-from awa.core.engine.statistics import percentile_ms
+from awa import dead_letters, queues, workflows
+from awa.core.db.reading import Query, bounded, clock_query, run_queries
+from awa.core.db.run import Connection
+from awa.core.engine import duties, runtimes, statistics
+from awa.core.engine import metrics as engine
 from awa.core.metrics import Gauge
 
 QUANTILES: Final = (0.5, 0.95, 0.99)
@@ -37,33 +35,36 @@ _leader = Gauge(
 )
 
 
-def set_backlogs(
-    served: Sequence[str], waiting: Mapping[str, queues.Backlog], now: datetime
-) -> None:
-    """Set the jobs that are ready to run. Queues with workers are reported even if empty."""
-    found = {**dict.fromkeys(served, queues.Backlog()), **waiting}
-    _available.replace({(name,): one.total.jobs for name, one in found.items()})
-    _oldest_s.replace({(name,): one.age_s(now) for name, one in found.items()})
-
-
-def set_pickups(histograms: Sequence[Row]) -> None:
-    """Set the percentiles of the waiting time."""
+async def update(conn: Connection) -> None:
+    """Read and set the gauges of queues, kinds, workflows and the leader."""
+    async with bounded(conn, "reading the metrics", "try again in a moment"):
+        queries: dict[str, Query[Any]] = {
+            "now": clock_query(),
+            "lanes": queues.backlog_query(None),
+            "runtimes": runtimes.counts_query(runtimes.STALE_AFTER_S),
+            "leader": runtimes.leader_query(),
+            "waits": statistics.histograms("queue", None),
+            "unknown_kinds": duties.unknown_kinds_query(),
+            "workflows": workflows.health_query(),
+        }
+        found = await run_queries(conn, queries)
+        waiting = await queues.whole_backlog(conn, None, found["lanes"])
+        depths = {row["queue"]: row["depth"] for row in await dead_letters.depth(conn)}
+    # Queues with workers are reported even if they are empty.
+    served = found["runtimes"]["served"]
+    backlogs = dict.fromkeys(served, queues.Backlog()) | waiting
+    _available.replace({(name,): one.total.jobs for name, one in backlogs.items()})
+    _oldest_s.replace({(name,): one.age_s(found["now"]) for name, one in backlogs.items()})
+    _dead_letters.replace({(name,): depths.get(name, 0) for name in (*served, *depths)})
     _pickup_s.replace(
         {
             (row["name"], str(quantile)): waited_ms / 1e3
-            for row in histograms
+            for row in found["waits"]
             for quantile in QUANTILES
-            if (waited_ms := percentile_ms(row["pickup"], quantile)) is not None
+            if (waited_ms := statistics.percentile_ms(row["pickup"], quantile)) is not None
         }
     )
-
-
-def set_dead_letters(served: Sequence[str], depths: Sequence[Mapping[str, Any]]) -> None:
-    """Set the number of dead letters by queue. Queues with workers are reported even without."""
-    found = dict.fromkeys(served, 0) | {row["queue"]: row["depth"] for row in depths}
-    _dead_letters.replace({(name,): depth for name, depth in found.items()})
-
-
-def set_leader(is_known: bool) -> None:
-    """Set whether any process leads maintenance."""
-    _leader.set(int(is_known))
+    _leader.set(int(found["leader"] is not None))
+    workflows.set_gauges(found["workflows"])
+    unknown = {(row["queue"], row["kind"]): row["jobs"] for row in found["unknown_kinds"]}
+    engine.set_unknown_kinds(unknown)

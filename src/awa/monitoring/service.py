@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, TypedDict
 
-from awa import batch, dead_letters, queues, rules, workflows
-from awa.core.db.reading import Query, bounded, clock_query, run_queries
+from awa import batch, queues, rules
+from awa.core.db.reading import Query, bounded, run_queries
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, runtimes, statistics
 from awa.core.engine import metrics as engine
@@ -27,25 +27,7 @@ async def update_periodic_gauges(conn: Connection, now: datetime | None = None) 
 async def update_gauges(conn: Connection) -> None:
     """Update all gauges that describe the database, for a scrape of the metrics."""
     await update_periodic_gauges(conn)
-    async with bounded(conn, "reading the metrics", "try again in a moment"):
-        queries: dict[str, Query[Any]] = {
-            "now": clock_query(),
-            "lanes": queues.backlog_query(None),
-            "runtimes": runtimes.counts_query(runtimes.STALE_AFTER_S),
-            "leader": runtimes.leader_query(),
-            "waits": statistics.histograms("queue", None),
-            "unknown_kinds": duties.unknown_kinds_query(),
-            "workflows": workflows.health_query(),
-        }
-        found = await run_queries(conn, queries)
-        waiting = await queues.whole_backlog(conn, None, found["lanes"])
-        metrics.set_dead_letters(found["runtimes"]["served"], await dead_letters.depth(conn))
-    metrics.set_backlogs(found["runtimes"]["served"], waiting, found["now"])
-    workflows.set_gauges(found["workflows"])
-    metrics.set_pickups(found["waits"])
-    metrics.set_leader(found["leader"] is not None)
-    unknown = {(row["queue"], row["kind"]): row["jobs"] for row in found["unknown_kinds"]}
-    engine.set_unknown_kinds(unknown)
+    await metrics.update(conn)
 
 
 BACKLOG_MAX_ROWS: Final = 10

@@ -13,7 +13,7 @@ from awa.queues import fleet, read, service
 from awa.queues.service import QueueSettings, queue_limits
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, changing_in_steps, reading, with_etag
-from awa.toolkit.http.fleet import reading_all, with_gaps
+from awa.toolkit.http.fleet import reading_all
 from awa.toolkit.http.openapi import (
     COUNT,
     NO_REASON,
@@ -24,6 +24,7 @@ from awa.toolkit.http.openapi import (
     problems,
     shown,
 )
+from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Limit, NameCursor, QueueName, Search, api_router
 
 
@@ -139,8 +140,8 @@ async def list_queues(
 ) -> Response:
     """List queues by name, with their depth, rates and workers."""
     async with reading_all(request) as target:
-        items, next_cursor = await fleet.page(target, limit=limit, cursor=cursor, search=search)
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
+        page = await fleet.page(target, limit=limit, cursor=cursor, search=search)
+    return page_response(request, page)
 
 
 @router.get("/{queue:name}", summary="Get", **like({**_QUEUE, **_DETAILS}, 404))

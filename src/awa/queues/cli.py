@@ -17,13 +17,24 @@ from awa.queues.client import QueueMethods
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 app = typer.Typer(help="List, pause, limit and drain queues.", no_args_is_help=True)
 
+
+def _check_name(queue: str) -> str:
+    return check_queue(queue)
+
+
 QueueName = Annotated[
-    str, typer.Argument(metavar="QUEUE", help="The queue's name.", autocompletion=complete_queue)
+    str,
+    typer.Argument(
+        metavar="QUEUE",
+        help="The queue's name.",
+        autocompletion=complete_queue,
+        callback=_check_name,
+    ),
 ]
 Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
@@ -98,8 +109,9 @@ async def _list(session: Session[QueueMethods]) -> None:
 
 
 @app.command("pause")
-def pause(
-    context: typer.Context,
+@in_session(QueueMethods)
+async def pause(
+    session: Session[QueueMethods],
     queue: QueueName,
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it. Default: the database user.")
@@ -107,27 +119,17 @@ def pause(
     reason: Annotated[str | None, typer.Option(help="Why, shown with its waiting jobs.")] = None,
 ) -> None:
     """Pause a queue, which may be new. Running jobs finish, and new jobs wait."""
-    check_queue(queue)
-
-    async def work(session: Session[QueueMethods]) -> None:
-        async with session.client.connection() as conn:
-            row = await service.pause(conn, queue, by, reason)
-        session.out.result(row, f"The queue {queue} is paused.")
-
-    run(context, work, QueueMethods)
+    async with session.client.connection() as conn:
+        row = await service.pause(conn, queue, by, reason)
+    session.out.result(row, f"The queue {queue} is paused.")
 
 
 @app.command("resume")
-def resume(context: typer.Context, queue: QueueName, reason: Reason = None) -> None:
+@in_session(QueueMethods)
+async def resume(session: Session[QueueMethods], queue: QueueName, reason: Reason = None) -> None:
     """Resume a paused queue."""
-    check_queue(queue)
-
-    async def work(session: Session[QueueMethods]) -> None:
-        async with session.client.connection() as conn, because(conn, reason):
-            row = await service.resume(conn, queue)
-        session.out.result(row, f"The queue {queue} is not paused.")
-
-    run(context, work, QueueMethods)
+    row = await session.client.resume_queue(queue, reason=reason)
+    session.out.result(row, f"The queue {queue} is not paused.")
 
 
 @app.command("limit")
@@ -152,7 +154,6 @@ def limit(
     reason: Reason = None,
 ) -> None:
     """Show or set the limits of a queue for all workers together. Running jobs finish."""
-    check_queue(queue)
     changes = _limits(max_running, rate)
 
     async def work(session: Session[QueueMethods]) -> None:
@@ -186,30 +187,26 @@ def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
 
 
 @app.command("drain")
-def drain(
-    context: typer.Context,
+@in_session(QueueMethods)
+async def drain(
+    session: Session[QueueMethods],
     queue: QueueName,
     *,
     yes: Yes = False,
     reason: Annotated[str | None, typer.Option(help="The reason, stored with each job.")] = None,
 ) -> None:
     """Cancel all waiting jobs of a queue. Running jobs finish."""
-    check_queue(queue)
-
-    async def work(session: Session[QueueMethods]) -> None:
-        session.if_interrupted = "Interrupted. Nothing was cancelled."
-        async with session.client.connection() as conn:
-            await service.require(conn, queue)
-        if not yes:
-            confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
-        session.if_interrupted = (
-            "Interrupted. Some jobs were cancelled. Run the command again to continue."
-        )
-        drained = await session.client.drain_queue(queue, reason=reason)
-        words = f"Cancelled {quantity(drained, 'waiting job')} of the queue {queue}."
-        session.out.result({"queue": queue, "cancelled": drained}, words)
-
-    run(context, work, QueueMethods)
+    session.if_interrupted = "Interrupted. Nothing was cancelled."
+    async with session.client.connection() as conn:
+        await service.require(conn, queue)
+    if not yes:
+        confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
+    session.if_interrupted = (
+        "Interrupted. Some jobs were cancelled. Run the command again to continue."
+    )
+    drained = await session.client.drain_queue(queue, reason=reason)
+    words = f"Cancelled {quantity(drained, 'waiting job')} of the queue {queue}."
+    session.out.result({"queue": queue, "cancelled": drained}, words)
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:

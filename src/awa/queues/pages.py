@@ -13,6 +13,7 @@ from awa.core.errors import NotFound, ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
 from awa.core.query import remarks
 from awa.core.rates import read_rate
+from awa.core.states import WAITING_STATES
 from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.makeup import makeup
@@ -28,7 +29,6 @@ from awa.toolkit.http.context import actor_of, changing, reading, served
 from awa.toolkit.http.fleet import changing_all, reading_all
 from awa.toolkit.http.forms import Form, read_form
 
-WAITING: Final = ("available", "scheduled", "retryable")
 # If the number of jobs grew by more than this share since the page was shown, the page asks
 # again.
 DRIFT_SHARE: Final = 0.1
@@ -78,7 +78,7 @@ async def drain(request: Request) -> Response:
     form = await read_form(request)
     name = check_queue(form.one("queue"))
     seen = int(form.one("seen")) if form.one("seen").isdecimal() else 0
-    now = (await _waiting(request, name)).jobs
+    now = _waiting(await _detail(request, name)).jobs
     if now - seen > max(DRIFT_LEAST_JOBS, DRIFT_SHARE * seen):
         changed = (
             f"The queue now has {formatting.quantity(now)} instead of {seen:,}. Nothing was "
@@ -90,7 +90,8 @@ async def drain(request: Request) -> Response:
     done = await drain_queue(request, name, form.get("reason").strip() or None)
     if done.more:
         return go_to(request, operation_url(request, done.operation["id"]))
-    jobs = f"{formatting.quantity(done.changed)} of the queue {name} {_were(done.changed)}"
+    were = "was" if done.changed == 1 else "were"
+    jobs = f"{formatting.quantity(done.changed)} of the queue {name} {were}"
     return _back(request, name, f"{jobs} cancelled. You can undo this under Operations.")
 
 
@@ -117,7 +118,7 @@ async def queue_page(request: Request, name: str) -> Response:
         new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
         queue=queue,
         depth=queue["depth"],
-        waiting=total(queue["depth"][state] for state in WAITING),
+        waiting=_waiting(queue),
         flow=failures.attempts_chart(series, marks, arrivals=True),
         headline=batch.headline,
         minutes=len(series),
@@ -134,36 +135,33 @@ async def _drain_page(
     problem: str | None = None,
     refusal: str | None = None,
 ) -> Response:
-    async with reading(request) as conn:
-        queue = await read.detail(conn, name)
-    waiting = total(queue["depth"][state] for state in WAITING)
+    queue = await _detail(request, name)
     return render(
         request,
         "queues/queue_drain.html",
         status=status,
         queue=queue,
         depth=queue["depth"],
-        waiting=waiting,
-        typed=must_be_typed(waiting.jobs),
+        waiting=_waiting(queue),
+        typed=must_be_typed(_waiting(queue).jobs),
         problem=problem,
         refusal=refusal,
     )
 
 
-async def _waiting(request: Request, name: str) -> Count:
+async def _detail(request: Request, name: str) -> read.QueueDetail:
     async with reading(request) as conn:
-        queue = await read.detail(conn, name)
-    return total(queue["depth"][state] for state in WAITING)
+        return await read.detail(conn, name)
+
+
+def _waiting(queue: read.Queue) -> Count:
+    return total(queue["depth"][state] for state in WAITING_STATES)
 
 
 def _back(request: Request, name: str, notice: str) -> Response:
     if served(request).members:
         return go(request, "/queues", notice=notice, search=request.query_params.get("search"))
     return go_to(request, queue_url(request, name), notice=notice)
-
-
-def _were(count: int) -> str:
-    return "was" if count == 1 else "were"
 
 
 @router.get("/queue/limits")
@@ -182,7 +180,10 @@ async def set_limits(request: Request) -> Response:
     try:
         changes = _read(form)
     except ValidationError as refused:
-        problems = {problem.field: problem.message for problem in refused.fields}
+        problems = {
+            one.field if one.field == "max_running" else "rate": one.message
+            for one in refused.fields
+        }
         return await _page(request, name, status=422, form=form, problems=problems)
     async with changing(request) as conn:
         limits = await service.set_limits(conn, name, changes)
@@ -208,15 +209,9 @@ async def _page(
     form: Form | None = None,
     problems: Mapping[str, str] | None = None,
 ) -> Response:
-    async with reading(request) as conn:
-        queue = await read.detail(conn, name)
+    queue = await _detail(request, name)
     jobs, period_s = queue["rate_limit"], queue["rate_period_s"]
     rate = rate_words(jobs, period_s) if jobs and period_s else ""
-    problems = dict(problems or {})
-    if "rate_limit" in problems:
-        problems.setdefault("rate", problems["rate_limit"])
-    if "rate_period_seconds" in problems:
-        problems.setdefault("rate", problems["rate_period_seconds"])
     return render(
         request,
         "queues/queue_limits.html",
@@ -224,7 +219,7 @@ async def _page(
         queue=queue,
         max_running=form.get("max_running") if form else queue["max_running"] or "",
         rate=form.get("rate") if form else rate,
-        problems=problems,
+        problems=problems or {},
     )
 
 

@@ -167,14 +167,10 @@ async def held_by(conn: Connection, queue: QueueState) -> str | None:
     return None
 
 
-async def exists(conn: Connection, queue: str) -> bool:
-    """Return whether a queue has settings or ever had jobs."""
-    return bool(await run.value(conn, "queues/queue_exists", {"queue": queue}))
-
-
 async def require(conn: Connection, queue: str, *, hint: str = LIST_HINT) -> None:
-    """Raise NotFound unless the queue exists."""
-    await existing(conn, queue, await exists(conn, check_queue(queue)), hint)
+    """Raise NotFound unless the queue has settings or ever had jobs."""
+    exists = await run.value(conn, "queues/queue_exists", {"queue": check_queue(queue)})
+    await existing(conn, queue, exists, hint)
 
 
 async def existing(

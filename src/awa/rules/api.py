@@ -12,9 +12,10 @@ from awa.rules.actions import ACTIONS
 from awa.rules.read import StoredRule
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served, with_etag
-from awa.toolkit.http.fleet import reading_each, stopping_each, with_gaps
+from awa.toolkit.http.fleet import reading_each, stopping_each
 from awa.toolkit.http.forms import off_loop
 from awa.toolkit.http.openapi import example, like, page_of, problems, shown
+from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 
 router = api_router("/api/rules", "rules")
@@ -128,8 +129,8 @@ async def list_rules(
     cursor: Cursor = None,
 ) -> Response:
     """List the rules in force, newest first."""
-    items, more = await service.page(reading_each(request), ended=ended, limit=limit, cursor=cursor)
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+    page = await service.page(reading_each(request), ended=ended, limit=limit, cursor=cursor)
+    return page_response(request, page)
 
 
 @router.get("/{id}", summary="Get", **like(_RULE, 404))
@@ -150,8 +151,8 @@ async def list_rule_jobs(
     request: Request, id: OperationId, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
 ) -> Response:
     """List the jobs that a rule has affected or couldn't evaluate."""
-    items, more = await service.jobs_page(reading_each(request), id, limit=limit, cursor=cursor)
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+    page = await service.jobs_page(reading_each(request), id, limit=limit, cursor=cursor)
+    return page_response(request, page)
 
 
 @router.patch("/{id}", summary="Change the expiry or a limit", **like(_RULE, 404, 409))

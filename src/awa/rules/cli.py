@@ -20,7 +20,7 @@ from awa.core.times import DURATION_EXAMPLES, duration
 from awa.rules import service
 from awa.rules.actions import Rule, read_expiry
 from awa.rules.read import StoredRule
-from awa.toolkit.cli.flags import Cursor, Limit, with_flags
+from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
@@ -75,7 +75,7 @@ class NewRule:
     all_: Annotated[
         bool, typer.Option("--all", help="Confirm an empty search, which matches every job.")
     ] = False
-    only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False
+    only_preview: OnlyPreview = False
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Don't preview and don't ask.")] = False
 
 

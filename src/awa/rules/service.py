@@ -77,8 +77,8 @@ async def preview(
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
-    row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
-    row |= {name: seen[name] for name in _PREVIEWED if name in seen} | {
+    row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
+    row |= {name: value for name, value in seen.items() if name in _PREVIEWED} | {
         "description": describe(row),
         "noop": seen["noop"] if moves else 0,
         "running": sum(rows[0]["jobs"] for rows in found.results.values()),

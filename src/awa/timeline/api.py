@@ -2,23 +2,20 @@
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Depends, Query, Request, Response
-from fastapi.responses import StreamingResponse
+from fastapi import Depends, Query, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.tables import CSV, NDJSON, Format
+from awa.core.tables import CSV, NDJSON
 from awa.timeline import service
 from awa.timeline.service import Wanted
 from awa.timeline.wording import ACTIONS, TYPES
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import with_etag
-from awa.toolkit.http.fleet import reading_each, with_gaps
-from awa.toolkit.http.openapi import AUTHORIZED, page_of
-from awa.toolkit.http.route import Cursor, GuardedRoute, Limit
+from awa.toolkit.http.fleet import reading_each
+from awa.toolkit.http.openapi import page_of
+from awa.toolkit.http.responses import download, downloads, format_of, page_response
+from awa.toolkit.http.route import Cursor, Limit, api_router
 
-router = APIRouter(
-    prefix="/api/events", route_class=GuardedRoute, tags=["timeline"], responses=AUTHORIZED
-)
+router = api_router("/api/events", "timeline")
 
 _EVENT: dict[str, Any] = {
     "id": 17,
@@ -59,29 +56,19 @@ async def list_events(
     request: Request, wanted: Conditions, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
 ) -> Response:
     """List who changed what, when and why, newest first."""
-    items, more = await service.page(reading_each(request), wanted, limit=limit, cursor=cursor)
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": more}))
+    page = await service.page(reading_each(request), wanted, limit=limit, cursor=cursor)
+    return page_response(request, page)
 
 
-def _export(form: Format, sample: str) -> None:
-    content = {form.media_type.partition(";")[0]: {"schema": {"type": "string"}, "example": sample}}
-
-    @router.get(
-        f"/export.{form.suffix}",
-        name=f"export_events_{form.suffix}",
-        summary=f"Export as {form.suffix.upper()}",
-        response_class=Response,
-        responses={200: {"content": content, "description": "the events, streamed"}},
-    )
-    @needs(Right.READ)
-    async def export(request: Request, wanted: Conditions) -> Response:
-        """Download all matching events, newest first."""
-        return StreamingResponse(
-            await service.export(reading_each(request), wanted, form),
-            media_type=form.media_type,
-            headers={"Content-Disposition": f'attachment; filename="awa-events.{form.suffix}"'},
-        )
+_EXAMPLES = {
+    CSV: "at,actor,action\r\n2026-06-01T09:30:00+00:00,on-call,queue.paused\r\n",
+    NDJSON: '{"at":"2026-06-01T09:30:00Z","actor":"on-call","action":"queue.paused"}\n',
+}
 
 
-_export(CSV, "at,actor,action\r\n2026-06-01T09:30:00+00:00,on-call,queue.paused\r\n")
-_export(NDJSON, '{"at":"2026-06-01T09:30:00Z","actor":"on-call","action":"queue.paused"}\n')
+@downloads(router, "/export", "the events, streamed", _EXAMPLES)
+@needs(Right.READ)
+async def export_events(request: Request, wanted: Conditions) -> Response:
+    """Download all matching events, newest first."""
+    form = format_of(request)
+    return download("events", form, await service.export(reading_each(request), wanted, form))

@@ -11,7 +11,8 @@ import orjson
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch import report
+from awa.batch import read
+from awa.batch.api import items as items_api
 from tests.fixtures.api import MOVE, NewApi, error_of, fields_of
 
 PROCESSED_AT = datetime(2026, 6, 1, 9, 30, tzinfo=UTC)
@@ -129,7 +130,7 @@ async def test_ndjson_report_has_one_item_per_line(api: httpx.AsyncClient, opera
     response = await api.get(f"/api/batch-ops/{operation}/report.ndjson")
     rows = [orjson.loads(line) for line in response.content.splitlines()]
     assert [row["error"] for row in rows[:9]] == SPECIAL_TEXTS
-    assert set(rows[0]) == set(report.COLUMNS)
+    assert set(rows[0]) == {"job_id", "state", "reason", "error", "processed_at", "before"}
 
 
 async def test_long_report_is_created_in_pages(
@@ -138,7 +139,7 @@ async def test_long_report_is_created_in_pages(
     conn: AsyncConnection[Any],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(report, "PAGE_ROWS", 3)
+    monkeypatch.setattr(items_api, "REPORT_PAGE_ROWS", 3)
     for after in ("csv", "ndjson"):
         response = await api.get(f"/api/batch-ops/{operation}/report.{after}")
         lines = list(csv.reader(io.StringIO(response.text, newline="")))
@@ -171,14 +172,14 @@ async def test_report_can_contain_the_current_state_of_the_jobs(
 async def test_interrupted_report_ends_with_an_error(
     new_api: NewApi, operation: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(report, "PAGE_ROWS", 3)
-    whole = report.page
+    monkeypatch.setattr(items_api, "REPORT_PAGE_ROWS", 3)
+    whole = read.items
 
-    async def breaks(*args: Any, after: int, **more: Any) -> Any:
+    async def breaks(conn: Any, wanted: Any, after: int, *args: Any, **more: Any) -> Any:
         if after:
             raise RuntimeError("the server went away")
-        return await whole(*args, after=after, **more)
+        return await whole(conn, wanted, after, *args, **more)
 
-    monkeypatch.setattr(report, "page", breaks)
+    monkeypatch.setattr(read, "items", breaks)
     with pytest.raises(RuntimeError, match="went away"):
         await new_api().get(f"/api/batch-ops/{operation}/report.csv")

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from awa.batch import read, report, wording
+from awa.batch import read, wording
 from awa.batch.kinds.edit_args import EditArgs
 from awa.batch.preview import preview
 from awa.batch.runner.runner import Runner
@@ -188,7 +188,7 @@ async def test_hidden_values_stay_hidden(conn: Conn, runner: Runner, spec: Any) 
             wording.headline(await read.get(conn, done["id"])),
             await read.operations_page(conn),
             await read.items_page(conn, done["id"]),
-            await report.page(conn, done["id"], with_jobs=True),
+            await read.items(conn, done["id"], 0, 1_000, with_jobs=True),
             await preview_undo(conn, done["id"]),
         ]
     assert "hunter" not in str(shown)

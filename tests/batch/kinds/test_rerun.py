@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch import read, report, wording
+from awa.batch import read, wording
 from awa.batch.preview import preview
 from awa.batch.runner.runner import Runner
 from awa.batch.since import since
@@ -58,7 +58,7 @@ async def test_completed_jobs_get_a_linked_copy_and_stay_as_they_are(
     for copy in copies:
         same = [copy[name] for name in ("args", "tags", "max_attempts", "priority", "attempt")]
         assert same == [{"n": 1}, ["acme"], 7, 3, 0]
-    items = await report.page(conn, done["id"], with_jobs=True)
+    items = await read.items(conn, done["id"], 0, 1_000, with_jobs=True)
     assert [item["before"]["copy_id"] for item in items] == [copy["id"] for copy in copies]
     assert {item["job_state"] for item in items} == {"available"}
     assert len(await claim_jobs(conn, "again", 1)) == 1

@@ -23,7 +23,7 @@ async def test_job_that_waits_for_a_callback_is_shown_in_that_state(world: World
     job_id, callback = await world.waiting()
     assert await world.state(job_id) == "waiting_external"
     row = await world.job(job_id)
-    seen = await callbacks.read_callback(world.conn, callback)
+    seen = await callbacks.get(world.conn, callback)
     assert seen is not None
     assert row["attempt"] == 1
     assert row["run_at"] == seen["expires_at"]
@@ -203,12 +203,12 @@ async def test_response_after_the_time_out_is_late_even_before_the_duty_has_run(
     else:
         job_id, callback = await world.waiting()
     await world.expire(callback)
-    expected = await callbacks.read_callback(world.conn, callback), await world.job(job_id)
+    expected = await callbacks.get(world.conn, callback), await world.job(job_id)
     came = await world.respond(callback, response, payload=1, error={"error": "no"})
     assert (came.outcome, came.job_id, came.resolution) == ("late", job_id, None)
     assert came.job_state == ("running" if runs else "waiting_external")
     assert (
-        await callbacks.read_callback(world.conn, callback),
+        await callbacks.get(world.conn, callback),
         await world.job(job_id),
     ) == expected
     assert await world.time_out() == 1
@@ -243,7 +243,7 @@ async def test_timed_out_callback_without_a_waiting_job_is_abandoned(world: Worl
     await world.cancel([cancelled])
     assert await world.time_out(await world.now(later_s=6)) == 2
     for one in (callback, other):
-        seen = await callbacks.read_callback(world.conn, one)
+        seen = await callbacks.get(world.conn, one)
         assert seen is not None
         assert (seen["resolution"], seen["applied_at"]) == ("abandoned", None)
     assert await world.states([job.job_id, cancelled]) == ["completed", "cancelled"]
@@ -300,7 +300,7 @@ async def test_resolved_callbacks_are_deleted_after_their_retention(world: World
 async def test_callback_payload_can_be_any_json(world: World, payload: Any) -> None:
     job_id, callback = await world.waiting()
     await world.respond(callback, "complete", payload=payload)
-    seen = await callbacks.read_callback(world.conn, callback)
+    seen = await callbacks.get(world.conn, callback)
     assert seen is not None
     assert seen["payload"] == payload
     assert (await world.job(job_id))["metadata"]["_awa_callback"]["payload"] == payload

@@ -1,10 +1,8 @@
 """The HTTP API for answering requests for an approval."""
 
-from typing import Any
-
 from fastapi import Request
 
-from awa.batch import service
+from awa.batch import rows, service
 from awa.batch.api.models import Operation
 from awa.batch.api.operations import check_may_continue
 from awa.toolkit.http.access import Right, needs
@@ -22,7 +20,7 @@ router = api_router("/api/batch-ops", "batch operations")
 @needs(Right.CHANGE)
 async def approve_operation(
     request: Request, id: OperationId, body: Reason = NO_REASON
-) -> dict[str, Any]:
+) -> rows.Operation:
     """Approve an operation that somebody else has submitted. It needs the role of a submission.
 
     Returns 409 if it doesn't wait for an approval, is the caller's own, or has expired.
@@ -38,7 +36,7 @@ async def approve_operation(
 @needs(Right.CHANGE)
 async def reject_operation(
     request: Request, id: OperationId, body: Reason = NO_REASON
-) -> dict[str, Any]:
+) -> rows.Operation:
     """Reject and cancel an operation. Returns 409 if it doesn't wait for an approval."""
     days = served(request).settings.batch_op_retention_days
     async with changing_all(request, urgent=True) as target:

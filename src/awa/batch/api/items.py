@@ -1,24 +1,24 @@
 """The HTTP API for the results of each job, and the events of an operation."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable
 from typing import Annotated, Any
 from uuid import UUID
 
 from fastapi import Header, Query, Request, Response
-from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, Field
 
-from awa.batch import progress, report, service
+from awa.batch import progress, read, service
 from awa.batch.operation import ItemState
 from awa.batch.progress import Progress
+from awa.batch.rows import Item
 from awa.batch.short_ids import resolve
-from awa.core import tables
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.db.run import Row
+from awa.core.tables import CSV, NDJSON
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import ServerContext, reading, served, with_etag
-from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
+from awa.toolkit.http.context import ServerContext, reading, served
+from awa.toolkit.http.fleet import databases_of, reading_all
 from awa.toolkit.http.openapi import as_text, problems, shown
+from awa.toolkit.http.responses import download, downloads, format_of, page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
 from awa.toolkit.http.watch import Topic
@@ -70,7 +70,7 @@ async def watch_operation(
     if last_event_id and last_event_id.endswith(_DONE):
         return Response(status_code=204)
 
-    async def read(before: Progress | None) -> Progress:
+    async def read_again(before: Progress | None) -> Progress:
         if context.members:
             databases = databases_of(context, ServerContext.reading, {})
             return await progress.read_progress(databases, operation_id, before)
@@ -78,7 +78,7 @@ async def watch_operation(
             return await progress.read_progress(target, operation_id, before)
 
     context = served(request)
-    topic = Topic(("batch operation", operation_id), read, POLL_INTERVAL_S)
+    topic = Topic(("batch operation", operation_id), read_again, POLL_INTERVAL_S)
     return EventStream(request, topic, ProgressEvents(operation_id, last_event_id))
 
 
@@ -150,12 +150,7 @@ class ItemPage(BaseModel):
     next_cursor: str | None
 
 
-@router.get(
-    "/{id}/items",
-    summary="Items",
-    response_model=ItemPage,
-    responses=problems(404),
-)
+@router.get("/{id}/items", summary="Items", response_model=ItemPage, responses=problems(404))
 @needs(Right.READ)
 async def list_items(
     request: Request,
@@ -168,30 +163,25 @@ async def list_items(
 ) -> Response:
     """List the result of each job of an operation, by job id."""
     async with reading_all(request) as target:
-        items, next_cursor = await service.items_page(
+        page = await service.items_page(
             target, id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
         )
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
+    return page_response(request, page)
 
 
-_CSV = (
-    "job_id,state,reason,error,processed_at,before\r\n"
-    "41007,skipped,claimed,,2026-06-01T09:30:05Z,\r\n"
-)
-_NDJSON = '{"job_id":41007,"state":"skipped","reason":"claimed","error":null}\n'
+REPORT_PAGE_ROWS = 1_000
+_COLUMNS = ("job_id", "state", "reason", "error", "processed_at", "before")
+_JOB_COLUMNS = ("job_state", "job_queue", "job_priority", "job_attempt", "job_finalized_at")
+_EXAMPLES = {
+    CSV: "job_id,state,reason,error,processed_at,before\r\n"
+    "41007,skipped,claimed,,2026-06-01T09:30:05Z,\r\n",
+    NDJSON: '{"job_id":41007,"state":"skipped","reason":"claimed","error":null}\n',
+}
 
 
-_REPORT = "the report, streamed"
-
-
-@router.get(
-    "/{id}/report.csv",
-    summary="Report as CSV",
-    response_class=Response,
-    responses=problems(404) | as_text("text/csv", _CSV, _REPORT),
-)
+@downloads(router, "/{id}/report", "the report, streamed", _EXAMPLES, 404)
 @needs(Right.READ)
-async def report_csv(
+async def report(
     request: Request,
     id: OperationId,
     *,
@@ -199,72 +189,23 @@ async def report_csv(
     reason: Reason = None,
     with_jobs: WithJobs = False,
 ) -> Response:
-    """Download all items as CSV. Cells that look like formulas begin with an apostrophe."""
-    return await _report(
-        request, tables.CSV, id, outcome=outcome, reason=reason, with_jobs=with_jobs
-    )
+    """Download all items."""
+    form, names = format_of(request), _COLUMNS + _JOB_COLUMNS if with_jobs else _COLUMNS
 
-
-@router.get(
-    "/{id}/report.ndjson",
-    summary="Report as NDJSON",
-    response_class=Response,
-    responses=problems(404) | as_text("application/x-ndjson", _NDJSON, _REPORT),
-)
-@needs(Right.READ)
-async def report_ndjson(
-    request: Request,
-    id: OperationId,
-    *,
-    outcome: Outcome = None,
-    reason: Reason = None,
-    with_jobs: WithJobs = False,
-) -> Response:
-    """Download all items as NDJSON."""
-    return await _report(
-        request, tables.NDJSON, id, outcome=outcome, reason=reason, with_jobs=with_jobs
-    )
-
-
-async def _report(
-    request: Request,
-    form: tables.Format,
-    operation_id: str,
-    *,
-    outcome: str | None,
-    reason: str | None,
-    with_jobs: bool,
-) -> Response:
-    async def page(after: int) -> list[Row]:
+    # Each page has its own transaction, because a snapshot that lasts for a whole download would
+    # prevent the truncation of old ring slots. The items of an ended operation don't change.
+    async def page(after: int) -> list[Item]:
         async with reading(request) as conn:
-            return await report.page(
-                conn,
-                await resolve(conn, operation_id),
-                outcome=outcome,
-                reason=reason,
-                with_jobs=with_jobs,
-                after=after,
+            part = await resolve(conn, id), after, REPORT_PAGE_ROWS
+            return await read.items(
+                conn, *part, outcome=outcome, reason=reason, with_jobs=with_jobs
             )
 
+    async def blocks(rows: list[Item]) -> AsyncIterator[bytes]:
+        yield form.head(names)
+        while rows:
+            yield form.rows(rows, names)
+            rows = await page(rows[-1]["job_id"]) if len(rows) == REPORT_PAGE_ROWS else []
+
     # Read before the response starts, so that an unknown operation returns 404.
-    first = await page(0)
-    name = f"awa-operation-{operation_id}.{form.suffix}"
-    return StreamingResponse(
-        _body(form, report.columns(with_jobs=with_jobs), first, page),
-        media_type=form.media_type,
-        headers={"Content-Disposition": f'attachment; filename="{name}"'},
-    )
-
-
-async def _body(
-    form: tables.Format,
-    names: Sequence[str],
-    rows: list[Row],
-    page: Callable[[int], Awaitable[list[Row]]],
-) -> AsyncIterator[bytes]:
-    """Yield the report page by page, without holding a connection."""
-    yield form.head(names)
-    while rows:
-        yield form.rows(rows, names)
-        full = len(rows) == report.PAGE_ROWS
-        rows = await page(rows[-1]["job_id"]) if full else []
+    return download(f"operation-{id}", form, blocks(await page(0)))

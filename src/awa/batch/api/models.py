@@ -6,9 +6,7 @@ interface, and the schema of `spec` comes from the operation kinds.
 """
 
 import re
-from datetime import datetime
 from typing import Annotated, Any, Literal, cast
-from uuid import UUID
 
 from pydantic import (
     AliasChoices,
@@ -22,13 +20,14 @@ from pydantic import (
     StrictStr,
 )
 
+from awa.batch import rows
 from awa.batch.kinds.base import KINDS, UNDO, Kind
 from awa.batch.operation import OperationState, SubmitOptions
 from awa.batch.trial import JOBS_DEFAULT, MIN_SUCCESS_DEFAULT, SAMPLE_MAX_JOBS
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query.filter import aware_datetime
 from awa.core.states import JobState
-from awa.toolkit.http.openapi import shown
+from awa.toolkit.http.openapi import fields_of, shown
 
 _FILTER: dict[str, Any] = {"queue": "email", "tag": "customer:acme"}
 
@@ -145,7 +144,7 @@ class Options(BaseModel):
 
     def options(self) -> SubmitOptions:
         """Return the options as `submit` and `undo` take them."""
-        return cast("SubmitOptions", self.model_dump(include=set(Options.model_fields)))
+        return cast("SubmitOptions", self.model_dump(include=set(SubmitOptions.__annotations__)))
 
 
 class Trial(BaseModel):
@@ -168,13 +167,6 @@ class SubmitRequest(PreviewRequest, Options):
         default=None,
         description="changes a sample first, and continues only if enough of its jobs succeed",
     )
-
-    def options(self) -> SubmitOptions:
-        """Return the options as `submit` takes them."""
-        trial = None if self.trial is None else self.trial.model_dump()
-        options = super().options()
-        options.update({"hold_jobs": self.hold_jobs, "trial": trial})
-        return options
 
 
 class UndoRequest(Options):
@@ -225,99 +217,41 @@ class SampleJob(BaseModel):
     state: str
 
 
-class Estimate(BaseModel):
+class Estimate(fields_of(rows.Estimate)):  # type: ignore[misc]
     """How long an operation takes."""
 
-    duration_s: float
-    rate_per_s: float
-    measured: bool = Field(
-        description="whether the rate was measured with an earlier operation of this kind"
-    )
+
+_Preview = fields_of(
+    rows.PreviewSummary, optional=["unmatched"], sample=list[SampleJob], estimate=Estimate
+)
+_Operation = fields_of(
+    rows.OperationSummary, optional=["throttle", "trial", "approval"], state=OperationState
+)
 
 
-class Preview(BaseModel):
+class Preview(_Preview):  # type: ignore[misc, valid-type]
     """The jobs that an operation would change now. They aren't locked, so this can change."""
 
-    model_config = ConfigDict(
-        extra="allow",
-        json_schema_extra={
-            "examples": [
-                {
-                    "total_matched": 47000,
-                    "noop": 0,
-                    "sample": [
-                        {"id": 123, "kind": "send_email", "queue": "email", "state": "available"}
-                    ],
-                    "breakdown": {"queue": {"email": 47000}, "state": {"available": 47000}},
-                    "ineligible": {"running": 50},
-                    "warnings": [],
-                    "estimate": {"duration_s": 2.35, "rate_per_s": 20000.0, "measured": False},
-                    "plan_token": "awa1.eyJrIjoibW92ZV9xdWV1ZSJ9.c2lnbmVk",
-                    "plan_expires_at": "2026-06-01T10:30:00Z",
-                }
-            ]
+    model_config = shown(
+        {
+            "total_matched": 47000,
+            "noop": 0,
+            "sample": [{"id": 123, "kind": "send_email", "queue": "email", "state": "available"}],
+            "breakdown": {"queue": {"email": 47000}, "state": {"available": 47000}},
+            "ineligible": {"running": 50},
+            "warnings": [],
+            "estimate": {"duration_s": 2.35, "rate_per_s": 20000.0, "measured": False},
+            "plan_token": "awa1.eyJrIjoibW92ZV9xdWV1ZSJ9.c2lnbmVk",
+            "plan_expires_at": "2026-06-01T10:30:00Z",
         },
+        extra="allow",
     )
 
-    total_matched: int = Field(description="jobs that match the filter and can be changed")
-    noop: int = Field(description="matched jobs that already have the requested values")
-    sample: list[SampleJob] = Field(description="the first matched jobs, ordered by id")
-    breakdown: dict[str, dict[str, int]] = Field(
-        description="all matched jobs by queue, kind, state and priority"
-    )
-    ineligible: dict[str, int] | None = Field(
-        description="jobs that match but can't be changed, by state; null if counting takes too "
-        "long"
-    )
-    unmatched: dict[str, Any] | None = Field(
-        default=None,
-        description="with a list of values or ids: those that select no job, by reason",
-    )
-    estimate: Estimate = Field(description="how long the operation takes")
-    warnings: list[str] = Field(
-        description="what to know before submitting, such as changes that can't be undone"
-    )
-    plan_token: str | None = Field(
-        description="for submit; null where the database role may not submit"
-    )
-    plan_expires_at: datetime | None = Field(description="when the token expires")
 
-
-class Operation(BaseModel):
+class Operation(_Operation):  # type: ignore[misc, valid-type]
     """A batch operation, with the column names of the table."""
 
-    model_config = ConfigDict(extra="allow", json_schema_extra={"examples": [_OPERATION, _UNDO]})
-
-    id: UUID
-    op_kind: str
-    filter: dict[str, Any]
-    spec: dict[str, Any]
-    state: OperationState
-    submitted_by: str | None
-    submitted_at: datetime
-    started_at: datetime | None
-    finalized_at: datetime | None
-    cursor: dict[str, Any] | None
-    total_matched: int | None = Field(description="null until the scan has ended")
-    processed: int
-    skipped: int
-    errored: int
-    last_error: str | None
-    runner_instance: UUID | None
-    retention_until: datetime | None
-    updated_at: datetime
-    undo_of: UUID | None = Field(description="the operation that this one undoes")
-    throttle: dict[str, str] | None = Field(
-        default=None,
-        description="set while the dispatch guard acts: `action` (slowed or held), `signal`, "
-        "`reason` and `since`",
-    )
-    trial: dict[str, Any] | None = Field(
-        default=None, description="its `state`, the ids of the `sample`, and their results"
-    )
-    approval: dict[str, Any] | None = Field(
-        default=None, description="under an approval policy: its `state`, the `jobs`, and `why`"
-    )
+    model_config = shown(_OPERATION, _UNDO, extra="allow")
 
 
 class OperationPage(BaseModel):
@@ -331,7 +265,7 @@ class OperationPage(BaseModel):
     )
 
 
-class Hold(BaseModel):
+class Hold(fields_of(rows.Hold, ["only_in"])):  # type: ignore[misc]
     """Whether all operations are held, and then by whom, since when and why."""
 
     model_config = shown(
@@ -340,13 +274,9 @@ class Hold(BaseModel):
             "held_at": "2026-06-01T09:30:00Z",
             "held_by": "deploy",
             "reason": "the replica falls behind",
-        }
-    ) | ConfigDict(extra="allow")
-
-    held: bool
-    held_at: datetime | None
-    held_by: str | None
-    reason: str | None
+        },
+        extra="allow",
+    )
 
 
 class Purged(BaseModel):

@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 from fastapi import Body, Query, Request, Response
 
-from awa.batch import kinds, service
+from awa.batch import kinds, rows, service
 from awa.batch.api.models import (
     Hold,
     MissingRequest,
@@ -30,19 +30,16 @@ from awa.core.query.filter import JobFilter
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, served, with_etag
-from awa.toolkit.http.fleet import changing_all, reading_all, with_gaps
+from awa.toolkit.http.fleet import changing_all, reading_all
 from awa.toolkit.http.forms import off_loop
 from awa.toolkit.http.openapi import NO_REASON, Reason, problems
+from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 
 router = api_router("/api/batch-ops", "batch operations")
 
 
-@router.get(
-    "/hold",
-    summary="Show whether all operations are on hold",
-    response_model=Hold,
-)
+@router.get("/hold", summary="Show whether all operations are on hold", response_model=Hold)
 @needs(Right.READ)
 async def get_hold(request: Request) -> Response:
     """Return whether all operations are held, and by whom, since when and why."""
@@ -52,7 +49,7 @@ async def get_hold(request: Request) -> Response:
 
 @router.post("/hold", summary="Hold all", response_model=Hold, responses=problems(409))
 @needs(Right.CHANGE)
-async def hold_operations(request: Request, body: Reason = NO_REASON) -> dict[str, Any]:
+async def hold_operations(request: Request, body: Reason = NO_REASON) -> rows.Hold:
     """Hold all operations after their current chunks. Jobs still run.
 
     Operations can be submitted, paused and cancelled meanwhile. Returns 409 if they are held
@@ -64,7 +61,7 @@ async def hold_operations(request: Request, body: Reason = NO_REASON) -> dict[st
 
 @router.post("/release", summary="Release all", response_model=Hold, responses=problems(409))
 @needs(Right.CHANGE)
-async def release_operations(request: Request, body: Reason = NO_REASON) -> dict[str, Any]:
+async def release_operations(request: Request, body: Reason = NO_REASON) -> rows.Hold:
     """Release all operations. Paused ones stay paused. Returns 409 if they aren't held."""
     async with changing_all(request, urgent=True) as target:
         return await service.release_all(target, actor=actor_of(request).name, reason=body.reason)
@@ -88,26 +85,27 @@ async def check_may_continue(request: Request, target: Target, operation_id: str
         check_may_submit(request, op_kind)
 
 
+def options_of(request: Request, **given: Any) -> dict[str, Any]:
+    """Return the options of a submission, with the caller and the server's limits for plans."""
+    limits = served(request).settings.plan_limits
+    return given | {"actor": actor_of(request).name, "plan_limits": limits}
+
+
 @router.post("/preview", summary="Preview an operation", response_model=Preview)
 @needs(Right.PREVIEW)
-async def preview_operation(request: Request, body: PreviewRequest) -> dict[str, Any]:
+async def preview_operation(request: Request, body: PreviewRequest) -> rows.Preview:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with reading_all(request, search=True) as target:
-        return await service.preview(
-            target,
-            body.op_kind,
-            wanted,
-            body.spec,
-            plan_limits=served(request).settings.plan_limits,
-        )
+        limits = served(request).settings.plan_limits
+        return await service.preview(target, body.op_kind, wanted, body.spec, plan_limits=limits)
 
 
 @router.post(
     "", summary="Submit", status_code=201, response_model=Operation, responses=problems(409)
 )
 @needs(Right.CHANGE)
-async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, Any]:
+async def submit_operation(request: Request, body: SubmitRequest) -> rows.Operation:
     """Submit an operation, which the maintenance leader runs.
 
     `submitted_by` is the authenticated caller. An empty filter needs `"all": true`. With the
@@ -116,21 +114,13 @@ async def submit_operation(request: Request, body: SubmitRequest) -> dict[str, A
     """
     check_may_submit(request, body.op_kind)
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    options = options_of(request, **body.options(), allow_all=body.allow_all)
     async with changing_all(request) as target:
-        operation = await service.submit(
-            target,
-            body.op_kind,
-            wanted,
-            body.spec,
-            actor=actor_of(request).name,
-            allow_all=body.allow_all,
-            plan_limits=served(request).settings.plan_limits,
-            **body.options(),
-        )
+        operation = await service.submit(target, body.op_kind, wanted, body.spec, **options)
     return await confirmed(request, operation)
 
 
-async def confirmed(request: Request, operation: dict[str, Any]) -> dict[str, Any]:
+async def confirmed(request: Request, operation: rows.Operation) -> rows.Operation:
     """Wait for the hold of an operation, after its commit. A fleet has done that already."""
     if not operation["hold_jobs"] or served(request).members:
         return operation
@@ -150,10 +140,8 @@ async def list_operations(
 ) -> Response:
     """List operations, newest first."""
     async with reading_all(request) as target:
-        items, next_cursor = await service.operations_page(
-            target, state=state, limit=limit, cursor=cursor
-        )
-    return with_etag(request, with_gaps(request, {"items": items, "next_cursor": next_cursor}))
+        page = await service.operations_page(target, state=state, limit=limit, cursor=cursor)
+    return page_response(request, page)
 
 
 @router.get("/{id}", summary="Get", response_model=Operation, responses=problems(404))
@@ -174,7 +162,7 @@ async def get_operation(request: Request, id: OperationId) -> Response:
 @needs(Right.CHANGE)
 async def change_operation(
     request: Request, id: OperationId, body: OperationChange
-) -> dict[str, Any]:
+) -> rows.Operation:
     """Pause, resume or cancel an operation, or change its rate or priority. Returns 409 if its
     state doesn't allow that.
 
@@ -212,11 +200,7 @@ def _pace(body: OperationChange) -> dict[str, Any]:
     return operation_changes(**{name: getattr(body, name) for name in given}) if given else {}
 
 
-@router.delete(
-    "",
-    summary="Purge",
-    response_model=Purged,
-)
+@router.delete("", summary="Purge", response_model=Purged)
 @needs(Right.ADMIN)
 async def purge_operations(
     request: Request,
@@ -256,7 +240,7 @@ _DEFAULT_UNDO = UndoRequest()
     responses=problems(404, 409, 413),
 )
 @needs(Right.PREVIEW)
-async def preview_of_undo(request: Request, id: OperationId) -> dict[str, Any]:
+async def preview_of_undo(request: Request, id: OperationId) -> rows.Preview:
     """Count and sample the jobs that an undo would restore. `ineligible` counts the others by
     reason.
 
@@ -278,7 +262,7 @@ async def preview_of_undo(request: Request, id: OperationId) -> dict[str, Any]:
 @needs(Right.CHANGE)
 async def undo_operation(
     request: Request, id: OperationId, body: Annotated[UndoRequest, Body()] = _DEFAULT_UNDO
-) -> dict[str, Any]:
+) -> rows.Operation:
     """Submit the undo of an ended operation. `undo_of` of the new operation is its id.
 
     Jobs that were changed since are skipped. Returns 409 if the operation is active, changed
@@ -286,13 +270,7 @@ async def undo_operation(
     """
     async with changing_all(request) as target:
         await check_may_continue(request, target, id)
-        return await service.undo(
-            target,
-            id,
-            actor=actor_of(request).name,
-            plan_limits=served(request).settings.plan_limits,
-            **body.options(),
-        )
+        return await service.undo(target, id, **options_of(request, **body.options()))
 
 
 _UNPLANNED = MissingRequest()
@@ -305,7 +283,7 @@ _UNPLANNED = MissingRequest()
     responses=problems(404, 409, 413),
 )
 @needs(Right.PREVIEW)
-async def preview_missing(request: Request, id: OperationId) -> dict[str, Any]:
+async def preview_missing(request: Request, id: OperationId) -> rows.Preview:
     """Preview a fleet's operation in the databases that it lists as `missing`."""
     async with reading_all(request, search=True) as target:
         return await service.preview_missing(
@@ -322,7 +300,7 @@ async def preview_missing(request: Request, id: OperationId) -> dict[str, Any]:
 @needs(Right.CHANGE)
 async def submit_missing(
     request: Request, id: OperationId, body: Annotated[MissingRequest, Body()] = _UNPLANNED
-) -> dict[str, Any]:
+) -> rows.Operation:
     """Submit a fleet's operation to the databases that were unreachable.
 
     Returns 409 if it was paused, cancelled or undone, and 503 if they are still unreachable.
@@ -331,10 +309,5 @@ async def submit_missing(
         operation = await service.get(target, id)
         if operation["undo_of"] is None:
             check_may_submit(request, operation["op_kind"])
-        return await service.submit_missing(
-            target,
-            id,
-            actor=actor_of(request).name,
-            plan_token=body.plan_token,
-            plan_limits=served(request).settings.plan_limits,
-        )
+        options = options_of(request, plan_token=body.plan_token)
+        return await service.submit_missing(target, id, **options)

@@ -31,7 +31,7 @@ async def approve(
 ) -> None:
     """Approve an operation that somebody else has submitted. At a terminal, it asks first."""
     row, out = await session.call(service.counted, operation_id), session.out
-    request = row["approval"]
+    request = row["approval"] or {}
     if approval.is_requested(request) and not out.as_json:
         facts = {
             "jobs": wording.selection(row),

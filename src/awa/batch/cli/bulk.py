@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
@@ -12,8 +13,14 @@ from awa.batch.cli.flags import SubmitFlags
 from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.runner.chunk import ParsedOperation
+from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query import search_text
-from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, UnmatchedFile, ValuesFrom, with_list
+from awa.toolkit.cli.flags import OnlyPreview, with_flags, with_parameters
+from awa.toolkit.cli.lists import (
+    ListFlags,
+    UnmatchedFile,
+    with_list,
+)
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.search import SearchWords, read_search
@@ -24,77 +31,61 @@ app = typer.Typer(
 )
 
 _SHORT_NAMES: Final = {"move_queue": "move"}
-# `--priority` is that of the jobs here.
-_Priority = Annotated[
-    int,
-    typer.Option(
-        "--operation-priority", min=1, max=4, metavar="N", help="The operation's own priority."
-    ),
-]
 
 
-def _change(
-    context: typer.Context,
-    words: SearchWords = None,
-    *,
-    ids_from: IdsFrom = None,
-    values_from: ValuesFrom = None,
-    arg: Arg = None,
-    column: ListColumn = None,
-    unmatched: UnmatchedFile = None,
-    only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False,
-    kind: type[Kind],
-    spec: dict[str, Any],
-    flags: SubmitFlags,
-) -> None:
-    del unmatched  # the preview reads it from the context
-    given = with_list(
-        context,
-        read_search(words),
-        ids_from=ids_from,
-        values_from=values_from,
-        arg=arg,
-        column=column,
-    )
-    operation = ParsedOperation.parse(kind.name, given, spec)
-    out = Output(as_json=options_of(context).as_json)
-    out.say(f"Selecting {search_text.sentence(given)}.", style="dim")
-    if only_preview:
-        preview_operation(context, operation)
-    else:
-        submit_operation(context, operation, flags, "--preview")
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Flags(SubmitFlags):
+    """The options of a submission. `--priority` is that of the jobs here."""
+
+    priority: Annotated[
+        int,
+        typer.Option(
+            "--operation-priority", min=1, max=4, metavar="N", help="The operation's own priority."
+        ),
+    ] = PRIORITY_DEFAULT
 
 
 def _command(kind: type[Kind]) -> Callable[..., None]:
-    """Return a function with the options of `_change`, of the kind's spec, and of submissions."""
+    """Return the command of a kind, with an option for each field of its spec."""
     own = options_of_kind(kind)
-    shared = dict(inspect.signature(SubmitFlags).parameters)
-    shared["priority"] = shared["priority"].replace(annotation=_Priority)
 
-    def command(context: typer.Context, **given: Any) -> None:
-        flags = SubmitFlags(**{name: given.pop(name) for name in shared})
-        spec = _spec(context, own, given)
+    def change(
+        context: typer.Context,
+        words: SearchWords = None,
+        *,
+        listed: ListFlags,
+        unmatched: UnmatchedFile = None,
+        only_preview: OnlyPreview = False,
+        flags: _Flags,
+        **of_spec: Any,
+    ) -> None:
+        del unmatched  # the preview reads it from the context
+        out = Output(as_json=options_of(context).as_json)
+        spec = _spec(out, own, of_spec)
         if flags.reason is not None and "reason" in kind.model_fields:
             spec["reason"] = flags.reason
-        _change(context, **given, kind=kind, spec=spec, flags=flags)
+        given = with_list(context, read_search(words), listed)
+        operation = ParsedOperation.parse(kind.name, given, spec)
+        out.say(f"Selecting {search_text.sentence(given)}.", style="dim")
+        if only_preview:
+            preview_operation(context, operation)
+        else:
+            submit_operation(context, operation, flags, "--preview")
 
-    context, words, *selection, _, _, _ = inspect.signature(_change).parameters.values()
-    parameters = [context, words, *(one.parameter() for one in own), *selection, *shared.values()]
-    vars(command)["__signature__"] = inspect.Signature(parameters)
-    command.__annotations__ = {one.name: one.annotation for one in parameters}
-    return command
+    context, words, *shared, _ = inspect.signature(change).parameters.values()
+    parameters = [context, words, *(one.parameter() for one in own), *shared]
+    return with_flags(with_parameters(change, parameters))
 
 
-def _spec(context: typer.Context, own: list[SpecOption], given: dict[str, Any]) -> dict[str, Any]:
-    """Take the values of the spec's options out of `given`, and echo times with their zone."""
+def _spec(out: Output, own: list[SpecOption], given: dict[str, Any]) -> dict[str, Any]:
+    """Read the values of the spec's options, and echo times with their zone."""
     spec, now = {}, datetime.now(UTC)
     for option in own:
-        if (value := given.pop(option.key)) is None or value is False:
+        if (value := given[option.key]) is None or value is False:
             continue
         spec[option.field] = value = option.read(value, now)
         if isinstance(value, datetime):
-            words = f"{option.names[0]} is {value:%a %Y-%m-%d %H:%M:%S %Z}."
-            Output(as_json=options_of(context).as_json).say(words, style="dim")
+            out.say(f"{option.names[0]} is {value:%a %Y-%m-%d %H:%M:%S %Z}.", style="dim")
             spec[option.field] = value.isoformat()
     if spec.keys() == {"spread_seconds"} and any(one.field == "shift_seconds" for one in own):
         spec["shift_seconds"] = 0

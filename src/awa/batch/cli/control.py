@@ -34,16 +34,6 @@ OperationId = Annotated[
 ]
 
 
-def add_to(app: typer.Typer) -> None:
-    """Add these commands to their group."""
-    app.command("pause")(pause)
-    app.command("resume")(resume)
-    app.command("change")(change)
-    app.command("cancel")(cancel)
-    app.command("hold")(hold)
-    app.command("release")(release)
-
-
 @in_session(BatchMethods, Scope.TOGETHER)
 async def pause(
     session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None

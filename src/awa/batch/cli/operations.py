@@ -1,7 +1,8 @@
 """`awa batch-ops …`: list, show, watch, undo and purge operations."""
 
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -10,21 +11,13 @@ from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
-from awa.batch.cli.render import (
-    ITEM_COLUMNS,
-    held_words,
-    operation_columns,
-    operation_line,
-    operation_page,
-    preview_page,
-)
-from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_next_command
+from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_preview
 from awa.batch.client import BatchMethods
 from awa.batch.lists_cli import unmatched
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.runner import retention
 from awa.core.formatting import quantity
-from awa.toolkit.cli.flags import Yes, with_flags
+from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
 from awa.toolkit.cli.session import Scope, Session, in_session, run
@@ -36,7 +29,7 @@ def undo(
     context: typer.Context,
     operation_id: OperationId,
     *,
-    only_preview: Annotated[bool, typer.Option("--preview", help="Only show the preview.")] = False,
+    only_preview: OnlyPreview = False,
     flags: Flags,
 ) -> None:
     """Undo an operation: show which jobs it would restore, ask, and submit."""
@@ -49,12 +42,8 @@ def undo(
         if not only_preview:
             submit = bound(session, service.undo, operation_id, **options)
             await confirm_and_submit(session, preview, submit, flags)
-        elif session.out.as_json:
-            session.out.json(await preview())
         else:
-            seen = await preview()
-            session.out.show(preview_page(seen))
-            show_next_command(session.out, seen, ["undo", str(operation_id)])
+            show_preview(session.out, await preview(), ["undo", operation_id])
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 
@@ -63,7 +52,6 @@ app = typer.Typer(help="Change many jobs with one durable operation.", no_args_i
 app.command("preview")(cli.preview)
 app.command("submit")(cli.submit)
 
-Limit = Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)]
 Cursor = Annotated[str | None, typer.Option(metavar="CURSOR", help="The cursor of the next page.")]
 
 
@@ -82,11 +70,12 @@ async def list_operations(
         hold = await service.present_hold(conn)
     out = session.out
     if hold["held"]:
-        out.say(held_words(hold), style="yellow")
-    shown = rows if out.as_json else [operation_line(row) for row in rows]
+        out.say(render.held_words(hold), style="yellow")
+    shown: Sequence[Mapping[str, Any]]
+    shown = rows if out.as_json else [render.operation_line(row) for row in rows]
     if not out.is_terminal:  # a script may pass the id on to SQL
         shown = [{**line, "id": row["id"]} for line, row in zip(shown, rows, strict=True)]
-    columns = operation_columns(out.console.width)
+    columns = render.operation_columns(out.console.width)
     out.page(shown, columns, empty="No batch operations found.", more=more)
 
 
@@ -100,7 +89,7 @@ async def show(session: Session[BatchMethods], operation_id: OperationId) -> Non
     if session.out.as_json:
         session.out.json({**row, "events": events, "since": fates and asdict(fates)})
     else:
-        session.out.show(operation_page(row, events, fates))
+        session.out.show(render.operation_page(row, events, fates))
 
 
 @app.command("items")
@@ -119,22 +108,23 @@ async def items(
         rows, more = await service.items_page(
             conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
         )
-    columns = (DATABASE_COLUMN, *ITEM_COLUMNS) if session.databases else ITEM_COLUMNS
+    columns = (DATABASE_COLUMN, *render.ITEM_COLUMNS) if session.databases else render.ITEM_COLUMNS
     session.out.page(rows, columns, empty="No items found.", more=more)
 
 
 @app.command("watch")
-def watch(context: typer.Context, operation_id: OperationId) -> None:
+@in_session(BatchMethods, Scope.TOGETHER)
+async def watch(session: Session[BatchMethods], operation_id: OperationId) -> None:
     """Follow an operation until it ends. Ctrl-C only ends the display."""
-    run(context, lambda session: render.watch(session, operation_id), BatchMethods, Scope.TOGETHER)
+    await render.watch(session, operation_id)
 
 
-app.command("unmatched")(unmatched)
-control.add_to(app)
-app.command("approve")(approvals.approve)
-app.command("reject")(approvals.reject)
-app.command("policy")(approvals.policy)
-app.command("undo")(undo)
+for _command in (
+    unmatched,
+    *(control.pause, control.resume, control.change, control.cancel, control.hold, control.release),
+    *(approvals.approve, approvals.reject, approvals.policy, undo),
+):
+    app.command()(_command)
 
 
 @app.command("submit-missing")

@@ -93,14 +93,15 @@ def operation_columns(width: int) -> tuple[Column, ...]:
 def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the row of a table."""
     total = row["total_matched"]
-    accounted = row["processed"] + row["skipped"] + row["errored"]
-    share = None if total is None else f"{100 * accounted // total if total else 100} %"
+    share = (
+        None if total is None else f"{100 * wording.accounted(row) // total if total else 100} %"
+    )
     times = {"submitted": short_time(row["submitted_at"]), "since": short_day(row["submitted_at"])}
     return {**row, "id": short(row["id"]), "state": _known_state(row), "share": share, **times}
 
 
 def _known_state(row: Mapping[str, Any]) -> str:
-    known = as_known(dict(row))
+    known = as_known(row)
     if "unknown" in known:
         return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
     if approval.is_requested(row.get("approval")):
@@ -147,7 +148,7 @@ def operation_page(
     )
 
 
-async def read_fates(session: Session[BatchMethods], row: dict[str, Any]) -> Since | None:
+async def read_fates(session: Session[BatchMethods], row: Mapping[str, Any]) -> Since | None:
     """Return what became of the changed jobs, or None if there are none or too many."""
     if not row["processed"] or not service.is_followed(row):
         return None
@@ -188,7 +189,7 @@ def missing_lines(row: Mapping[str, Any]) -> list[Text]:
     """Return the lines that explain how to submit missing parts."""
     if not row.get("missing"):
         return []
-    if stopped(dict(row)) in ("cancelled", "undone"):
+    if stopped(row) in ("cancelled", "undone"):
         return [Text(f"Not submitted to {', '.join(row['missing'])}, so nothing changed there.")]
     return [
         Text(f"Not submitted to {', '.join(row['missing'])}. To submit the rest:", "yellow"),
@@ -226,11 +227,7 @@ def _paused(row: Mapping[str, Any]) -> str | None:
     if row.get("paused_at") is None:
         return None
     why = f": {row['paused_reason']}" if row["paused_reason"] else ""
-    return f"{cell(row['paused_at'])} by {_paused_by(row)}, while {row['paused_from']}{why}"
-
-
-def _paused_by(row: Mapping[str, Any]) -> str:
-    return "the trial" if (row.get("trial") or {}).get("state") == "failed" else row["paused_by"]
+    return f"{cell(row['paused_at'])} by {wording.paused_by(row)}, while {row['paused_from']}{why}"
 
 
 def _undos(row: Mapping[str, Any]) -> str | None:
@@ -327,11 +324,6 @@ async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> Non
         )
 
 
-def accounted(row: Mapping[str, Any]) -> int:
-    """Return the number of finished items."""
-    return int(row["processed"] + row["skipped"] + row["errored"])
-
-
 async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str) -> dict[str, Any]:
     row = await _read(session, operation_id)
     with progress(session.out, row["op_kind"], None, "jobs") as bar:
@@ -340,7 +332,7 @@ async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str)
             parts = row.get("databases", {"": row}).values()
             phases = {part["paused_from"] or part["state"] for part in parts}
             total = None if phases & _BEFORE_THE_FIRST_CHANGE else row["total_matched"]
-            bar.at(accounted(row), total=total, label=_doing(row), **facts)
+            bar.at(wording.accounted(row), total=total, label=_doing(row), **facts)
             has_failed = row["state"] == "paused" and (row["trial"] or {}).get("state") == "failed"
             if has_failed or row["state"] in FINAL_OPERATION_STATES:
                 return row
@@ -371,7 +363,7 @@ def _doing(row: Mapping[str, Any]) -> str:
         case OperationState.SCANNING:
             return f"{row['op_kind']}: listing jobs, {row['total_matched'] or 0:,} so far"
         case OperationState.PAUSED:
-            return f"{row['op_kind']}: paused by {_paused_by(row)}"
+            return f"{row['op_kind']}: paused by {wording.paused_by(row)}"
     return str(row["op_kind"])
 
 

@@ -6,9 +6,8 @@ token of that preview, so nothing happens if the number of jobs grows before the
 
 import shlex
 from collections.abc import Awaitable, Callable
-from datetime import datetime
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar
 
 import orjson
 import typer
@@ -22,6 +21,7 @@ from awa.batch.drift import PlanDrifted, offer_rest
 from awa.batch.kinds.base import KINDS, number_of_jobs
 from awa.batch.lists_cli import save_unmatched
 from awa.batch.plan import Count
+from awa.batch.rows import Operation, Preview
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.short_ids import short
 from awa.batch.trial import new_trial
@@ -29,20 +29,13 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
-from awa.toolkit.cli.lists import (
-    LIST_OPTIONS,
-    Arg,
-    IdsFrom,
-    ListColumn,
-    UnmatchedFile,
-    ValuesFrom,
-    filter_words,
-    with_list,
-)
+from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, filter_words, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import checked_object
+
+T = TypeVar("T")
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa batch-ops list"
@@ -67,23 +60,21 @@ Spec = Annotated[
 ]
 
 
+@with_flags
 def preview(
     context: typer.Context,
     *,
     op_kind: OpKind,
     spec: Spec = "{}",
     filter_: Filter = "{}",
-    ids_from: IdsFrom = None,
-    values_from: ValuesFrom = None,
-    arg: Arg = None,
-    column: ListColumn = None,
+    listed: ListFlags,
     unmatched: UnmatchedFile = None,
     all_: All = False,
 ) -> None:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     del all_  # accepted so that the same options work with submit
-    del ids_from, values_from, arg, column, unmatched  # read from the context
-    preview_operation(context, _parse(context, op_kind, filter_, spec))
+    del unmatched  # read from the context
+    preview_operation(context, _parse(context, op_kind, filter_, spec, listed))
 
 
 def preview_operation(context: typer.Context, operation: ParsedOperation) -> None:
@@ -93,16 +84,9 @@ def preview_operation(context: typer.Context, operation: ParsedOperation) -> Non
         session.if_interrupted = "Interrupted. Nothing was changed."
         seen = await bound(session, service.preview, *_arguments(operation))()
         save_unmatched(context, session.out, seen)
-        if session.out.as_json:
-            session.out.json(seen)
-        else:
-            session.out.show(preview_page(seen))
-            words = ["submit", "--op-kind", seen["op_kind"]]
-            words += filter_words(context, operation.filter)
-            words += ["--spec", orjson.dumps(seen["spec"]).decode()]
-            show_next_command(
-                session.out, seen, [*words, *(["--all"] if seen["requires_allow_all"] else [])]
-            )
+        words = ["submit", "--op-kind", seen["op_kind"], *filter_words(context, operation.filter)]
+        words += ["--spec", orjson.dumps(seen["spec"]).decode()]
+        show_preview(session.out, seen, words + (["--all"] if seen["requires_allow_all"] else []))
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 
@@ -114,10 +98,7 @@ def submit(
     op_kind: OpKind,
     spec: Spec = "{}",
     filter_: Filter = "{}",
-    ids_from: IdsFrom = None,
-    values_from: ValuesFrom = None,
-    arg: Arg = None,
-    column: ListColumn = None,
+    listed: ListFlags,
     unmatched: UnmatchedFile = None,
     flags: SubmitFlags,
 ) -> None:
@@ -125,8 +106,8 @@ def submit(
 
     The maintenance leader runs it.
     """
-    del ids_from, values_from, arg, column, unmatched  # read from the context
-    submit_operation(context, _parse(context, op_kind, filter_, spec), flags)
+    del unmatched  # read from the context
+    submit_operation(context, _parse(context, op_kind, filter_, spec, listed), flags)
 
 
 def submit_operation(
@@ -151,7 +132,7 @@ def submit_operation(
             planned = known.count
         arguments = _arguments(operation)
 
-        async def preview() -> dict[str, Any]:
+        async def preview() -> Preview:
             seen = await bound(session, service.preview, *arguments)()
             save_unmatched(context, session.out, seen)
             return seen
@@ -166,10 +147,10 @@ def submit_operation(
 
 def bound(
     session: Session[BatchMethods],
-    function: Callable[..., Awaitable[dict[str, Any]]],
+    function: Callable[..., Awaitable[T]],
     *args: Any,
     **options: Any,
-) -> Callable[..., Awaitable[dict[str, Any]]]:
+) -> Callable[..., Awaitable[T]]:
     """Bind a preview or a submission to the session's databases and plan limits."""
     limits = session.client.settings.plan_limits
     return partial(session.call, function, *args, plan_limits=limits, **options)
@@ -177,8 +158,8 @@ def bound(
 
 async def confirm_and_submit(
     session: Session[BatchMethods],
-    preview: Callable[[], Awaitable[dict[str, Any]]],
-    submit: Callable[..., Awaitable[dict[str, Any]]],
+    preview: Callable[[], Awaitable[Preview]],
+    submit: Callable[..., Awaitable[Operation]],
     flags: Flags,
     planned: Count | None = None,
 ) -> None:
@@ -188,7 +169,7 @@ async def confirm_and_submit(
     out, plan, max_jobs = session.out, flags.plan, flags.max_jobs
     session.if_interrupted = before = "Interrupted. Nothing was submitted."
 
-    async def send(token: str | None) -> dict[str, Any]:
+    async def send(token: str | None) -> Operation:
         session.if_interrupted = _IN_DOUBT
         return await submit(plan_token=token)
 
@@ -228,9 +209,7 @@ async def confirm_and_submit(
         session.errors.setdefault(name, AwaError(f"its part wasn't submitted{why}"))
 
 
-def _confirm(
-    out: Output, seen: dict[str, Any], planned: Count | None, max_jobs: int | None
-) -> str | None:
+def _confirm(out: Output, seen: Preview, planned: Count | None, max_jobs: int | None) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token."""
     out.show(preview_page(service.with_limit(seen, max_jobs)))
     jobs = seen["total_matched"] - seen["noop"]
@@ -238,8 +217,7 @@ def _confirm(
     result = wording.result(seen["op_kind"], seen["spec"])
     question = (planned and offer_rest(planned, jobs)) or "Submit"
     confirm(out, f"{number_of_jobs(jobs)} will be {result}. {question}?")
-    token: str | None = seen["plan_token"]
-    return token
+    return seen["plan_token"]
 
 
 def refuse_unattended(context: typer.Context, preview_command: str) -> None:
@@ -251,12 +229,14 @@ def refuse_unattended(context: typer.Context, preview_command: str) -> None:
         )
 
 
-def show_next_command(out: Output, seen: dict[str, Any], words: list[str]) -> None:
-    """Show the command that submits the previewed operation: `awa batch-ops` with `words`."""
-    if seen["plan_token"] is None:
+def show_preview(out: Output, seen: Preview, words: list[str]) -> None:
+    """Show a preview, and the command that submits it: `awa batch-ops` with `words`."""
+    out.show(preview_page(seen))
+    if out.as_json:
+        out.json(seen)
+    elif seen["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
-    elif seen["total_matched"]:
-        until: datetime = seen["plan_expires_at"]
+    elif seen["total_matched"] and (until := seen["plan_expires_at"]):
         out.say(f"To submit exactly this (valid until {until.astimezone():%Y-%m-%d %H:%M}):")
         out.literally(shlex.join(["awa", "batch-ops", *words, "--plan", seen["plan_token"]]))
 
@@ -266,12 +246,12 @@ def _arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, An
 
 
 def _parse(
-    context: typer.Context, op_kind: str, filter_text: str, spec_text: str
+    context: typer.Context, op_kind: str, filter_text: str, spec_text: str, listed: ListFlags
 ) -> ParsedOperation:
     """Check everything that can be checked without the database."""
     refuse_repeated(context, "--filter", "--spec")
     kind = kinds.get(op_kind)
     filter_ = checked_object(filter_text, "--filter", JobFilter.model_fields, JobFilter.parse)
-    filter_ = with_list(context, filter_, **{name: context.params[name] for name in LIST_OPTIONS})
+    filter_ = with_list(context, filter_, listed)
     spec = checked_object(spec_text, "--spec", kind.model_fields, kind.parse)
     return ParsedOperation.parse(op_kind, filter_, spec.to_json())

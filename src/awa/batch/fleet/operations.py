@@ -2,13 +2,14 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, cast
 from uuid import UUID
 
 from pydantic import Field
 
 from awa.batch import answers, control, read
 from awa.batch.fleet.totals import operation_of
+from awa.batch.rows import Item, Operation
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -24,7 +25,7 @@ _BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
 )
 
 
-async def get(databases: Databases, operation_id: UUID | str) -> Row:
+async def get(databases: Databases, operation_id: UUID | str) -> Operation:
     """Return an operation. `missing` lists the databases whose parts haven't been submitted."""
     wanted = read.as_uuid(operation_id)
     return whole(await gather(databases, lambda _, conn: read_part(conn, wanted)), wanted)
@@ -33,10 +34,10 @@ async def get(databases: Databases, operation_id: UUID | str) -> Row:
 async def read_part(conn: Connection, operation_id: UUID) -> Row | None:
     """Return this database's part of an operation, or None."""
     noted = await run.row(conn, "fleet/parts", {"ids": [operation_id]})
-    return noted and await read.get(conn, operation_id) | {"fleet": noted["fleet"]}
+    return noted and {**await read.get(conn, operation_id), "fleet": noted["fleet"]}
 
 
-def whole(found: Gathered[Row | None], operation_id: UUID) -> Row:
+def whole(found: Gathered[Row | None], operation_id: UUID) -> Operation:
     """Return the operation with these parts."""
     parts = {name: part for name, part in found.check().results.items() if part is not None}
     if not parts:
@@ -50,12 +51,12 @@ def _may_be_there(operation_id: object) -> str:
 
 
 async def _control(
-    action: Callable[..., Awaitable[Row]],
+    action: Callable[..., Awaitable[Operation]],
     databases: Databases,
     operation_id: UUID | str,
     *args: Mapping[str, Any],
     **options: Any,
-) -> Row:
+) -> Operation:
     """Apply an action to each part that allows it. Raises Conflict if all parts refuse."""
     wanted = read.as_uuid(operation_id)
     refusals: dict[str, Conflict] = {}
@@ -87,7 +88,7 @@ reject = partial(_control, answers.reject)
 counted = partial(_control, answers.counted)
 
 
-async def approve(databases: Databases, operation_id: UUID, **who: Any) -> Row:
+async def approve(databases: Databases, operation_id: UUID, **who: Any) -> Operation:
     """Approve all waiting parts. If one of them refuses or can't be reached, none is approved."""
     operation = await get(databases, operation_id)
     if unknown := sorted(operation["unreachable"].keys() - operation["missing"]):
@@ -116,7 +117,7 @@ async def operations_page(
     state: str | None = None,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> read.Page:
+) -> tuple[list[Operation], str | None]:
     """Return operations, newest first. With `state`, a page may be short and have a next one.
 
     All parts of an operation have the same `submitted_at`, so one cursor fits all databases.
@@ -154,11 +155,11 @@ async def items_page(
     reason: str | None = None,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
-) -> read.Page:
+) -> tuple[list[Item], str | None]:
     """Return the items in the reachable databases by job id, each with its `database`."""
     last_id, last_name = _BY_JOB_AND_DATABASE.decode(cursor) or (0, "")
 
-    async def page(name: str, conn: Connection) -> read.Page:
+    async def page(name: str, conn: Connection) -> tuple[list[Item], str | None]:
         # Ids from before the databases joined the fleet can repeat.
         after = last_id - (name > last_name)
         own = BY_JOB.encode(after) if after > 0 else None
@@ -167,4 +168,5 @@ async def items_page(
         )
 
     found = (await gather(databases, page)).check(NotFound, _may_be_there(operation_id))
-    return merge.page(_BY_JOB_AND_DATABASE, "job_id", "database")(found, limit)
+    items, more = merge.page(_BY_JOB_AND_DATABASE, "job_id", "database")(found, limit)
+    return cast("list[Item]", items), more

@@ -6,7 +6,7 @@ import zlib
 from collections import Counter
 from contextlib import suppress
 from itertools import zip_longest
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 from uuid import UUID
 
 from awa.batch import lists, undo
@@ -14,7 +14,7 @@ from awa.batch import preview as single
 from awa.batch.fleet.operations import get
 from awa.batch.fleet.totals import total
 from awa.batch.operation import ACTIVE_OPERATION_STATES
-from awa.core.db.run import Row
+from awa.batch.rows import Preview
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.fleet.nodes import node_of
@@ -28,7 +28,9 @@ PREFIX: Final = "awaf1."
 TOKEN_MAX_BYTES: Final = 200_000
 
 
-async def preview(databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Row:
+async def preview(
+    databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any
+) -> Preview:
     """Count and sample the jobs that an operation would change."""
     refuse_old_ids(databases, filter)
     seen = _added_up(
@@ -56,7 +58,7 @@ def refuse_old_ids(databases: Databases, filter: Any) -> None:
         )
 
 
-async def preview_undo(databases: Databases, operation_id: UUID | str, **limits: Any) -> Row:
+async def preview_undo(databases: Databases, operation_id: UUID | str, **limits: Any) -> Preview:
     """Count and sample the jobs that an undo would restore."""
     found = await gather(
         await with_parts(databases, operation_id),
@@ -88,7 +90,7 @@ def has_nothing_to_undo(error: AwaError) -> bool:
     return isinstance(error, NotFound) or (isinstance(error, Conflict) and ended)
 
 
-def _added_up(found: Gathered[Row]) -> Row:
+def _added_up(found: Gathered[Any]) -> Preview:
     parts = found.check().results
     rows = list(parts.values())
     tokens = {name: part.pop("plan_token") for name, part in parts.items()}
@@ -96,7 +98,7 @@ def _added_up(found: Gathered[Row]) -> Row:
     in_turns = [job for jobs in zip_longest(*samples) for job in jobs if job]
     estimates = values(rows, "estimate")
     is_complete = len(values(rows, "ineligible")) == len(rows)
-    return rows[0] | {
+    totals = {
         "total_matched": total(rows, "total_matched"),
         "noop": total(rows, "noop"),
         "sample": sorted(in_turns[: single.SAMPLE_ROWS], key=lambda job: job["id"]),
@@ -116,6 +118,7 @@ def _added_up(found: Gathered[Row]) -> Row:
         "databases": parts,
         "unreachable": found.unreachable,
     }
+    return cast("Preview", rows[0] | totals)
 
 
 def _packed(tokens: dict[str, str]) -> str:

@@ -25,9 +25,8 @@ from awa.batch.fleet.previews import (
     with_parts,
 )
 from awa.batch.fleet.totals import jobs_left, stopped
-from awa.batch.operation import SubmitOptions
-from awa.batch.preview import PREVIEW_MAX_MS
-from awa.batch.submit import Submission, confirm_hold, existing, submission_of
+from awa.batch.rows import Operation
+from awa.batch.submit import Options, Submission, confirm_hold, existing, submission_of
 from awa.batch.trial import JOBS_DEFAULT
 from awa.batch.undo import undo_submission
 from awa.core.checks import check_idempotency_key
@@ -36,7 +35,6 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import Conflict, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.query import remarks
-from awa.core.settings import PlanLimits
 
 Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
 
@@ -48,63 +46,34 @@ _COPIED: Final = (
     "priority",
     "max_rows_per_second",
     "not_before",
+    "max_jobs",
     "idempotency_key",
 )
 
 
 async def submit(
-    databases: Databases,
-    op_kind: str,
-    filter: Any,
-    spec: Any,
-    *,
-    actor: str | None = None,
-    allow_all: bool = False,
-    plan_limits: PlanLimits | None = None,
-    plan_max_ms: int = PREVIEW_MAX_MS,
-    **options: Unpack[SubmitOptions],
-) -> Row:
+    databases: Databases, op_kind: str, filter: Any, spec: Any, **options: Unpack[Options]
+) -> Operation:
     """Submit an operation to the reachable databases. A plan covers only the previewed ones."""
     refuse_old_ids(databases, filter)
-    prepare = partial(
-        submission_of,
-        op_kind=op_kind,
-        filter=filter,
-        spec=spec,
-        allow_all=allow_all,
-        actor=actor,
-        options=options,
-    )
-    request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
-    row = await request.submit(databases, options)
+    prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
+    row = await _Request(databases, _new_id(options), prepare).submit(databases, options)
     unknown = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
     return remarks.added(row, unknown)
 
 
 async def undo(
-    databases: Databases,
-    operation_id: UUID | str,
-    *,
-    actor: str | None = None,
-    plan_limits: PlanLimits | None = None,
-    plan_max_ms: int = PREVIEW_MAX_MS,
-    **options: Unpack[SubmitOptions],
-) -> Row:
+    databases: Databases, operation_id: UUID | str, **options: Unpack[Options]
+) -> Operation:
     """Submit an undo to the databases in which the operation has changed jobs."""
-    prepare = partial(undo_submission, operation_id=operation_id, actor=actor, options=options)
-    request = _Request(databases, _new_id(options), prepare, plan_limits, plan_max_ms)
+    prepare = partial(undo_submission, operation_id=operation_id, options=options)
+    request = _Request(databases, _new_id(options), prepare)
     return await request.submit(await with_parts(databases, operation_id), options)
 
 
 async def submit_missing(
-    databases: Databases,
-    operation_id: UUID | str,
-    *,
-    actor: str | None = None,
-    plan_token: str | None = None,
-    plan_limits: PlanLimits | None = None,
-    plan_max_ms: int = PREVIEW_MAX_MS,
-) -> Row:
+    databases: Databases, operation_id: UUID | str, **given: Unpack[Options]
+) -> Operation:
     """Submit the missing parts of an operation, and return it. They cover the jobs that match now.
 
     Raises Conflict if it was paused, cancelled or undone, and DatabaseError if no database with a
@@ -118,28 +87,28 @@ async def submit_missing(
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "fleet/parts", {"ids": [operation["id"]]})
         stored["filter"] = await lists.with_values(conn, stored["filter"])
-    options: Any = {name: operation[name] for name in (*_COPIED, "max_jobs")}
+    options: Any = {name: value for name, value in operation.items() if name in _COPIED}
+    options |= given | {"allow_all": True}
     if trial := operation["trial"]:
         options["trial"] = {"min_success": trial["min_success"]}
     if operation["undo_of"] is None:
         subject = {name: stored[name] for name in ("op_kind", "filter", "spec")}
-        of_kind = partial(submission_of, **subject, allow_all=True)
+        prepare = partial(submission_of, **subject, options=options)
     else:
-        of_kind = partial(undo_submission, operation_id=operation["undo_of"])
-    prepare = partial(of_kind, actor=actor, options=options)
-    request = _Request(databases, operation["id"], prepare, plan_limits, plan_max_ms)
-    checked = await request.check(request.only(operation["missing"]), plan_token)
+        prepare = partial(undo_submission, operation_id=operation["undo_of"], options=options)
+    request = _Request(databases, operation["id"], prepare)
+    checked = await request.check(request.only(operation["missing"]), given.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):
         checked.check_all()
     return await request.complete(operation, checked)
 
 
-def _new_id(options: SubmitOptions) -> UUID:
+def _new_id(options: Options) -> UUID:
     key = options.get("idempotency_key")
     return uuid4() if key is None else uuid5(_KEY_NAMESPACE, check_idempotency_key(key))
 
 
-def refuse_stopped(operation: Row) -> None:
+def refuse_stopped(operation: Operation) -> None:
     """Raise Conflict if the missing parts of an operation can't be submitted."""
     if (why := stopped(operation)) is not None:
         raise Conflict(
@@ -174,13 +143,11 @@ class _Request:
     databases: Databases
     id: UUID
     prepare: Prepare
-    plan_limits: PlanLimits | None
-    plan_max_ms: int
 
     def only(self, names: Any) -> Databases:
         return {name: borrow for name, borrow in self.databases.items() if name in names}
 
-    async def submit(self, targets: Databases, options: SubmitOptions) -> Row:
+    async def submit(self, targets: Databases, options: Options) -> Operation:
         """Submit a new operation. Repeating an idempotency key submits the missing parts."""
         checked = undoable(await self.check(targets, options.get("plan_token"))).check()
         if any(one.exists for one in checked.results.values()):
@@ -213,7 +180,7 @@ class _Request:
         operation = whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
         return await confirm_hold(self.only(stored.results), operation)
 
-    async def complete(self, operation: Row, checked: Gathered[_Checked]) -> Row:
+    async def complete(self, operation: Operation, checked: Gathered[_Checked]) -> Operation:
         """Store the missing parts that have passed the first round."""
         missing = set(operation["missing"])
         for name, error in checked.errors.items():
@@ -257,7 +224,7 @@ class _Request:
 
         async def check_one(name: str, conn: Connection) -> _Checked:
             async with conn.transaction(force_rollback=True):
-                submission = (await self.prepare(conn)).within(self.plan_limits, self.plan_max_ms)
+                submission = await self.prepare(conn)
                 checked = _Checked(await run.value(conn, "db/now"))
                 key = submission.params["idempotency_key"]
                 if key is not None and await read.submitted_with(conn, key):
@@ -268,7 +235,7 @@ class _Request:
                         )
                     return replace(checked, exists=True)
                 if name in tokens:
-                    await submission.record_as_planned(conn, tokens[name])
+                    await submission.insert(conn, tokens[name])
                 elif tokens:
                     return replace(checked, is_planned=False)
                 params = submission.params
@@ -283,12 +250,7 @@ class _Request:
         return Gathered(found.results, policies.errors | found.errors)
 
     async def _store(
-        self,
-        parts: _Parts,
-        note: Row,
-        at: datetime,
-        name: str,
-        conn: Connection,
+        self, parts: _Parts, note: Row, at: datetime, name: str, conn: Connection
     ) -> Row | None:
         async with conn.transaction():
             if name in parts.shares:

@@ -1,10 +1,11 @@
 """Add up the parts of an operation."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from awa.batch import trial
 from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.rows import Operation
 from awa.core.db.run import Row
 from awa.toolkit.merge import values
 
@@ -16,7 +17,9 @@ STATE_ORDER: Final = (
 _COUNTS: Final = ("total_matched", "pending", "processed", "skipped", "errored", "totals")
 
 
-def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names: set[str]) -> Row:
+def operation_of(
+    parts: Mapping[str, Row], unreachable: Mapping[str, str], names: set[str]
+) -> Operation:
     """Return the whole operation. Each part has its row of awa.fleet_operations as `fleet`.
 
     `names` are the databases of the fleet. An operation doesn't wait for one that was removed.
@@ -41,7 +44,7 @@ def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names
         points = [point for row in rows for point in row["chunk_times"]]
         whole["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
     errors = [f"{name}: {row['last_error']}" for name, row in parts.items() if row["last_error"]]
-    return whole | {
+    whole |= {
         "submitted_at": min(values(rows, "submitted_at")),
         "started_at": min(values(rows, "started_at"), default=None),
         "updated_at": max(values(rows, "updated_at")),
@@ -54,6 +57,7 @@ def operation_of(parts: Mapping[str, Row], unreachable: Mapping[str, str], names
         "unreachable": {name: why for name, why in unreachable.items() if name in absent},
         "missing": sorted(absent - unknown),
     }
+    return cast("Operation", whole)
 
 
 def _approval(parts: list[Row]) -> Row | None:
@@ -64,7 +68,7 @@ def _approval(parts: list[Row]) -> Row | None:
     return parts[0] | {name: total(parts, name) for name in ("jobs", "breakdown", "limit")}
 
 
-def as_known(operation: Row) -> Row:
+def as_known(operation: Mapping[str, Any]) -> Row:
     """Return an operation with the state of its reachable parts, and the `unknown` databases.
 
     Programs wait for unreachable parts. But people would see every past operation as running.
@@ -72,12 +76,12 @@ def as_known(operation: Row) -> Row:
     away = operation.get("unreachable", ())
     unknown = [name for name in away if name not in operation["missing"]]
     if not unknown:
-        return operation
+        return dict(operation)
     state = _combined(list(operation["databases"].values()))["state"]
-    return operation | {"state": state, "unknown": unknown}
+    return {**operation, "state": state, "unknown": unknown}
 
 
-def stopped(operation: Row) -> str | None:
+def stopped(operation: Mapping[str, Any]) -> str | None:
     """Return "undone", "cancelled" or "paused" if that applies to a part of an operation."""
     states = {part["state"] for part in operation["databases"].values()}
     if operation["undos"]:
@@ -87,7 +91,7 @@ def stopped(operation: Row) -> str | None:
     return "paused" if "paused" in states else None
 
 
-def jobs_left(operation: Row) -> int | None:
+def jobs_left(operation: Mapping[str, Any]) -> int | None:
     """Return how much of `max_jobs` the reachable parts have left, or None without a limit."""
     limit: int | None = operation["max_jobs"]
     parts = operation["databases"].values()
@@ -115,7 +119,7 @@ def _combined(rows: list[Row]) -> Row:
     return first | {column: total(rows, column) for column in _COUNTS if column in first}
 
 
-def total(rows: Iterable[Row], column: str) -> Any:
+def total(rows: Iterable[Mapping[str, Any]], column: str) -> Any:
     """Return the sum of a column, or None if it has only nulls. Mappings are added by key."""
     found = values(rows, column)
     if found and isinstance(found[0], dict):

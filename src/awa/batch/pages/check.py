@@ -14,17 +14,16 @@ from fastapi import Request, Response
 from awa.batch import control as batch_control
 from awa.batch import read as batch_read
 from awa.batch import service, wording
-from awa.batch.api.operations import confirmed
+from awa.batch.api.operations import confirmed, options_of
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.fleet.previews import tokens_in
 from awa.batch.kinds.base import UNDO, Kind
-from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, read_pace
-from awa.batch.pages.trial import FIELDS as TRIAL_FIELDS
-from awa.batch.pages.trial import trial_option
+from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, TRIAL_FIELDS, read_pace, trial_option
 from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject
+from awa.batch.rows import Operation, Preview
 from awa.batch.trial import KINDS_WITHOUT_RUNS
 from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
@@ -32,7 +31,7 @@ from awa.core.query import remarks
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.pages import go
 from awa.toolkit.fleet import Target, each, for_database
-from awa.toolkit.http.context import actor_of, served
+from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import changing_all, reading_all, unreachable
 from awa.toolkit.http.forms import Form
 from awa.toolkit.http.paths import local_path
@@ -43,14 +42,12 @@ ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
 
-Row = dict[str, Any]
-
 
 @dataclass(frozen=True, slots=True)
 class Check:
     """A preview, and what an operator should know before submitting it."""
 
-    preview: Row
+    preview: Preview
     button: str
     icon: str
     warnings: list[str]
@@ -83,7 +80,7 @@ class Refusal:
     problems: dict[str, str] = field(default_factory=dict)
 
 
-async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Row]]) -> Check:
+async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Preview]]) -> Check:
     """Preview an operation, and add warnings and consequences.
 
     The preview comes last, because it leaves its own time limits in the transaction.
@@ -100,7 +97,7 @@ async def submit_checked(
     request: Request,
     form: Form,
     subject: PlanSubject,
-    submit: Callable[..., Awaitable[Row]],
+    submit: Callable[..., Awaitable[Operation]],
 ) -> Response | Refusal:
     """Submit what was checked, and open the page of the operation.
 
@@ -126,16 +123,9 @@ async def submit_checked(
         options, problems = _options(form, subject, plan)
         if problems:
             return Refusal(422, plan=plan, problems=problems)
+        options |= options_of(request, idempotency_key=key, plan_token=form.get(PLAN_FIELD))
         async with changing_all(request) as target:
-            operation = await submit(
-                target,
-                actor=actor_of(request).name,
-                idempotency_key=key,
-                plan_token=form.get(PLAN_FIELD),
-                plan_limits=served(request).settings.plan_limits,
-                plan_max_ms=CHECK_MAX_MS,
-                **options,
-            )
+            operation = await submit(target, plan_max_ms=CHECK_MAX_MS, **options)
     except PlanDrifted as error:
         if name := (error.details or {}).get("database"):
             return Refusal(409, lapsed=f"{name} had {error.drift.sentence()}")
@@ -180,9 +170,8 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
     options: Row = {"reason": form.get(REASON_FIELD) or None, "hold_jobs": "hold_jobs" in form}
     problems: dict[str, str] = {}
     try:
-        pace = read_pace(form)
-        options["priority"] = pace.priority or PRIORITY_DEFAULT
-        options["max_rows_per_second"] = pace.max_rows_per_second
+        options |= read_pace(form)
+        options[PRIORITY_FIELD] = options[PRIORITY_FIELD] or PRIORITY_DEFAULT
         options["trial"] = trial_option(form, subject.op_kind)
     except ValidationError as error:
         problems |= {problem.field: problem.message for problem in error.fields}
@@ -213,14 +202,12 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
     return warnings
 
 
-# The default options.
 _DEFAULT_OPTIONS: Final = {
     "priority": PRIORITY_DEFAULT,
     "max_rows_per_second": None,
     "max_jobs": None,
     "hold_jobs": False,
 }
-_CURL_NOTE = "AWA_TOKEN holds an API token with the role operator."
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,65 +221,55 @@ class Command:
 
 def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Command]:
     """Return the commands that submit the same operation."""
-    return [
-        Command(
-            "Command line",
-            for_database(_cli(operation), served(request).name),
-            "Shows the preview and asks for confirmation. Add --yes to skip the question.",
-        ),
-        Command("curl", _curl(request, operation), _CURL_NOTE),
-        Command("Python", _python(request, operation)),
-    ]
+    subject = {name: operation[name] for name in ("op_kind", "filter", "spec")}
+    options = _changed_options(operation)
+    arguments = [repr(subject["op_kind"]), repr(subject["spec"]), f"filter={subject['filter']!r}"]
+    arguments += [f"{'allow_all' if n == 'all' else n}={value!r}" for n, value in options.items()]
+    call = "".join(f"    {argument},\n" for argument in arguments)
+    python = f"operation = await {_client(request)}.submit_batch_operation(\n{call})"
+    return _commands(request, _cli(subject, options), "", subject | options, python)
 
 
 def undo_commands(request: Request, operation: Mapping[str, Any]) -> list[Command]:
     """Return the commands that undo an operation."""
     wanted = str(operation["id"])
-    path = f"/api/batch-ops/{wanted}/undo"
+    python = f"undo = await {_client(request)}.undo_batch_operation({wanted!r})"
+    return _commands(request, f"undo {wanted}", f"/{wanted}/undo", {}, python)
+
+
+def _commands(request: Request, words: str, path: str, body: Row, python: str) -> list[Command]:
+    """Return the three commands. `words` follow `awa batch-ops`, and `path` `/api/batch-ops`."""
+    path = local_path(request, f"/api/batch-ops{path}")
+    curl = (
+        f"curl -fsS {shlex.quote(f'{request.url.scheme}://{request.url.netloc}{path}')}",
+        '-H "Authorization: Bearer $AWA_TOKEN"',
+        "-H 'Content-Type: application/json'",
+        f"-d {_quoted_json(body)}",
+    )
     return [
         Command(
             "Command line",
-            for_database(f"awa batch-ops undo {wanted}", served(request).name),
+            for_database(f"awa batch-ops {words}", served(request).name),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
-        Command("curl", " \\\n  ".join(_posted(request, path, {})), _CURL_NOTE),
-        Command("Python", f"undo = await {_client(request)}.undo_batch_operation({wanted!r})"),
+        Command(
+            "curl", " \\\n  ".join(curl), "AWA_TOKEN holds an API token with the role operator."
+        ),
+        Command("Python", python),
     ]
 
 
-def _posted(request: Request, path: str, body: Mapping[str, Any]) -> list[str]:
-    url = f"{request.url.scheme}://{request.url.netloc}{local_path(request, path)}"
-    lines = [f"curl -fsS {shlex.quote(url)}"]
-    lines.append('-H "Authorization: Bearer $AWA_TOKEN"')
-    lines.append("-H 'Content-Type: application/json'")
-    lines.append(f"-d {shlex.quote(_json(body))}")
-    return lines
-
-
-def _cli(operation: Mapping[str, Any]) -> str:
-    words = [
-        "awa batch-ops submit",
-        f"--op-kind {shlex.quote(operation['op_kind'])}",
-        f"--filter {shlex.quote(_json(operation['filter']))}",
-        f"--spec {shlex.quote(_json(operation['spec']))}",
-    ]
-    if _is_empty(operation["filter"]):
-        words.append("--all")
-    if operation.get("reason"):
-        # With "=", because a reason may begin with a dash.
-        words.append(f"--reason={shlex.quote(operation['reason'])}")
-    options = _changed_options(operation)
-    if trial := options.pop("trial", None):
-        options |= {"trial": trial["jobs"], "min_success": trial["min_success"]}
-    words += [
-        f"--{name.replace('_', '-')} {value}".removesuffix(" True")
-        for name, value in options.items()
-    ]
+def _cli(subject: Row, options: Row) -> str:
+    words = [f"submit --op-kind {shlex.quote(subject['op_kind'])}"]
+    words += [f"--{name} {_quoted_json(subject[name])}" for name in ("filter", "spec")]
+    for name, value in options.items():
+        if name == "reason":  # with "=", because a reason may begin with a dash
+            words.append(f"--reason={shlex.quote(value)}")
+        elif name == "trial":
+            words.append(f"--trial {value['jobs']} --min-success {value['min_success']}")
+        else:
+            words.append(f"--{name.replace('_', '-')} {value}".removesuffix(" True"))
     return " ".join(words)
-
-
-def _curl(request: Request, operation: Mapping[str, Any]) -> str:
-    return " \\\n  ".join(_posted(request, "/api/batch-ops", _body(operation)))
 
 
 def _client(request: Request) -> str:
@@ -300,41 +277,20 @@ def _client(request: Request) -> str:
     return "fleet" if context.members else f"fleet[{context.name!r}]" if context.name else "client"
 
 
-def _python(request: Request, operation: Mapping[str, Any]) -> str:
-    arguments = [repr(operation["op_kind"]), repr(dict(operation["spec"]))]
-    arguments.append(f"filter={dict(operation['filter'])!r}")
-    if _is_empty(operation["filter"]):
-        arguments.append("allow_all=True")
-    if operation.get("reason"):
-        arguments.append(f"reason={operation['reason']!r}")
-    arguments += [f"{name}={value!r}" for name, value in _changed_options(operation).items()]
-    inner = "".join(f"    {argument},\n" for argument in arguments)
-    return f"operation = await {_client(request)}.submit_batch_operation(\n{inner})"
-
-
-def _body(operation: Mapping[str, Any]) -> dict[str, Any]:
-    body = {name: operation[name] for name in ("op_kind", "filter", "spec")}
-    if _is_empty(operation["filter"]):
-        body["all"] = True
-    if operation.get("reason"):
-        body["reason"] = operation["reason"]
-    return body | _changed_options(operation)
-
-
-def _changed_options(operation: Mapping[str, Any]) -> dict[str, Any]:
+def _changed_options(operation: Mapping[str, Any]) -> Row:
     """Return the options that aren't the defaults. A past start time is left out."""
     trial = operation.get("trial")
-    tried = {"trial": {name: trial[name] for name in ("jobs", "min_success")}} if trial else {}
-    return tried | {
+    given = {
+        "all": not any(name != "ids" or value for name, value in operation["filter"].items()),
+        "reason": operation.get("reason"),
+        "trial": trial and {name: trial[name] for name in ("jobs", "min_success")},
+    }
+    return {name: value for name, value in given.items() if value} | {
         name: operation[name]
         for name, default in _DEFAULT_OPTIONS.items()
-        if name in operation and operation[name] != default
+        if operation.get(name, default) != default
     }
 
 
-def _is_empty(given: Mapping[str, Any]) -> bool:
-    return not any(name != "ids" or value for name, value in given.items())
-
-
-def _json(value: Any) -> str:
-    return json.dumps(value, ensure_ascii=False)
+def _quoted_json(value: Any) -> str:
+    return shlex.quote(json.dumps(value, ensure_ascii=False))

@@ -6,11 +6,13 @@ derived from its class and are named after it, as in `move_queue.queue`.
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.batch.kinds.base import KINDS, Kind
+from awa.batch.trial import new_trial, read_trial
 from awa.core import times
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import ValidationError, invalid_field
@@ -22,29 +24,32 @@ from awa.toolkit.http.forms import Form
 
 RATE_FIELD: Final = "max_rows_per_second"
 PRIORITY_FIELD: Final = "priority"
+TRIAL_FIELDS: Final = ("trial", "min_success")
 PRIVATE_FIELD: Final = "edit_args.set"
 """May contain secrets, so it is never part of a URL."""
 _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
 
 
-@dataclass(frozen=True, slots=True)
-class Pace:
-    """The rate limit in jobs per second, and the priority of the operation. None means not set."""
+def read_pace(form: Form) -> dict[str, Any]:
+    """Return the rate and the priority of the form, or None if empty. Raises ValidationError."""
+    rate, priority = _whole(form, RATE_FIELD), _whole(form, PRIORITY_FIELD)
+    return {
+        RATE_FIELD: None if rate is None else check_rows_per_second(rate, field=RATE_FIELD),
+        PRIORITY_FIELD: None if priority is None else check_priority(priority),
+    }
 
-    max_rows_per_second: int | None = None
-    priority: int | None = None
 
-
-def read_pace(form: Form) -> Pace:
-    """Return the rate and priority of the form. An empty rate means no limit. Raises
-    ValidationError.
-    """
-    rate = _whole(form, RATE_FIELD)
-    priority = _whole(form, PRIORITY_FIELD)
-    return Pace(
-        None if rate is None else check_rows_per_second(rate, field=RATE_FIELD),
-        None if priority is None else check_priority(priority),
-    )
+def trial_option(form: Form, op_kind: str) -> dict[str, float] | None:
+    """Return the option `trial`. Raises ValidationError."""
+    jobs, share = (form.get(name).strip() for name in TRIAL_FIELDS)
+    if not jobs and not share:
+        return None
+    digits = jobs.translate(_SEPARATORS)
+    if not (digits.isascii() and digits.isdecimal() and len(digits) < 10):
+        raise invalid_field("trial.jobs", f"expected a number of jobs, got {jobs[:40]!r}")
+    option = read_trial(int(digits), share)
+    new_trial(op_kind, option)
+    return option
 
 
 def _whole(form: Form, field: str) -> int | None:
@@ -170,23 +175,15 @@ def _why_not(kind: type[Kind], given: JobFilter | None) -> str | None:
 
 def _expand(name: str, text: str, now: datetime) -> str:
     """Convert `10m` to seconds and `tomorrow 09:00` to a date and time. Keep other texts."""
-    if name.endswith("_seconds"):
-        length = times.duration(text.removeprefix("-"))
-        if length is not None:
-            return str(length.total_seconds() * (-1 if text.startswith("-") else 1))
+    if name.endswith("_seconds") and (seconds := times.typed_seconds(text)) is not None:
+        return str(seconds)
     day, _, clock = text.partition(" ")
-    days = {"today": 0, "tomorrow": 1}.get(day.lower())
-    if name == "run_at" and days is not None:
-        try:
-            moment = times.time_of_day(clock, now + timedelta(days=days), past=False)
-        except ValueError:
-            moment = None
-        if moment is None:
-            raise invalid_field(
-                name, f"expected a time of day, such as {day} 09:00, got {text[:40]!r}"
-            )
-        return moment.isoformat()
-    return text
+    if name != "run_at" or day.lower() not in ("today", "tomorrow"):
+        return text
+    if clock:
+        with suppress(times.InvalidTime):
+            return times.typed_time(text, now, UTC, past=False).isoformat()
+    raise invalid_field(name, f"expected a time of day, such as {day} 09:00, got {text[:40]!r}")
 
 
 def _read_spec(form: OperationForm, kind: type[Kind], now: datetime) -> None:

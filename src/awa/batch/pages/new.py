@@ -17,6 +17,7 @@ from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
 from awa.batch.pages.form import OperationForm, read_operation
+from awa.batch.rows import Operation, Preview
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
@@ -86,7 +87,7 @@ async def submit_operation(request: Request) -> Response:
     subject = ParsedOperation(operation.spec, operation.filter).subject
     check_may_submit(request, subject.op_kind)
 
-    async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
+    async def submit_with(target: Target, **options: Any) -> Operation:
         given = subject.filter
         if _GROWTH_FIELD in form:
             options["plan_limits"] = replace(options["plan_limits"], drift_percent=100)
@@ -164,7 +165,7 @@ def _misfit(spec: Kind, given: JobFilter, error: ValidationError) -> dict[str, s
 async def _check(request: Request, target: Target, spec: Kind, given: JobFilter) -> Check:
     max_ms, limits = pages.CHECK_MAX_MS, served(request).settings.plan_limits
 
-    async def count() -> dict[str, Any]:
+    async def count() -> Preview:
         async with (
             nullcontext()
             if isinstance(target, Mapping)
@@ -184,14 +185,13 @@ def _third_step(
 ) -> dict[str, Any]:
     if check is None or form.spec is None or form.filter is None:
         return {}
-    operation = {name: check.preview[name] for name in ("op_kind", "filter", "spec")}
     return {
         "reasons": lists.REASONS,
         "filter_words": search_text.sentence(form.filter, cause),
         "filter_text": search_text.write(form.filter),
         "result": form.spec.result(),
         "can_hold": JobState.AVAILABLE in form.spec.states and form.spec.name != "retry",
-        "commands": submit_commands(request, operation),
+        "commands": submit_commands(request, check.preview),
     }
 
 

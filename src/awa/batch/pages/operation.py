@@ -1,6 +1,7 @@
 """The console pages of one operation, and of the list."""
 
 import re
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -8,13 +9,15 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import approval, service, trial, wording
 from awa.batch.api.approvals import approve_operation, reject_operation
-from awa.batch.api.operations import check_may_continue
+from awa.batch.api.models import OperationChange
+from awa.batch.api.operations import change_operation, hold_operations, release_operations
 from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import KINDS
-from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState, operation_changes
+from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Command, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.progress import OperationStatus, fleet_status, operation_status
+from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undo import why_not_undoable
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
@@ -27,9 +30,9 @@ from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, served
-from awa.toolkit.http.fleet import changing_all, reading_all
-from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.context import served
+from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.openapi import ReasonBody
 
 PAGE_ROWS: Final = 25
@@ -51,7 +54,7 @@ async def operations(
     async with reading_all(request) as target:
         hold = await service.present_hold(target)
         active = await active_operations(request, target, hold)
-        rows: list[dict[str, Any]] = []
+        rows: list[Operation] = []
         next_cursor = None
         if part is None:
             rows, next_cursor = await service.operations_page(
@@ -73,24 +76,26 @@ async def operations(
 
 
 async def active_operations(
-    request: Request, target: Target, hold: dict[str, Any]
-) -> list[tuple[dict[str, Any], OperationStatus]]:
+    request: Request, target: Target, hold: Hold
+) -> list[tuple[Operation, OperationStatus]]:
     """Return the active operations with their status, those in progress first."""
-    found: list[dict[str, Any]] = []
-    for state in _ACTIVE_ORDER:
-        rows, _ = await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
-        found += rows
+    found = await _in_states(target, _ACTIVE_ORDER)
     whole = [await service.get(target, row["id"]) for row in found[:ACTIVE_MAX_ROWS]]
     led = await service.leaders(target)
     return [(row, status_of(request, row, led, found, hold)) for row in whole]
 
 
+async def _in_states(target: Target, states: tuple[str, ...]) -> list[Operation]:
+    pages = [await service.operations_page(target, state=s, limit=ACTIVE_MAX_ROWS) for s in states]
+    return [row for rows, _ in pages for row in rows]
+
+
 def status_of(
     request: Request,
-    operation: dict[str, Any],
+    operation: Mapping[str, Any],
     led: dict[str, bool],
-    active: list[dict[str, Any]],
-    hold: dict[str, Any],
+    active: list[Operation],
+    hold: Hold,
 ) -> OperationStatus:
     """Return the status of an active operation. `led` says which databases have a leader."""
     parts = operation.get("databases", {"": operation})
@@ -108,14 +113,14 @@ def status_of(
     return statuses.get("") or fleet_status(operation, statuses)
 
 
-def _runs_before(other: dict[str, Any], operation: dict[str, Any]) -> bool:
+def _runs_before(other: Operation, operation: Operation) -> bool:
     if other["id"] == operation["id"] or other["state"] not in _TAKES_A_PLACE:
         return False
     if other["priority"] != operation["priority"]:
-        return bool(other["priority"] < operation["priority"])
+        return other["priority"] < operation["priority"]
     if other["state"] != "pending":
         return True
-    return bool(other["submitted_at"] < operation["submitted_at"])
+    return other["submitted_at"] < operation["submitted_at"]
 
 
 ITEMS_PAGE_ROWS: Final = 25
@@ -169,11 +174,8 @@ async def operation(
 async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
     """Return the data that changes."""
     found = as_known(await service.get(target, operation_id))
-    active: list[dict[str, Any]] = []
-    if found["state"] == "pending":
-        for state in ("running", "scanning", "pending"):
-            rows, _ = await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
-            active += rows
+    ahead = ("running", "scanning", "pending") if found["state"] == "pending" else ()
+    active = await _in_states(target, ahead)
     led = await service.leaders(target)
     held = await service.present_hold(target)
     events = await service.events(target, found["id"])
@@ -212,7 +214,7 @@ def _commands(request: Request, operation: dict[str, Any]) -> list[Command]:
 
 
 async def _meaning(
-    request: Request, operation: dict[str, Any], items: list[dict[str, Any]]
+    request: Request, operation: dict[str, Any], items: list[Item]
 ) -> dict[str, Any]:
     """Return the filter and spec in words, or unchanged if this version can't parse them."""
     shown = with_named_ids(operation["filter"])
@@ -246,9 +248,7 @@ _GOES_ON: Final = {
 @needs(Right.CHANGE)
 async def hold(request: Request) -> Response:
     """Hold all operations."""
-    form = await read_form(request)
-    async with changing_all(request, urgent=True) as target:
-        await service.hold_all(target, **_who(request, form))
+    await hold_operations(request, ReasonBody(reason=await _reason(request)))
     return go(request, "/operations", notice="All operations are on hold.")
 
 
@@ -256,9 +256,7 @@ async def hold(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def release(request: Request) -> Response:
     """Release all operations."""
-    form = await read_form(request)
-    async with changing_all(request, urgent=True) as target:
-        await service.release_all(target, **_who(request, form))
+    await release_operations(request, ReasonBody(reason=await _reason(request)))
     return go(request, "/operations", notice="All operations are released.")
 
 
@@ -266,9 +264,7 @@ async def release(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def pause(request: Request, operation_id: str) -> Response:
     """Pause the operation after its current chunk."""
-    form = await read_form(request)
-    async with changing_all(request, urgent=True) as target:
-        await service.pause(target, operation_id, **_who(request, form))
+    await _change(request, operation_id, state="paused")
     return go(request, "/operations/{}", operation_id, notice=_PAUSED)
 
 
@@ -276,10 +272,7 @@ async def pause(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request, operation_id: str) -> Response:
     """Resume a paused operation."""
-    form = await read_form(request)
-    async with changing_all(request, urgent=True) as target:
-        await check_may_continue(request, target, operation_id)
-        after = await service.resume(target, operation_id, **_who(request, form))
+    after = await _change(request, operation_id, state="running")
     return go(request, "/operations/{}", operation_id, notice=_GOES_ON[after["state"]])
 
 
@@ -287,10 +280,9 @@ async def resume(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def answer(request: Request, operation_id: str) -> Response:
     """Approve or reject a request."""
-    form = await read_form(request)
-    body = ReasonBody(reason=check_reason(form.get("reason") or None))
-    action = approve_operation if form.get("answer") == "approve" else reject_operation
-    state = (await action(request, operation_id, body))["approval"]["state"]
+    approves = (await read_form(request)).get("answer") == "approve"
+    action, state = (approve_operation, "approved") if approves else (reject_operation, "rejected")
+    await action(request, operation_id, ReasonBody(reason=await _reason(request)))
     return go(request, "/operations/{}", operation_id, notice=f"The operation is {state}.")
 
 
@@ -298,12 +290,7 @@ async def answer(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def pace(request: Request, operation_id: str) -> Response:
     """Change the rate (empty: no limit) and the priority."""
-    form = await read_form(request)
-    wanted = read_pace(form)
-    changes = operation_changes(wanted.max_rows_per_second, wanted.priority)
-    async with changing_all(request, urgent=True) as target:
-        await check_may_continue(request, target, operation_id)
-        after = await service.change(target, operation_id, changes, **_who(request, form))
+    after = await _change(request, operation_id, **read_pace(await read_form(request)))
     notice = f"Changed: {wording.pace(after)}."
     return go(request, "/operations/{}", operation_id, notice=notice)
 
@@ -312,16 +299,16 @@ async def pace(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def cancel(request: Request, operation_id: str) -> Response:
     """Cancel the operation after its current chunk."""
-    form = await read_form(request)
-    days = served(request).settings.batch_op_retention_days
-    async with changing_all(request, urgent=True) as target:
-        after = await service.cancel(
-            target, operation_id, **_who(request, form), retention_days=days
-        )
+    after = await _change(request, operation_id, state="cancelling")
     at_once = after["state"] == "cancelled"
     end = "is cancelled" if at_once else "will end after its current chunk"
     return go(request, "/operations/{}", operation_id, notice=f"The operation {end}.")
 
 
-def _who(request: Request, form: Form) -> dict[str, Any]:
-    return {"actor": actor_of(request).name, "reason": form.get("reason") or None}
+async def _change(request: Request, operation_id: str, **changes: Any) -> Operation:
+    body = OperationChange(**changes, reason=await _reason(request))
+    return await change_operation(request, operation_id, body)
+
+
+async def _reason(request: Request) -> str | None:
+    return check_reason((await read_form(request)).get("reason") or None)

@@ -15,6 +15,7 @@ from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked, undo_commands
 from awa.batch.plan import PlanSubject
+from awa.batch.rows import Operation
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.toolkit.console.pages import PageRoute
@@ -47,7 +48,7 @@ async def submit_undo(request: Request, operation_id: str) -> Response:
     if spec["op_kind"] in KINDS:
         check_may_submit(request, spec["op_kind"])
 
-    async def submit_with(target: Target, **options: Any) -> dict[str, Any]:
+    async def submit_with(target: Target, **options: Any) -> Operation:
         return await service.undo(target, operation_id, **options)
 
     try:

@@ -25,14 +25,20 @@ from pydantic import (
 )
 
 from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
-from awa.core.errors import FieldProblem, ValidationError, invalid_fields
+from awa.core.db.reading import clock
+from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_fields
 from awa.core.json import loads_strictly
+from awa.core.masking import NO_MASK, Mask
 from awa.core.options import JobOptions, UniqueOpts, options_of
 from awa.core.query.filter import ATTEMPT_MAX, JobFilter, Moment
 from awa.core.query.search import SEARCH_MAX_CHARS, parse
 from awa.core.states import JobState
 from awa.jobs import read
+from awa.toolkit.fleet import Target, each
+from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.openapi import COUNT, JOB, fields_of, shown
+from awa.toolkit.http.route import mask_of
+from awa.toolkit.http.tokens import Role
 
 ENQUEUE_MAX_JOBS = 1_000
 
@@ -224,6 +230,18 @@ SearchLine = Annotated[
         examples=["queue:email tag:customer:acme age:>1h"],
     ),
 ]
+Reveal = Annotated[bool, Query(description="include hidden values; requires the role admin")]
+
+
+def mask_unless(request: Request, reveal: bool, verb: str) -> Mask:
+    """Return the mask of a request. Raises Forbidden if somebody but an admin asks for none."""
+    if reveal and actor_of(request).role < Role.ADMIN:
+        raise Forbidden(
+            f"only admins can {verb} hidden values",
+            hint="omit reveal, or use a token with the role admin",
+            details={"reason": "role"},
+        )
+    return NO_MASK if reveal else mask_of(request)
 
 
 def filter_fields(
@@ -254,12 +272,13 @@ def filter_fields(
     """Document the filter's parameters. `from_query` reads them from the request."""
 
 
-def from_query(request: Request, now: datetime) -> JobFilter:
-    """Return the filter of a request. Raises ValidationError."""
-    query = request.query_params
+async def from_query(request: Request, target: Target) -> JobFilter:
+    """Return the filter of a request, by the clock of its databases. Raises ValidationError."""
+    query, now = request.query_params, max((await each(target, clock)).values())
+    searched = parse(query["q"], now=now).filter.given() if "q" in query else {}
     fields: dict[str, Any] = {}
     doubled: list[str] = []
-    for part in (_simple(query), _json(query.get("filter")), _line(query.get("q"), now)):
+    for part in (_simple(query), _json(query.get("filter")), searched):
         doubled += [name for name in part if name in fields]
         fields |= part
     if doubled:
@@ -292,10 +311,6 @@ def _json(text: str | None) -> dict[str, Any]:
     if isinstance(ids, list) and len(ids) > IDS_MAX:
         raise _refused(f"at most {IDS_MAX} ids here, got {len(ids)}")
     return given
-
-
-def _line(text: str | None, now: datetime) -> dict[str, Any]:
-    return {} if text is None else parse(text, now=now).filter.given()
 
 
 def _refused(message: str) -> ValidationError:

@@ -3,15 +3,14 @@
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Annotated, Any
+from typing import Any
 
-from fastapi import APIRouter, Depends, Query, Request, Response
+from fastapi import Depends, Request, Response
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.db.reading import clock
 from awa.core.db.run import Connection
 from awa.core.engine import change as engine
-from awa.core.errors import Forbidden, invalid_field
+from awa.core.errors import invalid_field
 from awa.core.formatting import Count
 from awa.core.job import Job
 from awa.core.json import to_json
@@ -27,12 +26,13 @@ from awa.jobs.api.models import (
     JobChange,
     JobDetail,
     JobPage,
+    Reveal,
     ShownJob,
     filter_fields,
     from_query,
+    mask_unless,
 )
 from awa.jobs.edit import edit_job_args
-from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import (
     actor_of,
@@ -45,13 +45,18 @@ from awa.toolkit.http.context import (
     with_etag,
 )
 from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
-from awa.toolkit.http.openapi import AUTHORIZED, COUNT, NO_REASON, Reason, problems
-from awa.toolkit.http.route import Cursor, GuardedRoute, IfMatch, JobId, Limit, job_number, mask_of
-from awa.toolkit.http.tokens import Role
-
-router = APIRouter(
-    prefix="/api/jobs", route_class=GuardedRoute, tags=["jobs"], responses=AUTHORIZED
+from awa.toolkit.http.openapi import COUNT, NO_REASON, Reason, problems
+from awa.toolkit.http.route import (
+    Cursor,
+    IfMatch,
+    JobId,
+    Limit,
+    api_router,
+    job_number,
+    mask_of,
 )
+
+router = api_router("/api/jobs", "jobs")
 
 # Proxies limit the size of headers.
 HEADER_MAX_WARNINGS = 3
@@ -80,7 +85,7 @@ async def list_jobs(
     `next_cursor`.
     """
     async with reading_all(request, search=True) as target:
-        wanted = from_query(request, max((await each(target, clock)).values()))
+        wanted = await from_query(request, target)
         page = await fleet.list_jobs(
             target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
         )
@@ -108,7 +113,7 @@ async def count_jobs(request: Request) -> Response:
     don't exist. Only while databases of a fleet are left out, `unreachable` has their errors.
     """
     async with reading_all(request, search=True) as target:
-        wanted = from_query(request, max((await each(target, clock)).values()))
+        wanted = await from_query(request, target)
         counts = await fleet.counts_by_state(target, wanted)
         warnings = (
             []
@@ -150,26 +155,16 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     )
     status = 201 if any(job.insertion == "inserted" for job in inserted) else 200
     result = rows[0] if body.jobs is None else {"items": rows}
-    return _json_response(remarks.added(result, warnings), status)
+    return Response(to_json(remarks.added(result, warnings)), status, media_type="application/json")
 
 
 @router.get("/{id}", summary="Get", response_model=JobDetail, responses=problems(404))
 @needs(Right.READ)
-async def get_job(
-    request: Request,
-    id: JobId,
-    reveal: Annotated[
-        bool, Query(description="include hidden values; requires the role admin")
-    ] = False,
-) -> Response:
+async def get_job(request: Request, id: JobId, reveal: Reveal = False) -> Response:
     """Return a job with its history and the possible actions."""
-    if reveal and actor_of(request).role < Role.ADMIN:
-        raise Forbidden(
-            "only admins can see hidden values",
-            hint="omit reveal, or use a token with the role admin",
-        )
+    mask = mask_unless(request, reveal, "see")
     async with reading(request) as conn:
-        found = await jobs.detail(conn, job_number(id), mask=mask_of(request), reveal=reveal)
+        found = await jobs.detail(conn, job_number(id), mask=mask)
     return _versioned(request, found["job"] | {k: v for k, v in found.items() if k != "job"})
 
 
@@ -266,7 +261,3 @@ def _shown(request: Request, job: Job[Any]) -> dict[str, Any]:
 
 def _row(job: Job[Any]) -> dict[str, Any]:
     return {name: getattr(job, name) for name in ShownJob.model_fields}
-
-
-def _json_response(payload: Any, status: int = 200) -> Response:
-    return Response(to_json(payload), status, media_type="application/json")

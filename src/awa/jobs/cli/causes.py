@@ -16,18 +16,21 @@ from awa.toolkit.cli.search import complete_kind, complete_queue
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.client import ClientBase
 
+OnlyKind = Annotated[
+    str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
+]
+OnlyQueue = Annotated[
+    str | None, typer.Option(help="Only in this queue.", autocompletion=complete_queue)
+]
+
 _STATES = {"available": "due for another attempt", "dead": "in dead letters"}
 
 
 def list_causes(
     context: typer.Context,
     *,
-    queue: Annotated[
-        str | None, typer.Option(help="Only in this queue.", autocompletion=complete_queue)
-    ] = None,
-    kind: Annotated[
-        str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
-    ] = None,
+    queue: OnlyQueue = None,
+    kind: OnlyKind = None,
     limit: Annotated[int, typer.Option(help="Maximum number of causes.", min=1)] = 10,
 ) -> None:
     """Group failed and retryable jobs by their last error."""

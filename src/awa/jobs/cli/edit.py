@@ -6,7 +6,6 @@ from typing import Annotated, Any
 import typer
 
 from awa import batch
-from awa.core.errors import invalid_field
 
 Texts = list[str] | None
 Set = Annotated[
@@ -21,17 +20,11 @@ Rename = Annotated[
 
 def read_edits(**options: Texts) -> dict[str, Any]:
     """Return the spec of the options, each of which may be repeated. Raises ValidationError."""
-    edits: dict[str, Any] = {}
-    for field, texts in options.items():
-        for text in texts or ():
-            part = batch.KINDS["edit_args"].parse_form({field: _one(field, text)}).to_json()[field]
-            if isinstance(part, list):
-                edits[field] = edits.get(field, []) + part
-            elif twice := sorted(part.keys() & edits.get(field, {})):
-                raise invalid_field(field, f"names {twice[0]} twice")
-            else:
-                edits[field] = edits.get(field, {}) | part
-    return edits
+    return {
+        field: batch.read_repeated(batch.KINDS["edit_args"], field, [_one(field, t) for t in texts])
+        for field, texts in options.items()
+        if texts
+    }
 
 
 def _one(field: str, text: str) -> str:

@@ -111,15 +111,10 @@ def enqueue(
     _check(defaults)
     if not file:
         job = _one(defaults, args)
-        if times == 1:
-            run(context, lambda session: _enqueue_one(session, job), JobMethods, Scope.CHOSEN)
-        else:
-            run(
-                context,
-                lambda session: _enqueue_all(session, [job], 1, times),
-                JobMethods,
-                Scope.CHOSEN,
-            )
+        work = partial(_enqueue_one, job=job)
+        if times > 1:
+            work = partial(_enqueue_all, jobs=[job], count=1, times=times)
+        run(context, work, JobMethods, Scope.CHOSEN)
     elif args is not None:
         raise wrong(
             "--args", "--args can't be combined with --file", "set args in each line of the file"

@@ -11,13 +11,15 @@ from awa.core.formatting import quantity
 from awa.core.query import remarks
 from awa.jobs.client import JobMethods
 from awa.jobs.export import Export, format_named
-from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, ValuesFrom, with_list
+from awa.toolkit.cli.flags import with_flags
+from awa.toolkit.cli.lists import ListFlags, with_list
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import wrong
 
 
+@with_flags
 def export(
     context: typer.Context,
     search: SearchWords = None,
@@ -36,23 +38,13 @@ def export(
             help="ndjson, which awa enqueue --file loads, or csv. The default is csv for FILE.csv.",
         ),
     ] = None,
-    ids_from: IdsFrom = None,
-    values_from: ValuesFrom = None,
-    arg: Arg = None,
-    column: ListColumn = None,
+    listed: ListFlags,
 ) -> None:
     """Write the matching jobs, oldest first, with their arguments, options and keys."""
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
-    given = with_list(
-        context,
-        read_search(search),
-        ids_from=ids_from,
-        values_from=values_from,
-        arg=arg,
-        column=column,
-    )
+    given = with_list(context, read_search(search), listed)
 
     async def work(session: Session[JobMethods]) -> None:
         databases = session.databases or {SOLE: session.client.connection}

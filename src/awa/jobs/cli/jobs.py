@@ -1,7 +1,6 @@
 """`awa job …`: list, show and change single jobs. Use `awa bulk` to change many."""
 
 from collections.abc import Sequence
-from dataclasses import asdict, is_dataclass
 from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Annotated, Any
@@ -25,14 +24,15 @@ from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
 from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, export, whereabouts
-from awa.jobs.cli.causes import list_causes
+from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
-from awa.toolkit.cli.lists import Arg, IdsFrom, ListColumn, ValuesFrom, with_list
+from awa.toolkit.cli.flags import Limit, with_flags
+from awa.toolkit.cli.lists import ListFlags, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
-from awa.toolkit.cli.search import SearchWords, complete_kind, complete_queue, read_search
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.search import SearchWords, read_search
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
 
 ARGS_SHOWN_LINES = 40
@@ -40,11 +40,7 @@ ARGS_SHOWN_LINES = 40
 
 def job_document(job: Job[Any]) -> dict[str, Any]:
     """Return all columns of a job for JSON."""
-    document = {name: getattr(job, name) for name in JOB_COLUMNS}
-    args = document["args"]
-    if is_dataclass(args) and not isinstance(args, type):
-        document["args"] = asdict(args)
-    return document
+    return {name: getattr(job, name) for name in JOB_COLUMNS}
 
 
 def job_line(job: Job[Any]) -> dict[str, Any]:
@@ -58,7 +54,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "attempts": f"{job.attempt}/{job.max_attempts}",
         "run_at": short_time(job.run_at),
         "tags": list(job.tags),
-        "args": brief(job_document(job)["args"]),
+        "args": brief(job.args),
     }
 
 
@@ -127,6 +123,7 @@ _COLUMNS = (
 
 
 @app.command("list")
+@with_flags
 def list_jobs(
     context: typer.Context,
     words: SearchWords = None,
@@ -134,18 +131,11 @@ def list_jobs(
     state: Annotated[
         JobState | None, typer.Option(help="Only in this state.", case_sensitive=False)
     ] = None,
-    kind: Annotated[
-        str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
-    ] = None,
-    queue: Annotated[
-        str | None, typer.Option(help="Only in this queue.", autocompletion=complete_queue)
-    ] = None,
+    kind: OnlyKind = None,
+    queue: OnlyQueue = None,
     tag: Annotated[str | None, typer.Option(help="Only with this tag.")] = None,
-    ids_from: IdsFrom = None,
-    values_from: ValuesFrom = None,
-    arg: Arg = None,
-    column: ListColumn = None,
-    limit: Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=1000)] = 20,
+    listed: ListFlags,
+    limit: Limit = 20,
     before_id: Annotated[
         int | None,
         typer.Option(metavar="ID", help="Only jobs with smaller ids (for the next page)."),
@@ -158,14 +148,7 @@ def list_jobs(
     searched = read_search(words).given()
     if twice := given.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
-    wanted = with_list(
-        context,
-        JobFilter.parse(searched | given),
-        ids_from=ids_from,
-        values_from=values_from,
-        arg=arg,
-        column=column,
-    )
+    wanted = with_list(context, JobFilter.parse(searched | given), listed)
 
     async def work(session: Session[JobMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
@@ -198,8 +181,9 @@ app.command("export")(export.export)
 
 
 @app.command("show")
-def show(
-    context: typer.Context,
+@in_session(JobMethods)
+async def show(
+    session: Session[JobMethods],
     job_id: JobId,
     large_args: Annotated[
         bool, typer.Option("--large-args", help="Also read arguments above 256 KiB.")
@@ -209,31 +193,27 @@ def show(
     ] = False,
 ) -> None:
     """Show a job with all details."""
-
-    async def work(session: Session[JobMethods]) -> None:
-        async with (
-            session.client.connection() as conn,
-            omitting_large(conn, None if large_args else 1),
-        ):
-            job = await engine.get_job(conn, job_id)
-            key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
-            rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
-        async with session.client.connection() as conn:
-            place = await whereabouts.read(conn, job_id, with_stack=stack)
-        where = {"database": session.out.database} if session.out.database else {}
-        if session.out.as_json:
-            more = {"unique": key, "result": job.result, "whereabouts": place}
-            session.out.json({**where, **job_document(job), **more})
-        else:
-            session.out.show(job_page(job, key, **where))
-            whereabouts.show(session.out, job_id, job.state, place)
-            if WORKFLOW_KEY in job.metadata:
-                session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
-        if rule is not None and not session.out.as_json:
-            does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
-            session.out.warn([f"{rules.in_words(rule)} {does} this job."])
-
-    run(context, work, JobMethods)
+    async with (
+        session.client.connection() as conn,
+        omitting_large(conn, None if large_args else 1),
+    ):
+        job = await engine.get_job(conn, job_id)
+        key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
+        rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
+    async with session.client.connection() as conn:
+        place = await whereabouts.read(conn, job_id, with_stack=stack)
+    where = {"database": session.out.database} if session.out.database else {}
+    if session.out.as_json:
+        more = {"unique": key, "result": job.result, "whereabouts": place}
+        session.out.json({**where, **job_document(job), **more})
+    else:
+        session.out.show(job_page(job, key, **where))
+        whereabouts.show(session.out, job_id, job.state, place)
+        if WORKFLOW_KEY in job.metadata:
+            session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
+    if rule is not None and not session.out.as_json:
+        does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
+        session.out.warn([f"{rules.in_words(rule)} {does} this job."])
 
 
 @app.command("cancel")
@@ -267,54 +247,45 @@ def cancel(
             job = await session.client.cancel_by_unique_key(
                 given, kind=kind, queue=queue, unique_opts=opts
             )
-        _changed(session.out, job, f"Job {job.id} is {_state(job)}.")
+        session.out.result(job_document(job), f"Job {job.id} is {job.state}.")
 
     run(context, work, JobMethods, Scope.CHOSEN)
 
 
 @app.command("retry")
-def retry(context: typer.Context, job_id: JobId) -> None:
+@in_session(JobMethods)
+async def retry(session: Session[JobMethods], job_id: JobId) -> None:
     """Run a failed, cancelled, scheduled or retryable job now."""
-
-    async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.retry(job_id)
-        _changed(session.out, job, f"Job {job_id} is {_state(job)} again.")
-
-    run(context, work, JobMethods)
+    job = await session.client.retry(job_id)
+    session.out.result(job_document(job), f"Job {job_id} is {job.state} again.")
 
 
 @app.command("set-priority")
-def set_priority(
-    context: typer.Context,
+@in_session(JobMethods)
+async def set_priority(
+    session: Session[JobMethods],
     job_id: JobId,
     priority: Annotated[int, typer.Argument(help="1 (first) to 4.")],
 ) -> None:
     """Change the priority of a waiting job."""
-
-    async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.set_job_priority(job_id, priority)
-        _changed(session.out, job, f"Job {job_id} has priority {priority}.")
-
-    run(context, work, JobMethods)
+    job = await session.client.set_job_priority(job_id, priority)
+    session.out.result(job_document(job), f"Job {job_id} has priority {priority}.")
 
 
 @app.command("move")
-def move(
-    context: typer.Context,
+@in_session(JobMethods)
+async def move(
+    session: Session[JobMethods],
     job_id: JobId,
     queue: Annotated[str, typer.Argument(help="The queue to move it to.")],
     priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
 ) -> None:
     """Move a waiting job to another queue."""
-
-    async def work(session: Session[JobMethods]) -> None:
-        warnings: list[str] = []
-        async with session.client.connection() as conn:
-            job = await jobs_change.move_job(conn, job_id, queue, priority, warn=warnings.extend)
-        words = f"Job {job_id} is now in the queue {queue}."
-        session.out.result(remarks.added(job_document(job), warnings), words)
-
-    run(context, work, JobMethods)
+    warnings: list[str] = []
+    async with session.client.connection() as conn:
+        job = await jobs_change.move_job(conn, job_id, queue, priority, warn=warnings.extend)
+    words = f"Job {job_id} is now in the queue {queue}."
+    session.out.result(remarks.added(job_document(job), warnings), words)
 
 
 @app.command("reschedule")
@@ -328,8 +299,8 @@ def reschedule(
 
     async def work(session: Session[JobMethods]) -> None:
         job = await session.client.reschedule_job(job_id, moment)
-        due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if _state(job) != "available" else "now"
-        _changed(session.out, job, f"Job {job_id} is due {due}.")
+        due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if job.state != "available" else "now"
+        session.out.result(job_document(job), f"Job {job_id} is due {due}.")
 
     run(context, work, JobMethods)
 
@@ -347,14 +318,6 @@ def edit_args(
 
     async def work(session: Session[JobMethods]) -> None:
         job = await session.client.edit_job_args(job_id, **edits)
-        _changed(session.out, job, f"Job {job_id} has the arguments {brief(job.args)}.")
+        session.out.result(job_document(job), f"Job {job_id} has the arguments {brief(job.args)}.")
 
     run(context, work, JobMethods)
-
-
-def _state(job: Any) -> str:
-    return str(job_document(job)["state"])
-
-
-def _changed(out: Output, job: Any, words: str) -> None:
-    out.result(job_document(job), words)

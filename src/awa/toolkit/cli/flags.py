@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable
+from dataclasses import is_dataclass
 from functools import wraps
 from typing import Annotated, Any
 
@@ -10,26 +11,27 @@ import typer
 from awa.core.checks import PAGE_MAX_ROWS
 
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmation.")]
+OnlyPreview = Annotated[bool, typer.Option("--preview", help="Only show the preview.")]
 Limit = Annotated[int, typer.Option(help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)]
 Cursor = Annotated[str | None, typer.Option(help="The cursor of the next page.")]
 
 
 def with_flags(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace a command's parameter `flags` with one option for each field of its class."""
-    signature = inspect.signature(command)
-    flags = signature.parameters["flags"].annotation
-    shared = inspect.signature(flags).parameters
+    """Replace each parameter of a command that is a dataclass with an option for each field."""
+    own = inspect.signature(command).parameters
+    groups = {
+        name: inspect.signature(one.annotation).parameters
+        for name, one in own.items()
+        if isinstance(one.annotation, type) and is_dataclass(one.annotation)
+    }
 
     @wraps(command)
     def spread(*args: Any, **given: Any) -> None:
-        chosen = flags(**{name: given.pop(name) for name in shared})
-        command(*args, flags=chosen, **given)
+        for name, fields in groups.items():
+            given[name] = own[name].annotation(**{field: given.pop(field) for field in fields})
+        command(*args, **given)
 
-    parameters = [
-        one
-        for name, own in signature.parameters.items()
-        for one in (shared.values() if name == "flags" else [own])
-    ]
+    parameters = [one for name in own for one in groups.get(name, {name: own[name]}).values()]
     return with_parameters(spread, parameters)
 
 

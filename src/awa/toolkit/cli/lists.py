@@ -1,6 +1,7 @@
 """The options that select jobs by a list in a file."""
 
-from typing import Annotated, Final
+from dataclasses import dataclass
+from typing import Annotated
 
 import orjson
 import typer
@@ -11,32 +12,6 @@ from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.values import wrong
 
-LIST_OPTIONS: Final = ("ids_from", "values_from", "arg", "column")
-
-IdsFrom = Annotated[
-    str | None,
-    typer.Option(
-        "--ids-from",
-        metavar="FILE",
-        help="Only jobs whose id is in this file: CSV, one per line, psql output or a report.",
-    ),
-]
-ValuesFrom = Annotated[
-    str | None,
-    typer.Option(
-        "--values-from", metavar="FILE", help="Only jobs whose argument --arg is in this file."
-    ),
-]
-Arg = Annotated[
-    str | None,
-    typer.Option(
-        "--arg", metavar="PATH", help="The argument for --values-from: order_id or customer.id."
-    ),
-]
-ListColumn = Annotated[
-    str | None,
-    typer.Option("--column", metavar="NAME", help="The column of the file, by name or number."),
-]
 UnmatchedFile = Annotated[
     str | None,
     typer.Option(
@@ -45,10 +20,36 @@ UnmatchedFile = Annotated[
 ]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListFlags:
+    """The options that name a list."""
+
+    ids_from: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="Only jobs whose id is in this file: CSV, one per line, psql output or a report.",
+        ),
+    ] = None
+    values_from: Annotated[
+        str | None,
+        typer.Option(metavar="FILE", help="Only jobs whose argument --arg is in this file."),
+    ] = None
+    arg: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH", help="The argument for --values-from: order_id or customer.id."
+        ),
+    ] = None
+    column: Annotated[
+        str | None, typer.Option(metavar="NAME", help="The column of the file, by name or number.")
+    ] = None
+
+
 def filter_words(context: typer.Context, given: JobFilter) -> list[str]:
     """Return the options that select the same jobs again. A list stays in its file."""
     fields, words = given.to_json(), []
-    for name in LIST_OPTIONS:
+    for name in ListFlags.__slots__:
         if (value := context.params.get(name)) is not None:
             words += [f"--{name.replace('_', '-')}", value]
             fields.pop({"ids_from": "ids", "values_from": "args_in"}.get(name, ""), None)
@@ -56,17 +57,10 @@ def filter_words(context: typer.Context, given: JobFilter) -> list[str]:
     return ["--filter", text if text.startswith("@") else orjson.dumps(fields).decode(), *words]
 
 
-def with_list(
-    context: typer.Context,
-    given: JobFilter,
-    *,
-    ids_from: str | None,
-    values_from: str | None,
-    arg: str | None,
-    column: str | None,
-) -> JobFilter:
+def with_list(context: typer.Context, given: JobFilter, flags: ListFlags) -> JobFilter:
     """Return the filter, narrowed to the list that the options name. Raises ValidationError."""
     refuse_repeated(context, "--ids-from", "--values-from", "--arg", "--column")
+    ids_from, values_from, arg, column = flags.ids_from, flags.values_from, flags.arg, flags.column
     if ids_from is not None and values_from is not None:
         raise wrong("--ids-from", "--ids-from can't be combined with --values-from")
     if (values_from is None) is not (arg is None):

@@ -6,6 +6,7 @@ from typing import (
     Annotated,
     Any,
     Literal,
+    NotRequired,
     Union,
     get_args,
     get_origin,
@@ -28,13 +29,25 @@ def shown(*examples: dict[str, Any], extra: Literal["allow", "forbid"] = "forbid
     return ConfigDict(extra=extra, json_schema_extra={"examples": list(examples)})
 
 
-def fields_of(row: type, without: Collection[str] = ()) -> type[BaseModel]:
-    """Return a base class with the fields of a row type. Rows inside it become objects."""
+def fields_of(
+    row: Any, without: Collection[str] = (), *, optional: Collection[str] = (), **types: Any
+) -> type[BaseModel]:
+    """Return a base class with the fields of a row type.
+
+    Rows inside it become objects, unless `types` names a model. `optional` fields may be null or
+    missing.
+    """
     fields: dict[str, Any] = {}
     for name, hint in get_type_hints(row, include_extras=True).items():
-        plain, text = get_args(hint) if get_origin(hint) is Annotated else (hint, None)
-        if name not in without and name not in Result.__optional_keys__:
-            fields[name] = (_as_objects(plain), Field(description=text))
+        if name in without or name in Result.__optional_keys__ & row.__optional_keys__:
+            continue
+        inner = get_args(hint)[0] if get_origin(hint) is NotRequired else hint
+        plain, text = get_args(inner) if get_origin(inner) is Annotated else (inner, None)
+        plain = types.get(name) or _as_objects(plain)
+        if name in optional:
+            fields[name] = (plain | None, Field(None, description=text))
+        else:
+            fields[name] = (plain, Field(description=text))
     return create_model(row.__name__, **fields)
 
 

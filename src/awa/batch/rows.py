@@ -1,0 +1,150 @@
+"""The results of batch operations, as every interface returns them. See `awa.core.rows`."""
+
+from datetime import datetime
+from typing import Annotated, Any, NotRequired, TypeAlias, TypedDict
+from uuid import UUID
+
+from awa.core.rows import Result
+
+_Object: TypeAlias = dict[str, Any]
+
+
+class OperationSummary(Result):
+    """The columns of `awa.batch_operations` that the HTTP API describes."""
+
+    id: UUID
+    op_kind: str
+    filter: _Object
+    spec: _Object
+    state: str
+    submitted_by: str | None
+    submitted_at: datetime
+    started_at: datetime | None
+    finalized_at: datetime | None
+    cursor: _Object | None
+    total_matched: Annotated[int | None, "null until the scan has ended"]
+    processed: int
+    skipped: int
+    errored: int
+    last_error: str | None
+    runner_instance: UUID | None
+    retention_until: datetime | None
+    updated_at: datetime
+    undo_of: Annotated[UUID | None, "the operation that this one undoes"]
+    throttle: Annotated[
+        dict[str, str] | None,
+        "set while the dispatch guard acts: `action` (slowed or held), `signal`, `reason` and "
+        "`since`",
+    ]
+    trial: Annotated[_Object | None, "its `state`, the ids of the `sample`, and their results"]
+    approval: Annotated[
+        _Object | None, "under an approval policy: its `state`, the `jobs`, and `why`"
+    ]
+
+
+class Operation(OperationSummary):
+    """A batch operation. Lists leave out its `totals`, `undos` and `chunk_times`."""
+
+    reason: str | None
+    priority: int
+    max_rows_per_second: int | None
+    not_before: datetime | None
+    max_jobs: int | None
+    hold_jobs: bool
+    idempotency_key: str | None
+    pending: int | None
+    paused_from: str | None
+    paused_by: str | None
+    paused_at: datetime | None
+    paused_reason: str | None
+    scan_bound: int | None
+    wait_until: datetime | None
+    paced_until: datetime | None
+    spread_from: datetime | None
+    purge_began_at: datetime | None
+    keeps_places: bool
+    to_erase: bool
+    totals: NotRequired[dict[str, dict[str, int]]]
+    undos: NotRequired[list[_Object]]
+    chunk_times: NotRequired[list[_Object]]
+    unconfirmed: NotRequired[list[_Object]]
+    missing: NotRequired[list[str]]
+
+
+class Item(Result):
+    """The result of an operation for one job. `before` has its previous values."""
+
+    operation_id: UUID
+    job_id: int
+    state: str
+    reason: str | None
+    error: str | None
+    processed_at: datetime | None
+    before: _Object | None
+
+
+class Hold(Result):
+    """The hold of all operations. `only_in` names the held databases if others aren't held."""
+
+    held: bool
+    held_at: datetime | None
+    held_by: str | None
+    reason: str | None
+    only_in: NotRequired[list[str]]
+
+
+class Unmatched(Result):
+    """The values or ids of a list that select no job, by reason."""
+
+    path: Annotated[str | None, "the argument; null for job ids"]
+    no_job: Annotated[list[str], "no job has the value and matches the rest of the filter"]
+    not_eligible: Annotated[list[str], "the operation changes none of the value's jobs"]
+    unchecked: Annotated[list[str], "no job to change; other jobs weren't all searched"]
+
+
+class Estimate(TypedDict):
+    """The expected duration of an operation."""
+
+    duration_s: float
+    rate_per_s: float
+    measured: Annotated[
+        bool, "whether the rate was measured with an earlier operation of this kind"
+    ]
+
+
+class PreviewSummary(TypedDict):
+    """The fields of a preview that the HTTP API describes."""
+
+    total_matched: Annotated[int, "jobs that match the filter and can be changed"]
+    noop: Annotated[int, "matched jobs that already have the requested values"]
+    sample: Annotated[list[_Object], "the first matched jobs, ordered by id"]
+    breakdown: Annotated[
+        dict[str, dict[str, int]], "all matched jobs by queue, kind, state and priority"
+    ]
+    ineligible: Annotated[
+        dict[str, int] | None,
+        "jobs that match but can't be changed, by state; null if counting takes too long",
+    ]
+    unmatched: NotRequired[
+        Annotated[Unmatched, "with a list of values or ids: those that select no job, by reason"]
+    ]
+    estimate: Annotated[Estimate, "how long the operation takes"]
+    warnings: Annotated[
+        list[str], "what to know before submitting, such as changes that can't be undone"
+    ]
+    plan_token: Annotated[str | None, "for submit; null where the database role may not submit"]
+    plan_expires_at: Annotated[datetime | None, "when the token expires"]
+
+
+class Preview(PreviewSummary):
+    """The jobs that an operation would change now."""
+
+    op_kind: str
+    filter: _Object
+    spec: _Object
+    cost: str
+    costs: list[_Object]
+    requires_allow_all: bool
+    undo_of: NotRequired[UUID]
+    databases: NotRequired[_Object]
+    unreachable: NotRequired[dict[str, str]]

@@ -1,0 +1,117 @@
+"""Findings about operations and rules, so that none that needs a person is forgotten."""
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import Any
+
+from awa import batch
+from awa.core.db.run import Row
+from awa.core.formatting import format_span, quantity
+from awa.monitoring.findings import Finding, Severity
+
+
+def about_operations(facts: Mapping[str, Any]) -> Iterator[Finding]:
+    """Return the findings for the facts of `diagnosis.queries`."""
+    yield from _hold(facts["hold"], facts["now"])
+    yield from _rules(facts["rules"], facts["now"])
+    yield from _webhook(facts["notice"])
+    yield from _gates(facts["gates"])
+    yield from _throttled(facts["throttled"])
+
+
+def _hold(hold: Row | None, now: datetime) -> Iterator[Finding]:
+    if hold is not None:
+        since = format_span((now - hold["held_at"]).total_seconds())
+        reason = f" with the reason “{hold['reason']}”" if hold["reason"] else ""
+        yield Finding(
+            "operations_held",
+            Severity.WARNING,
+            "All batch operations are on hold",
+            f"{hold['held_by']} put them on hold {since} ago{reason}.",
+            "Release them when they may continue.",
+            "awa batch-ops release",
+            page="operations",
+        )
+
+
+def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
+    """Report each active rule, and each operation that holds jobs."""
+    for rule in rules:
+        age = format_span((now - rule["created_at"]).total_seconds())
+        reason = f" with the reason “{rule['reason']}”" if rule["reason"] else ""
+        bound = "" if rule["held_is_exact"] else "at least "
+        if rule["is_operation"]:
+            yield Finding(
+                "rule_active",
+                Severity.WARNING,
+                f"A batch operation holds {bound}{quantity(rule['held'])}",
+                f"{rule['created_by']} submitted it {age} ago{reason}.",
+                "The jobs can start when it has reached them or has ended.",
+                f"awa batch-ops show {rule['id']}",
+                page="operations",
+            )
+            continue
+        held = f" It holds {bound}{quantity(rule['held'])}." if rule["held"] else ""
+        left_s = rule["expires_at"] and (rule["expires_at"] - now).total_seconds()
+        expiry = "never expires" if left_s is None else f"expires in {format_span(max(left_s, 0))}"
+        yield Finding(
+            "rule_active",
+            Severity.WARNING,
+            f"Rule in force: {rule['description']}",
+            f"{rule['created_by']} created it {age} ago{reason}.{held} It {expiry}.",
+            "End it when it is no longer needed.",
+            f"awa rule end {rule['id']}",
+            page="rules",
+        )
+
+
+def _webhook(notice: Mapping[str, Any] | None) -> Iterator[Finding]:
+    if notice:
+        yield Finding(
+            "webhook",
+            Severity.WARNING,
+            "The webhook for operations has failed",
+            f"The notice for operation {notice['id']} was not delivered: {notice['error']}.",
+            "Check AWA_OPERATION_WEBHOOK_URL and its receiver. Notices are retried for an hour.",
+        )
+
+
+def _gates(operations: list[Row]) -> Iterator[Finding]:
+    """Report each request for an approval, and each trial that has failed or stalls."""
+    for row in operations:
+        if request := row["state"] == "pending" and batch.approval_in_words(row["approval"]):
+            yield Finding(
+                "approval_requested",
+                Severity.WARNING,
+                f"An operation waits for an approval: {row['op_kind']}",
+                request,
+                "Approve or reject it.",
+                f"awa batch-ops approve {row['id']}",
+                page="operations",
+            )
+        else:
+            has_failed = row["trial"]["state"] == "failed"
+            yield Finding(
+                "trial_failed" if has_failed else "trial_stalled",
+                Severity.WARNING,
+                f"The trial of an operation {'has failed' if has_failed else 'has no result'}: "
+                f"{row['op_kind']}",
+                batch.trial_in_words(row["trial"]),
+                "Cancel or resume it." if has_failed else "Get its jobs to run, or cancel it.",
+                f"awa batch-ops show {row['id']}",
+                page="operations",
+            )
+
+
+def _throttled(found: list[Row]) -> Iterator[Finding]:
+    if found:
+        yield Finding(
+            "operations_throttled",
+            Severity.WARNING,
+            f"The dispatch guard throttles {quantity(len(found), 'batch operation')}",
+            batch.throttle_in_words(found[0]["throttle"]),
+            "Operations return to full speed by themselves. If this lasts, remove the cause or "
+            "raise the limit. Operations with priority 1 are never held.",
+            f"awa batch-ops show {found[0]['id']}",
+            page="operations",
+        )
