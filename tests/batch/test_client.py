@@ -189,6 +189,6 @@ async def test_operations_and_items_are_paged(client: awa.AsyncClient) -> None:
 
 
 async def test_misspelt_option_submits_nothing(client: awa.AsyncClient) -> None:
-    with pytest.raises(awa.ValidationError, match="did you mean max_jobs", check=fields("max_job")):
+    with pytest.raises(awa.ValidationError, match="mean 'max_jobs'", check=fields("max_job")):
         await client.bulk.cancel({"queue": "default"}, max_job=5)
     assert await client.list_batch_operations() == []

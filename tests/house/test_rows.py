@@ -8,6 +8,7 @@ import pytest
 
 import awa
 from awa.callbacks import service as callbacks
+from awa.core.db.pool import Pool
 from awa.core.errors import NotFound, ValidationError
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
@@ -19,6 +20,7 @@ from awa.monitoring import service as monitoring
 from awa.queues import read as queues
 from awa.queues import service as settings
 from awa.rules import read as rules
+from tests.batch.kit import new_runner, run_to_end
 from tests.fixtures.engine import World
 from tests.rules.kit import serve
 
@@ -46,7 +48,7 @@ def mismatches(value: Any, hint: Any, path: str) -> list[str]:
     return [f"{path}.{key} is missing or undeclared" for key in odd] + found
 
 
-async def test_rows_match_their_types(world: World, client: awa.AsyncClient) -> None:
+async def test_rows_match_their_types(world: World, client: awa.AsyncClient, pool: Pool) -> None:
     conn, problems = world.conn, []
 
     async def check(function: Any, *args: Any, **named: Any) -> Any:
@@ -86,6 +88,16 @@ async def test_rows_match_their_types(world: World, client: awa.AsyncClient) -> 
     assert (await check(client.rule_jobs_page, rule["id"]))[0]
     await check(rules.in_force, conn)
     await check(client.end_rule, rule["id"])
+    listed = "set_priority", {"priority": 1}, {"ids": [waiting, 10**9]}
+    await check(client.preview_batch_operation, *listed)
+    submitted = await check(client.submit_batch_operation, *listed)
+    await run_to_end(await new_runner(conn, pool))
+    for function in client.get_batch_operation, client.list_batch_operation_items:
+        await check(function, submitted["id"])
+    for function in client.get_unmatched_values, client.preview_undo_batch_operation:
+        await check(function, submitted["id"])
+    for function in client.list_batch_operations, client.hold_batch_operations:
+        await check(function)
     assert problems == []
 
 

@@ -108,7 +108,7 @@ async def get(conn: Connection, operation_id: UUID | str) -> Operation:
     if row is None:
         raise no_such_operation(operation_id)
     mask_filters([row])
-    return cast("Operation", {**row, "chunk_times": chunk_times(row.pop("chunks"))})
+    return cast("Operation", {**row, "chunk_times": chunk_times(row["chunks"])})
 
 
 async def submitted_with(conn: Connection, idempotency_key: str) -> UUID | None:

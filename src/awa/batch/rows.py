@@ -66,6 +66,7 @@ class Operation(OperationSummary):
     to_erase: bool
     totals: NotRequired[dict[str, dict[str, int]]]
     undos: NotRequired[list[_Object]]
+    chunks: NotRequired[list[int] | None]  # the stored form of `chunk_times`
     chunk_times: NotRequired[list[_Object]]
     unconfirmed: NotRequired[list[_Object]]
     missing: NotRequired[list[str]]

@@ -200,7 +200,7 @@ async def preview_undo(
     read = partial(run.rows, conn, "batch/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
     warnings = spec.warnings() + await relatives.warnings(conn, f"undo of {spec.op_kind}", count)
-    return found | {"undo_of": operation["id"], "warnings": warnings}
+    return {**found, "undo_of": operation["id"], "warnings": warnings}
 
 
 async def _target(

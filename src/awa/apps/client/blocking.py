@@ -16,6 +16,7 @@ from typing import Any, Self
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.workflows import signal_sync
+from awa.batch.rows import Operation
 from awa.batch.shorthands import Shorthands
 from awa.core import context
 from awa.jobs.client import Transaction as AsyncTransaction
@@ -87,7 +88,7 @@ class Client:
         return self.aio._connector.portal()
 
     @property
-    def bulk(self) -> Shorthands[dict[str, Any]]:
+    def bulk(self) -> Shorthands[Operation]:
         """A method for each operation kind, such as `bulk.cancel(filter)`."""
         return Shorthands(self.submit_batch_operation)
 

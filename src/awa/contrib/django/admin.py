@@ -125,7 +125,7 @@ class JobAdmin(_Pages):
             cursor=cursor,
             states={state: found.having("state", f"state:{state}") for state in JobState},
             actions=self._bulk_actions(request),
-            operations=[one | {"headline": headline(one)} for one in operations],
+            operations=[{**one, "headline": headline(one)} for one in operations],
         )
 
     def _detail(self, request: Any, job_id: int) -> Any:
