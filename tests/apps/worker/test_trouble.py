@@ -54,7 +54,7 @@ async def test_results_survive_a_crash_of_the_database(
 
         await asyncio.to_thread(own_server.halt, "immediate")
         go_on.set()  # all five handlers end while the database is down
-        await asyncio.to_thread(own_server.join)
+        await asyncio.to_thread(own_server.restart)
 
         async def all_completed() -> bool:
             try:
