@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 
@@ -12,13 +13,13 @@ from awa.apps.maintenance.maintenance import Maintenance
 from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import Worker
-from awa.apps.worker.services import RESTART_S
+from awa.apps.worker.services import kept_alive
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.task import Tasks
-from awa.core.waiting import end_tasks, wait
+from awa.core.waiting import end_tasks
 from awa.cron import declarations
 
 log = Log("awa.node")
@@ -82,7 +83,15 @@ class Node:
                 await self.worker.shutdown(0.0)
                 raise
         if "maintenance" in self.roles:
-            self._maintenance = asyncio.create_task(self._maintain(), name="awa maintenance")
+            maintenance = Maintenance(
+                self._client.pool,
+                lambda: self.worker.runtime_id,
+                self._client.settings,
+                sleeper=self._sleeper,
+                operations_due=self._runner.signal,
+            )
+            run = kept_alive("maintenance", partial(maintenance.run, self._stop_maintenance))
+            self._maintenance = asyncio.create_task(run, name="awa maintenance")
 
     async def shutdown(self, timeout_s: float) -> int:
         """Stop, and return how many attempts were handed back."""
@@ -105,23 +114,6 @@ class Node:
                 await update(conn)
         except AwaError as problem:
             log.warning("changed schedules take effect at the leader's next check: %s", problem)
-
-    async def _maintain(self) -> None:
-        """Run maintenance until stopped, and restart it after unexpected errors."""
-        pool, settings, stop = self._client.pool, self._client.settings, self._stop_maintenance
-        maintenance = Maintenance(
-            pool,
-            lambda: self.worker.runtime_id,
-            settings,
-            sleeper=self._sleeper,
-            operations_due=self._runner.signal,
-        )
-        while not stop.is_set():
-            try:
-                await maintenance.run(stop)
-            except Exception:
-                log.exception("maintenance failed unexpectedly, restarting in %g s", RESTART_S)
-                await wait(stop, RESTART_S)
 
 
 def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
