@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import orjson
 
-from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempt import Attempt, StopReason
 
 
 def stop(attempt: Attempt, why: StopReason, grace_s: float) -> None:
@@ -41,12 +41,6 @@ def drop(attempts: Iterable[Attempt], why: StopReason, grace_s: float) -> int:
             stop(attempt, why, grace_s)
             dropped += 1
     return dropped
-
-
-def cancelled_in(message: str, ledger: HeldAttempts) -> list[Attempt]:
-    """Return the attempts of this process that a control message names."""
-    positions = read_control(message).get("cancelled", ())
-    return [attempt for seq in positions if (attempt := ledger.open.get(seq)) is not None]
 
 
 def read_control(message: str) -> dict[str, Any]:

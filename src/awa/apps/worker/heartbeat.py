@@ -9,6 +9,7 @@ heartbeat leaves out are stranded, and the leader rescues them.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
 from time import monotonic
@@ -58,10 +59,10 @@ class Heartbeat:
         """Send the next heartbeat now."""
         self._soon.set()
 
-    def verify(self, attempts: list[Attempt]) -> None:
+    def verify(self, positions: Iterable[int]) -> None:
         """Ask the database now whether these attempts have ended, and stop those that have."""
-        if attempts:
-            self._to_verify.update(a.row.lane_seq for a in attempts)
+        if ours := self._worker.ledger.open.keys() & positions:
+            self._to_verify |= ours
             self.soon()
 
     def stacks_soon(self) -> None:
@@ -110,7 +111,7 @@ class Heartbeat:
         reports = _Reports.by(older)
         async with connection(self._worker.pool) as conn:
             try:
-                response = await _send_reports(conn, ledger.runtime_id, open_since, reports)
+                response = await reports.send(conn, ledger.runtime_id, open_since)
             except AwaError as problem:
                 if reports.without_data() == reports or not is_unstorable(problem):
                     raise
@@ -120,7 +121,7 @@ class Heartbeat:
                     "the progress of some attempts can't be stored and is skipped: %s", problem
                 )
                 reports = reports.without_data()
-                response = await _send_reports(conn, ledger.runtime_id, open_since, reports)
+                response = await reports.send(conn, ledger.runtime_id, open_since)
             await self._report_trouble(conn, ledger.runtime_id)
         if ledger.dead:
             return
@@ -168,7 +169,7 @@ class Heartbeat:
         """
         reports = _Reports.by([attempt])
         async with connection(self._worker.pool) as conn:
-            response = await _send_reports(conn, attempt.ledger.runtime_id, None, reports)
+            response = await reports.send(conn, attempt.ledger.runtime_id, None)
         await self._answered(attempt.ledger, [attempt], reports, response)
 
     async def _answered(
@@ -210,7 +211,7 @@ class Heartbeat:
                     conn, "worker/open_attempts", {"runtime": ledger.runtime_id, "since": since}
                 )
                 unknown = [
-                    Ending(lane_id, claim_no, lane_seq, "returned", None, None, None)
+                    Ending(lane_id, claim_no, lane_seq, "returned")
                     for lane_id, claim_no, lane_seq in held
                     if lane_seq not in ledger.open and lane_seq not in ledger.forgotten
                 ]
@@ -238,16 +239,15 @@ class _Reports(NamedTuple):
             [a.changes if a.unsaved_changes else None for a in attempts],
         )
 
-
-async def _send_reports(
-    conn: Connection, runtime_id: UUID, open_since: datetime | None, reports: _Reports
-) -> HeartbeatResult:
-    return await heartbeat(
-        conn,
-        runtime_id,
-        open_since,
-        reports.places,
-        progress=reports.progress,
-        metadata=reports.metadata,
-        holds_no_others=True,
-    )
+    async def send(
+        self, conn: Connection, runtime_id: UUID, open_since: datetime | None
+    ) -> HeartbeatResult:
+        return await heartbeat(
+            conn,
+            runtime_id,
+            open_since,
+            self.places,
+            progress=self.progress,
+            metadata=self.metadata,
+            holds_no_others=True,
+        )

@@ -15,7 +15,7 @@ from uuid import UUID, uuid4
 
 from awa.apps.worker.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.callbacks import CallbackClient
-from awa.apps.worker.cancellation import cancelled_in, drop, read_control, stop
+from awa.apps.worker.cancellation import drop, read_control, stop
 from awa.apps.worker.execution import past_deadline
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.heartbeat import Heartbeat
@@ -352,7 +352,7 @@ class Worker:
         """Verify a notification in the database, because any role can send one."""
         control = read_control(message)
         try:
-            self.heartbeat.verify(cancelled_in(message, self.ledger))
+            self.heartbeat.verify(control.get("cancelled", ()))
             self.callbacks.answered(control)
         except (AttributeError, TypeError, ValueError) as error:
             log.debug("ignored a malformed notification: %r", error)

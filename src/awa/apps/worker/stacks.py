@@ -35,18 +35,13 @@ def line_of_thread(thread_id: int) -> str | None:
 
     Returns None if it runs no code of the application.
     """
-    return _application_line(_frames_of_thread(sys._current_frames().get(thread_id)))
-
-
-def line_of_task(task: asyncio.Task[Any]) -> str | None:
-    """Return the line at which a suspended asyncio task waits, or None."""
-    return _application_line(reversed(list(_frames_of_coroutine(task.get_coro()))))
+    return _application_line(_frames_of_thread(thread_id))
 
 
 def line_of_handler(attempt: Attempt) -> str | None:
     """Return the line at which the handler of a running attempt is, or None."""
     if attempt.runner is not None:
-        return line_of_task(attempt.runner)
+        return _application_line(reversed(list(_frames_of_coroutine(attempt.runner.get_coro()))))
     return None if attempt.thread_id is None else line_of_thread(attempt.thread_id)
 
 
@@ -69,7 +64,7 @@ async def stack_of_handler(attempt: Attempt | None) -> Stack | None:
 
 def stack_of_thread(thread_id: int) -> Stack:
     """Return the calls of a thread, the innermost last."""
-    return _stack(reversed(list(_frames_of_thread(sys._current_frames().get(thread_id)))))
+    return _stack(reversed(list(_frames_of_thread(thread_id))))
 
 
 def _stack(frames: Iterator[FrameType]) -> Stack:
@@ -102,7 +97,8 @@ def line_of_import_error(error: BaseException) -> str | None:
     )
 
 
-def _frames_of_thread(frame: FrameType | None) -> Iterator[FrameType]:
+def _frames_of_thread(thread_id: int) -> Iterator[FrameType]:
+    frame = sys._current_frames().get(thread_id)
     while frame is not None:
         yield frame
         frame = frame.f_back

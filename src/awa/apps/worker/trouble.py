@@ -22,16 +22,28 @@ SLOW_AFTER_S: Final = 300.0
 log = Log("awa.worker")
 
 
-class LostHandlers:
-    """Logs each handler that is still running although its attempt has ended."""
+class TroubleWatch:
+    """Logs lost and slow handlers, once each, and adds up the blocks of the event loop."""
 
     def __init__(self) -> None:
-        self._logged: set[Attempt] = set()
+        self._lost: set[Attempt] = set()
+        self._slow: set[Attempt] = set()
+        self._blocks: deque[tuple[float, float, str]] = deque()
 
-    def check(self, lost: Iterable[Attempt]) -> Counter[str]:
-        """Log newly lost handlers, and return the number of lost handlers by kind."""
-        now = set(lost)
-        for attempt in now - self._logged:
+    def add_block(self, place: str, seconds: float) -> None:
+        """Record a period during which the event loop was blocked."""
+        self._blocks.append((monotonic(), seconds, place))
+
+    def check(self, running: list[Attempt], cancel_grace_s: float) -> Trouble:
+        """Log new problems of the running handlers, and return what the database stores."""
+        self._log_lost({one for one in running if one.is_lost(cancel_grace_s)})
+        self._log_slow(running)
+        lost = Counter(attempt.row.kind for attempt in self._lost)
+        kinds = tuple(kind for kind, _ in lost.most_common(KINDS_MAX))
+        return Trouble(lost.total(), kinds, *self._recent_blocks())
+
+    def _log_lost(self, now: set[Attempt]) -> None:
+        for attempt in now - self._lost:
             row, line = attempt.row, line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s is still running%s although its attempt has ended, and takes up "
@@ -41,25 +53,17 @@ class LostHandlers:
                 f" at {line}" if line else "",
                 row.queue,
             )
-        self._logged = now
-        return Counter(attempt.row.kind for attempt in now)
+        self._lost = now
 
-
-class SlowHandlers:
-    """Logs handlers that may be stuck, once each. Without a deadline, nothing else ends them."""
-
-    def __init__(self) -> None:
-        self._logged: set[Attempt] = set()
-
-    def check(self, running: Iterable[Attempt]) -> None:
-        """Log those that have run for long without a deadline and without reporting progress."""
+    def _log_slow(self, running: Iterable[Attempt]) -> None:
+        """Log those that run for long without a deadline or progress. Nothing else ends them."""
         latest_s = monotonic() - SLOW_AFTER_S
         now = {
             one
             for one in running
             if one.claimed_s < latest_s and one.row.deadline_at_s is None and one.progress is None
         }
-        for attempt in now - self._logged:
+        for attempt in now - self._slow:
             row, line = attempt.row, line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s has run for %s%s; if it is stuck, run `awa job cancel %d` and "
@@ -71,20 +75,9 @@ class SlowHandlers:
                 row.job_id,
                 row.queue,
             )
-        self._logged = now
+        self._slow = now
 
-
-class RecentBlocks:
-    """For how long the event loop was blocked recently, and by what."""
-
-    def __init__(self) -> None:
-        self._blocks: deque[tuple[float, float, str]] = deque()
-
-    def add(self, place: str, seconds: float) -> None:
-        """Record a period during which the event loop was blocked."""
-        self._blocks.append((monotonic(), seconds, place))
-
-    def sum_up(self) -> tuple[float, str | None]:
+    def _recent_blocks(self) -> tuple[float, str | None]:
         """Return the seconds, and what blocked the event loop for longest."""
         while self._blocks and self._blocks[0][0] < monotonic() - BLOCKED_WINDOW_S:
             self._blocks.popleft()
@@ -93,9 +86,3 @@ class RecentBlocks:
             places[place] += seconds  # type: ignore[assignment]
         longest = max(places, key=places.__getitem__, default=None)
         return round(float(places.total()), 1), longest
-
-
-def describe_trouble(lost: Counter[str], blocks: RecentBlocks) -> Trouble:
-    """Return what the database stores."""
-    kinds = tuple(kind for kind, _ in lost.most_common(KINDS_MAX))
-    return Trouble(lost.total(), kinds, *blocks.sum_up())

@@ -21,7 +21,7 @@ from uuid import UUID
 
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.stacks import line_of_thread
-from awa.apps.worker.trouble import LostHandlers, RecentBlocks, SlowHandlers, describe_trouble
+from awa.apps.worker.trouble import TroubleWatch
 from awa.core.db.pool import connect_like
 from awa.core.engine import metrics, runtimes
 from awa.core.engine.finish import Ending, finish
@@ -62,9 +62,7 @@ class Watchdog:
         self._stopping = threading.Event()
         self._blocked_since_s: float | None = None
         self._reports = BlockReports()
-        self._blocks = RecentBlocks()
-        self._lost = LostHandlers()
-        self._slow = SlowHandlers()
+        self._troubles = TroubleWatch()
         self.trouble = Trouble()
         """The latest state, for the heartbeat."""
 
@@ -154,19 +152,15 @@ class Watchdog:
         now_s = monotonic()
         metrics.loop_blocked(running.kind or "", now_s - since_s)
         self._reports.add(running, now_s - since_s)
-        self._blocks.add(running.place, now_s - since_s)
+        self._troubles.add_block(running.place, now_s - since_s)
         return now_s
 
     def _update_trouble(self) -> None:
         """Update `trouble`, and request an early report if the problem is new."""
         grace_s = self._worker.settings.cancel_grace_s
-        lost = self._lost.check(one for one in self._worker.running() if one.is_lost(grace_s))
-        self._slow.check(self._worker.running())
-        before, self.trouble = self.trouble, describe_trouble(lost, self._blocks)
-        if (before.lost_slots, before.blocked_by) != (
-            self.trouble.lost_slots,
-            self.trouble.blocked_by,
-        ):
+        old, new = self.trouble, self._troubles.check(self._worker.running(), grace_s)
+        self.trouble = new
+        if (old.lost_slots, old.blocked_by) != (new.lost_slots, new.blocked_by):
             with contextlib.suppress(RuntimeError):  # the event loop is closed
                 self._loop.call_soon_threadsafe(self._worker.beat_soon)
 
