@@ -7,15 +7,14 @@ open transaction.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeAlias, TypedDict, Unpack, cast
+from typing import Any, Final, TypeAlias, TypedDict, Unpack
 
 import orjson
 from pydantic_core import to_json
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import FunctionTask
-from awa.bridge.facade import Facade
-from awa.bridge.recognise import adapter_for
+from awa.bridge.recognise import bridged
 from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
@@ -61,8 +60,7 @@ async def assert_enqueued(
     if isinstance(where, AsyncClient):
         async with where.connection() as conn:
             return await find_enqueued(conn, where.tasks, kind, expected)
-    facade = cast("Connection", Facade(adapter_for(where, blocking=False)))
-    return await find_enqueued(facade, None, kind, expected)
+    return await find_enqueued(bridged(where, blocking=False), None, kind, expected)
 
 
 async def find_enqueued(
