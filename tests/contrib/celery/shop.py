@@ -147,6 +147,6 @@ def part(n):
     return n
 
 
-@app.task(name="body", acks_late=True)
+@app.task(name="body")
 def body(numbers, chord_no):
     note("body", chord_no, sum(numbers))

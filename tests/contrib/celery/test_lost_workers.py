@@ -1,11 +1,13 @@
 """The outcome of Celery's tasks when their worker ends."""
 
 import signal
+from collections import Counter
 
 import pytest
 from celery import chord
 from celery.exceptions import WorkerLostError
 
+from awa.contrib.celery.gates import START_AHEAD_MAX_TASKS
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S
 
@@ -36,27 +38,46 @@ def test_only_a_task_with_acks_late_starts_again(idle, end):
     assert idle.job(early) == "failed"
 
 
+def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):
+    first = shop.stuck.apply_async(queue="mail")
+    waiting = [shop.add.apply_async((n, 1), queue="mail") for n in range(2)]
+    with idle.worker(["mail=3"], AWA_PROCESS_POOL_SIZE="1"):
+        idle.until(lambda: first.state == "PROGRESS")
+        assert [idle.job(one) for one in waiting] == ["running"] * 2
+    declare_dead(idle)
+    with idle.worker(["mail=3"]):
+        assert [one.get(timeout=WAIT_S) for one in waiting] == [1, 2]
+        with pytest.raises(WorkerLostError):
+            first.get(timeout=WAIT_S)
+    assert idle.job(waiting[0], "errors -> 0 ->> 'kind'") == "RuntimeLost"
+
+
 def test_each_body_of_500_chords_runs_once_although_workers_are_killed(idle):
     for number in range(CHORDS):
-        # The bodies wait in another queue, because one that is killed itself would run again.
+        # The bodies wait in another queue, so that they are killed in a round of their own.
         body = shop.body.s(number).set(queue="mail")
         chord([shop.part.s(n) for n in range(3)])(body)
 
-    def count(kind, state):
-        return idle.rows(
-            "SELECT count(*) FROM awa.jobs WHERE kind = %s AND state = %s", kind, state
-        )[0][0]
+    def count(kind, states=("completed",)):
+        query = "SELECT count(*) FROM awa.jobs WHERE kind = %s AND state::text = ANY (%s)"
+        return idle.rows(query, kind, list(states))[0][0]
 
-    for ended in (200, 600, 1000):
+    for kind, ended in (("part", 300), ("celery.join_chord", 200)):
         with idle.worker(), idle.worker():
-            idle.until(lambda ended=ended: count("part", "completed") >= ended)
+            idle.until(lambda kind=kind, ended=ended: count(kind) >= ended)
         declare_dead(idle)
-    with idle.worker(queues=["mail=2"]):
-        idle.until(
-            lambda: (
-                count("body", "completed") >= CHORDS and count("part", "completed") == 3 * CHORDS
-            )
-        )
-    assert idle.rows("SELECT count(*) FROM awa.jobs WHERE kind = 'body'") == [(CHORDS,)]
-    assert idle.notes("body") == sorted(f"{number} 3" for number in range(CHORDS))
-    assert idle.rows("SELECT FROM awa.jobs WHERE errors -> 0 ->> 'kind' = 'RuntimeLost'")
+    with idle.worker(["mail=2"]):
+        idle.until(lambda: count("body") >= 50)
+    declare_dead(idle)
+    with idle.worker(["mail=2"]):
+        idle.until(lambda: count("body", ("completed", "failed")) >= CHORDS)
+    assert count("part") == 3 * CHORDS
+    lost = idle.rows("SELECT kind FROM awa.jobs WHERE errors -> 0 ->> 'kind' = 'RuntimeLost'")
+    assert {("part",), ("body",)} <= set(lost)
+    bodies = idle.rows("SELECT args -> 'chord_no', state FROM awa.jobs WHERE kind = 'body'")
+    assert sorted(number for number, _ in bodies) == list(range(CHORDS))
+    runs = Counter(idle.notes("body"))
+    assert max(runs.values()) == 1
+    never_ran = [state for number, state in bodies if f"{number} 3" not in runs]
+    assert set(never_ran) <= {"failed"}
+    assert len(never_ran) <= 2 + START_AHEAD_MAX_TASKS

@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session
 
 import awa
 from awa.contrib.celery import publish_through
+from awa.core.formatting import attempts
 from awa.core.masking import DEFAULT_MASK
 from awa.cron.schedule import explain
 from awa.cron.ticks import next_ticks
@@ -53,6 +54,17 @@ def test_options_map_to_those_of_jobs(idle):
     assert idle.job(by_topic, "queue") == "mail"
     with pytest.raises(awa.ValidationError, match="no queue is bound"):
         add.apply_async((1, 2), queue="mail", exchange="topics", routing_key="post")
+
+
+def test_the_shown_limit_of_attempts_follows_max_retries(idle):
+    with Celery(broker="awa://") as other:
+        options = [{}, {"max_retries": 0}, {"retry_kwargs": {"max_retries": 40}}]
+        for n, given in enumerate([*options, {"max_retries": None}]):
+            other.task(name=f"task{n}", shared=False, **given)(add.run).delay(1, 2)
+        other.send_task("unknown")
+    with awa.Client(idle.url) as client:
+        jobs = [client.get_job(n) for (n,) in idle.rows("SELECT id FROM awa.jobs ORDER BY id")]
+    assert list(map(attempts, jobs)) == ["0 of 4", "0 of 1", "0 of 41", "0", "0"]
 
 
 def test_the_greatest_priority_is_first_with_the_settings_for_rabbitmq(idle):

@@ -37,6 +37,26 @@ BEGIN
     END IF;
 END $$;
 
+-- Records that a runtime starts tasks, unless it has been declared dead. Like a claim, this doesn't
+-- wait for the disk, so it must be a transaction of its own.
+-- index: runtimes and celery_jobs primary keys
+-- bound: the given rows
+-- params: runtime; an array of [job id, attempt, task id]. The job of a schedule has no row yet.
+CREATE OR REPLACE FUNCTION awa.celery_start(p_runtime uuid, p_starts jsonb) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    unused constant text := set_config('synchronous_commit', 'off', true);
+BEGIN
+    -- The lock keeps awa.rescue from declaring the runtime dead before this commits.
+    INSERT INTO awa.celery_jobs (job_id, started_attempt, task_id, started_by)
+    SELECT (s -> 0)::bigint, (s -> 1)::int, s ->> 2, p_runtime FROM jsonb_array_elements(p_starts) s
+     WHERE EXISTS (SELECT FROM awa.runtimes r WHERE r.id = p_runtime AND r.state = 'alive'
+                      FOR KEY SHARE)
+    ON CONFLICT (job_id) DO UPDATE
+       SET started_by = excluded.started_by, started_attempt = excluded.started_attempt;
+    RETURN FOUND;
+END $$;
+
 -- Stores states and results. As in Celery's own backends, no other state replaces a success.
 -- index: celery_results primary key
 -- bound: the given rows

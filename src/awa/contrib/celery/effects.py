@@ -94,10 +94,10 @@ class Effects:
 class Running:
     """The attempt that runs in this context."""
 
-    job_id: int | None
-    task_id: str | None
-    retries: int
     effects: Effects
+    job_id: int | None = None
+    task_id: str | None = None
+    retries: int = 0
     is_recording: bool = True  # false while the task's function runs
     retry: NewJob | None = None  # the message that `self.retry` has published
     soft_limit_s: float | None = None
@@ -105,14 +105,9 @@ class Running:
     def takes_as_retry(self, job: NewJob) -> bool:
         """Keep a message if it is the retry of this task."""
         own = job.options["metadata"][KEY]
-        if (
-            self.retry is None
-            and own["id"] == self.task_id
-            and own.get("retries", 0) > self.retries
-        ):
-            self.retry = job
-            return True
-        return False
+        if self.retry is None and own["id"] == self.task_id:
+            self.retry = job if own.get("retries", 0) > self.retries else None
+        return self.retry is job
 
 
 RUNNING: Final[ContextVar[Running | None]] = ContextVar("awa_celery_running", default=None)
@@ -179,19 +174,12 @@ async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
     columns = _columns("group_ids task_ids job_ids places states values", list(parts.values()))
     complete = await run.tuples(conn, "awa.celery_end_parts", columns)
     last = {group_id: one for one in by_job.values() for group_id in one.bodies}
-    joins = [
-        NewJob(
-            json.dumps(
-                {
-                    "group_id": group_id,
-                    "failed_id": failed_id,
-                    BODY: last[group_id].bodies[group_id],
-                }
-            ),
-            {"kind": JOIN_CHORD, "queue": last[group_id].queue, "priority": 1},
-        )
-        for group_id, failed_id in complete
-    ]
+    joins = []
+    for group_id, failed_id in complete:
+        one = last[group_id]
+        args = {"group_id": group_id, "failed_id": failed_id, BODY: one.bodies[group_id]}
+        options = {"kind": JOIN_CHORD, "queue": one.queue, "priority": 1}
+        joins.append(NewJob(json.dumps(args), options))
     if joins:
         added = zip(complete, await enqueue_many(conn, joins), strict=True)
         if errors := [(group_id, job.job_id) for (group_id, failed), job in added if failed]:

@@ -1,30 +1,41 @@
-"""The checks of a claimed task before it starts: revocations and its rate limit."""
+"""The checks of a claimed task before it starts: lost workers, revocations and its rate limit."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from itertools import islice, takewhile
 from time import monotonic
 from typing import Any, Final
 
 from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.pacing import Retry
-from awa.contrib.celery.messages import KEY, stamp_keys
+from awa.contrib.celery.messages import KEY, own_metadata, stamp_keys
+from awa.core import json
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.engine.claim import ClaimedJob
 from awa.core.errors import DatabaseError
 
 # A task that is revoked after its claim may still start within this time.
 REVOCATIONS_MAX_AGE_S: Final = 0.1
 # A task that has to wait longer for its rate limit frees its slot.
 RATE_WAIT_MAX_S: Final = 0.5
+# Recording each start by itself would halve the throughput of short tasks, so the next ones are
+# recorded in advance. If the worker dies, those fail although they haven't started.
+SHORT_TASK_MAX_S: Final = 0.01
+START_AHEAD_MAX_TASKS: Final = 32
+# The errors of attempts whose worker is gone, or didn't have the task.
+_UNREPORTED: Final = frozenset({"RuntimeLost", "Stranded", "UnknownJobKind"})
+
+Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 
 
 class Revocations:
     """Reads the revocations of all claimed tasks in one statement."""
 
-    def __init__(self, connection: Callable[[], AbstractAsyncContextManager[Connection]]) -> None:
+    def __init__(self, connection: Borrow) -> None:
         self._connection = connection
         self._reading = asyncio.Lock()
         self._read_s = 0.0
@@ -40,24 +51,85 @@ class Revocations:
         return bool(self._revoked) and not self._revoked.isdisjoint(_keys(own))
 
     async def _read(self, attempt: Attempt) -> None:
-        retry = Retry("reading the revoked Celery tasks")
-        while True:
-            began_s = monotonic()
-            claimed = (one.row.metadata for one in attempt.ledger if not one.ended)
-            keys = [key for one in claimed if one and KEY in one for key in _keys(one[KEY])]
-            try:
-                async with self._connection() as conn:
-                    rows = await run.tuples(conn, "celery/revoked", {"keys": keys})
-            except DatabaseError as problem:
-                await retry.after(problem)
-            else:
-                self._read_s, self._revoked = began_s, {key for (key,) in rows}
-                return
+        began_s = monotonic()
+        claimed = (one.row for one in attempt.ledger if not one.ended)
+        keys = [key for row in claimed if KEY in (row.metadata or ()) for key in _keys(own_of(row))]
+        rows = await _insist(self._connection, "celery/revoked", keys=keys)
+        self._read_s, self._revoked = began_s, {key for (key,) in rows}
 
 
-def _keys(own: object) -> list[str]:
-    if not isinstance(own, dict) or "id" not in own:
-        return []
+class Starts:
+    """Records tasks before they start, so that those of a dead worker can be told from the ones
+    that it had only claimed. Tasks that start together share a statement.
+    """
+
+    def __init__(self, connection: Borrow) -> None:
+        self._connection = connection
+        self._writing = asyncio.Lock()
+        self._begun: set[Attempt] = set()
+        self._recorded: set[Attempt] = set()
+        self._is_short: dict[str, bool] = {}
+
+    async def record(self, attempt: Attempt) -> bool:
+        """Record the start of a task. Returns False if this worker was declared dead."""
+        self._begun.add(attempt)
+        if attempt not in self._recorded:
+            async with self._writing:
+                if attempt not in self._recorded:
+                    return await self._write(attempt)
+        return True
+
+    def note_duration(self, kind: str, seconds: float) -> None:
+        """Note how long a task has run."""
+        self._is_short[kind] = seconds < SHORT_TASK_MAX_S
+
+    async def _write(self, attempt: Attempt) -> bool:
+        held = [one for one in attempt.ledger if not one.ended]
+        self._begun.intersection_update(held)
+        self._recorded.intersection_update(held)
+        queue = attempt.row.queue
+        waiting = (one for one in held if one.row.queue == queue and one not in self._begun)
+        soon = takewhile(self._may_go_ahead, [attempt, *islice(waiting, START_AHEAD_MAX_TASKS)])
+        batch = {attempt, *self._begun, *soon} - self._recorded
+        rows = [one.row for one in batch]
+        starts = [(row.job_id, row.attempt, str(own_of(row)["id"])) for row in rows]
+        params = {"runtime": attempt.ledger.runtime_id, "starts": json.dumps(starts).decode()}
+        ((is_alive,),) = await _insist(self._connection, "awa.celery_start", **params)
+        if is_alive:
+            self._recorded |= batch
+        return bool(is_alive)
+
+    def _may_go_ahead(self, attempt: Attempt) -> bool:
+        # After an error, `is_interrupted` still needs the record of the previous attempt.
+        return self._is_short.get(attempt.row.kind, False) and not attempt.row.errors
+
+    async def is_interrupted(self, row: ClaimedJob) -> bool:
+        """Return whether a worker has started the task, and is gone without reporting its end."""
+        errors = takewhile(lambda error: error.get("kind") in _UNREPORTED, (row.errors or [])[::-1])
+        if not (attempts := {(error.get("runtime_id"), error.get("attempt")) for error in errors}):
+            return False
+        started = await _insist(self._connection, "celery/last_start", job_id=row.job_id)
+        return not attempts.isdisjoint(started)
+
+
+async def _insist(connection: Borrow, name: str, **params: Any) -> Sequence[tuple[Any, ...]]:
+    """Return the rows of a statement, and repeat it while the database fails."""
+    retry = None
+    while True:
+        try:
+            async with connection() as conn:
+                return await run.frequent_tuples(conn, name, params)
+        except DatabaseError as problem:
+            retry = retry or Retry("preparing the start of a Celery task")
+            await retry.after(problem)
+
+
+def own_of(row: ClaimedJob) -> dict[str, Any]:
+    """Return Celery's part of the metadata of a claimed job."""
+    return own_metadata(row.metadata, row.job_id, row.created_at_s)
+
+
+def _keys(own: Mapping[str, Any]) -> list[str]:
     stamps = own.get("stamps")
     return [str(own["id"]), *(stamp_keys(stamps) if stamps and isinstance(stamps, dict) else ())]
 

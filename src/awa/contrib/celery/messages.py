@@ -77,9 +77,14 @@ class Message(NamedTuple):
 
 
 def to_job(
-    message: Message, parameters: Parameters, *, queue: str, priority: int, max_retries: int | None
+    message: Message,
+    parameters: Parameters,
+    *,
+    queue: str,
+    priority: int,
+    max_retries: float | None,
 ) -> NewJob:
-    """Return the job of a message. Raises ValidationError."""
+    """Return the job of a message. None in `max_retries` means unknown. Raises ValidationError."""
     headers = message.headers
     own = {
         name: value
@@ -90,16 +95,18 @@ def to_job(
     if own.get("root_id") == own["id"]:
         del own["root_id"]
     form: dict[str, Any] = {"properties": message.properties}
+    if max_retries is not None and max_retries < MAX_ATTEMPTS_MAX:
+        form["max_retries"] = int(max_retries)
     args_json = _readable_args(message, parameters, form) or _opaque_args(message, form)
     if len(args_json) > ARGS_MAX_BYTES:
         raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(args_json)}")
     # One attempt more than Celery's retries need is left for the report of a lost worker.
-    attempts = MAX_ATTEMPTS_MAX if max_retries is None else int(max_retries) + 2
+    attempts = max((max_retries or 0) + 2, MAX_ATTEMPTS_DEFAULT)
     options = {
         "kind": check_kind(headers["task"]),
         "queue": check_queue(queue),
         "priority": priority,
-        "max_attempts": min(max(attempts, MAX_ATTEMPTS_DEFAULT), MAX_ATTEMPTS_MAX),
+        "max_attempts": int(min(attempts, MAX_ATTEMPTS_MAX)),
         "metadata": {KEY: own | {"_call": form}},
     }
     if eta := headers.get("eta"):
@@ -147,12 +154,15 @@ def _opaque_args(message: Message, form: dict[str, Any]) -> bytes:
     return _encode({BODY: base64.b64encode(body).decode()}).encode()
 
 
-def own_metadata(metadata: Mapping[str, Any] | None, job_id: int, created_s: float) -> Any:
+def own_metadata(
+    metadata: Mapping[str, Any] | None, job_id: int, created_s: float
+) -> dict[str, Any]:
     """Return the part of a job's metadata that describes its message.
 
     A job of a schedule, or one that wasn't published by Celery, gets a task id of its own.
     """
-    own = (metadata or {}).get(KEY) or {}
+    given = (metadata or {}).get(KEY)
+    own = given if isinstance(given, dict) else {}
     if "id" in own:
         return own
     return own | {"id": str(uuid5(NAMESPACE_OID, f"{job_id} {created_s:.3f}"))}

@@ -23,6 +23,13 @@ SELECT pg_catalog.current_database()::text,
 SELECT key FROM awa.celery_revoked WHERE key = ANY (%(keys)b::text[])
 
 
+-- name: last_start
+-- Returns the runtime and the attempt that have last started the task of a job.
+-- index: celery_jobs primary key
+-- params: job_id
+SELECT started_by::text, started_attempt FROM awa.celery_jobs WHERE job_id = %(job_id)s
+
+
 -- name: parts
 -- Returns the parts of a chord in the order of its header.
 -- index: celery_parts primary key

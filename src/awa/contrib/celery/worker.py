@@ -10,28 +10,29 @@ import asyncio
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import partial
-from time import time
+from time import monotonic, time
 from types import SimpleNamespace
 from typing import Any, Final, cast
 
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.attempt import Attempt, AttemptResult, StopReason
+from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, StopReason
 from awa.apps.worker.exceptions import ProcessDied, RemoteTraceback
 from awa.apps.worker.job import RunningJob
 from awa.apps.worker.options import queue_options
 from awa.contrib.celery import process
 from awa.contrib.celery.database import database_url
 from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END
-from awa.contrib.celery.gates import RateLimit, Revocations
+from awa.contrib.celery.gates import RateLimit, Revocations, Starts, own_of
 from awa.contrib.celery.internals.application import Application, Limits
 from awa.contrib.celery.internals.tracing import Call, Report
 from awa.contrib.celery.messages import BODY, KEY, own_metadata
 from awa.core.checks import APP_DEFAULT
 from awa.core.db import run
+from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound, ValidationError, invalid_field
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.logs import Log
@@ -46,8 +47,6 @@ from awa.monitoring.celery_findings import DIFFERENCES
 # needs more statements.
 CLAIM_AHEAD_S: Final = 0.1
 FINISH_INTERVAL_S: Final = 0.04
-# The errors with which the leader ends an attempt whose worker is gone.
-_LOST: Final = frozenset({"RuntimeLost", "Stranded"})
 _LOST_CAUSE: Final = "the worker is gone, and without acks_late a task isn't started again"
 _NO_FIELDS: Final = dict.fromkeys(JOB_COLUMNS)
 _SHARED_FIELDS: Final = ("id", "queue", "priority", "attempt", "max_attempts")
@@ -72,18 +71,16 @@ class CeleryClient(AsyncClient):
             self.schedules.update(native.schedules)
         self._in_process = Tasks().add(dict, process.run, kind=KEY, executor="process")
         self._revocations = Revocations(self.connection)
-        for kind, limits in celery.tasks().items():
-            self.add_celery_task(kind, limits)
+        self._starts = Starts(self.connection)
+        for kind in list(app.tasks):
+            limits = celery.limits(kind)
+            rate = RateLimit(limits.per_second) if limits.per_second else None
+            handler = partial(self._handle, limits, rate)
+            self.tasks.add(dict, handler, kind=kind, queue=limits.queue, on_failed=_report_later)
         queue = celery.limits("celery.chord").queue
         self.tasks.add(dict, self._join_chord, kind=JOIN_CHORD, queue=queue)
         self.tasks.add(dict, self._report_end, kind=REPORT_END, queue=queue)
         self._add_schedules()
-
-    def add_celery_task(self, kind: str, limits: Limits) -> None:
-        """Register the handler of a Celery task."""
-        rate = RateLimit(limits.per_second) if limits.per_second else None
-        handler = partial(self._handle, limits, rate)
-        self.tasks.add(dict, handler, kind=kind, queue=limits.queue, on_failed=_report_later)
 
     def _add_schedules(self) -> None:
         for name, times, job, expires_s in self._celery.periodic():
@@ -151,17 +148,16 @@ class CeleryClient(AsyncClient):
     async def _handle(self, limits: Limits, rate: RateLimit | None, job: Job[Any]) -> object:
         attempt = _attempt_of(job)
         row, celery = attempt.row, self._celery
-        own = own_metadata(row.metadata, row.job_id, row.created_at_s)
+        own = own_of(row)
         call = Call(row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, own)
-        last_error = row.errors[-1].get("kind") if row.errors else None
-        if last_error in _LOST and not limits.acks_late:
+        if row.errors and not limits.acks_late and await self._starts.is_interrupted(row):
             return await _ending_of(attempt, celery.lost, call, _LOST_CAUSE)
         if _is_expired(attempt, own):
             return await _ending_of(attempt, celery.revoked, call, "expired")
         if rate is not None and (back_s := await rate.wait()) is not None:
             return Snooze(back_s)
         # A job that was cancelled and runs again was retried by an operator.
-        is_overruled = last_error in ("Cancelled", "Revoked")
+        is_overruled = row.errors and row.errors[-1].get("kind") in ("Cancelled", "Revoked")
         if not is_overruled and await self._revocations.contain(attempt, own):
             return await _ending_of(attempt, celery.revoked, call, "revoked")
         if celery.announces:
@@ -181,28 +177,34 @@ class CeleryClient(AsyncClient):
         )
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind, sent.args = KEY, tuple(call)
-        begun: list[None] = []
+        begun_s: float | None = None
 
-        def begin() -> object:
-            begun.append(None)
-            return asyncio.gather()
+        async def begin() -> None:
+            nonlocal begun_s
+            if not (limits.acks_late or await self._starts.record(attempt)):
+                raise RuntimeGone("this worker was declared dead")
+            begun_s = monotonic()
 
         try:
             report = await in_process(attempt, task, sent, begin, kills=True)
+        except RuntimeGone:
+            return RETURNED
         except TimeoutError:
-            if not begun:
+            if not begun_s:
                 raise
             return await _ending_of(attempt, celery.timed_out, call, limit_s)
         except (ProcessDied, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as problem:
             is_stopped = attempt.why is not None or isinstance(problem, asyncio.CancelledError)
             if is_stopped and not (
-                attempt.why is StopReason.SHUTDOWN and begun and not limits.acks_late
+                attempt.why is StopReason.SHUTDOWN and begun_s and not limits.acks_late
             ):
                 raise asyncio.CancelledError from None
-            if not begun:
+            if not begun_s:
                 raise
             cause = "the task outlasted the shutdown of its worker" if is_stopped else repr(problem)
             return await _ending_of(attempt, celery.lost, call, cause)
+        if begun_s and not limits.per_second:
+            self._starts.note_duration(call.kind, monotonic() - begun_s)
         return _ending(attempt, report.value)
 
     async def _join_chord(self, job: Job[Any]) -> AttemptResult:
@@ -242,9 +244,7 @@ def _report_later(job: Job[Any]) -> Draft[Any] | None:
 def _is_expired(attempt: Attempt, own: Mapping[str, Any]) -> bool:
     if "expires_s" in own:
         return bool(time() > attempt.row.created_at_s + own["expires_s"])
-    return "expires" in own and datetime.fromisoformat(own["expires"]).astimezone() < datetime.now(
-        UTC
-    )
+    return "expires" in own and time() > datetime.fromisoformat(own["expires"]).timestamp()
 
 
 async def _ending_of(attempt: Attempt, report: Callable[..., Report], *args: Any) -> AttemptResult:

@@ -190,10 +190,6 @@ class Application(Tracer):
         """Send `worker_shutdown`."""
         signals.worker_shutdown.send(sender=self._worker)
 
-    def tasks(self) -> dict[str, Limits]:
-        """Return the tasks by name."""
-        return {name: self.limits(name) for name in self.app.tasks}
-
     def limits(self, name: str) -> Limits:
         """Return the settings of a task."""
         task, conf = self.app.tasks[name], self.app.conf
@@ -211,7 +207,7 @@ class Application(Tracer):
 
     def join_chord(self, job_id: int, queue: str, *chord: Any) -> Effects:
         """Publish the body of a complete chord, or report its failure."""
-        with effects.running(Running(job_id, None, 0, Effects(queue))) as attempt:
+        with effects.running(Running(Effects(queue), job_id)) as attempt:
             if self.app.backend.join_chord(*chord):
                 attempt.effects.joined = chord[0]
         return attempt.effects
@@ -244,7 +240,7 @@ class Application(Tracer):
             options = dict(entry.get("options") or {})
             expires = options.get("expires")
             expires_s = options.pop("expires") if isinstance(expires, int | float) else None
-            with effects.running(Running(None, None, 0, Effects())) as attempt:
+            with effects.running(Running(Effects())) as attempt:
                 call = entry["task"], entry.get("args"), entry.get("kwargs")
                 self.app.send_task(*call, **options)
             yield Periodic(name, times, attempt.effects.jobs[0], expires_s)

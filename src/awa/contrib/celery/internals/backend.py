@@ -6,6 +6,7 @@ import base64
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final
 
 from celery import states
@@ -108,7 +109,10 @@ class Backend(BaseBackend):
         request: Any = None,
         **_: Any,
     ) -> Any:
-        meta = self._get_result_meta(result, state, traceback, request)
+        # Celery's conversion of the time for a ready state costs as much as storing the result.
+        meta = self._get_result_meta(result, states.PENDING, traceback, request) | {"status": state}
+        if state in states.READY_STATES:
+            meta["date_done"] = datetime.now(self.app.timezone).isoformat()
         self._store(str(task_id), state, meta | {"task_id": str(task_id)})
         return result
 
@@ -128,8 +132,7 @@ class Backend(BaseBackend):
         recorded = effects.recording()
         own = {} if recorded is None else recorded.results
         metas = {key: self.decode(own[key].value) for key in keys if key in own}
-        if len(metas) < len(keys):
-            rest = [key for key in keys if key not in own]
+        if rest := [key for key in keys if key not in own]:
             for key, state, value, error in self._database.rows("awa.celery_read", task_ids=rest):
                 metas[key] = self._ended(key, state, error) if value is None else self.decode(value)
         return metas
@@ -244,9 +247,7 @@ class Backend(BaseBackend):
         attempt.effects.bodies[request.group] = [data, content, inherited]
 
     def join_chord(self, group_id: str, failed_id: str | None, encoded: list[Any]) -> bool:
-        """Publish the body of a complete chord, or report its failure. Returns True for the
-        former.
-        """
+        """Publish the body of a complete chord and return True, or report its failure."""
         accept = serialization.prepare_accept_content(self.app.conf.accept_content)
         data, content, inherited = encoded
         signature = serialization.loads(base64.b64decode(data), *content, accept=accept)

@@ -74,7 +74,8 @@ class Tracer:
             try:
                 args, kwargs, canvas = body_of(call.args_json, call.own, self._loads)
             except Exception as problem:
-                return self._unreadable(call, attempt, problem)
+                task.backend.mark_as_failure(call.own["id"], problem)
+                return Report("failed", attempt.effects, _error(problem))
             request = self._headers(call) | canvas | self._delivery(call)
             request["args"], request["kwargs"] = args, kwargs
             attempt.is_recording = False
@@ -124,19 +125,14 @@ class Tracer:
         def report(request: Any) -> None:
             try:
                 raise WorkerLostError(cause)
-            except WorkerLostError:
+            except WorkerLostError as problem:
                 if is_final:
-                    self._mark_failed(request, ExceptionInfo())
+                    options = {"request": request._context, "store_result": request.store_errors}
+                    request.task.backend.mark_as_failure(request.id, problem, **options)
                 else:
                     request.on_failure(ExceptionInfo(), return_ok=True)
 
         return self._report(call, {"error": cause, "kind": "WorkerLostError"}, report)
-
-    def _mark_failed(self, request: Any, info: Any) -> None:
-        problem = info.exception.exc
-        request.task.backend.mark_as_failure(
-            request.id, problem, request=request._context, store_result=request.store_errors
-        )
 
     def _rejected(self, call: Call, attempt: Running, info: Any, reject: Any) -> Report:
         cause = reject.reason if isinstance(reject.reason, BaseException) else reject
@@ -161,10 +157,6 @@ class Tracer:
         if any(requeued):
             return Report("retried", attempt.effects, error, delay_s=0.0)
         return Report("failed", attempt.effects, error)
-
-    def _unreadable(self, call: Call, attempt: Running, problem: Exception) -> Report:
-        self.app.tasks[call.kind].backend.mark_as_failure(call.own["id"], problem)
-        return Report("failed", attempt.effects, _error(problem))
 
     def _request(self, call: Call, requeued: list[bool]) -> Any:
         task, delivery = self.app.tasks[call.kind], self._delivery(call)
@@ -237,7 +229,7 @@ class Tracer:
 
 def _running(call: Call) -> Running:
     recorded = Effects(call.queue, is_repeated=call.attempt > 1)
-    return Running(call.job_id, call.own["id"], call.own.get("retries", 0), recorded)
+    return Running(recorded, call.job_id, call.own["id"], call.own.get("retries", 0))
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import math
 import re
 from collections import defaultdict
 from collections.abc import Mapping
@@ -99,7 +100,7 @@ class Channel(base.StdChannel):
                 priority=job_priority(
                     message.properties.get("priority"), _greatest_priority(app, declared)
                 ),
-                max_retries=0 if task is None else task.max_retries,
+                max_retries=None if task is None else _max_retries(task, message.headers),
             )
             database_of(self._url).publish(job, message.headers.get("group"))
 
@@ -214,10 +215,9 @@ def without_secrets(url: str) -> str:
 def _find_task(name: str) -> tuple[Any, Any]:
     """Return the application that publishes, and its task if this program has it."""
     current = _state.get_current_app()
-    if name not in current._tasks or not is_ours(current.conf.broker_url):
-        for app in list(_state._get_active_apps()):
-            if name in app._tasks and is_ours(app.conf.broker_url):
-                return app, app._tasks[name]
+    for app in (current, *list(_state._get_active_apps())):
+        if name in app._tasks and is_ours(app.conf.broker_url):
+            return app, app._tasks[name]
     return current, current._tasks.get(name)
 
 
@@ -227,6 +227,15 @@ def _parameters(function: Any) -> Parameters:
     names = [one.name for one in declared if one.kind <= one.POSITIONAL_OR_KEYWORD]
     rest = next((one.name for one in declared if one.kind is one.VAR_POSITIONAL), "args")
     return Parameters(names, rest)
+
+
+def _max_retries(task: Any, headers: Mapping[str, Any]) -> float:
+    """Return the limit that the task's `retry` applies."""
+    limit = (getattr(task, "retry_kwargs", None) or {}).get("max_retries")
+    if headers.get("retries"):
+        limit = getattr(task, "override_max_retries", limit)
+    limit = task.max_retries if limit is None else limit
+    return math.inf if limit is None else float(limit)
 
 
 def _greatest_priority(app: Any, queue: Any) -> int | None:
