@@ -209,7 +209,7 @@ class Demo:
             f"{row['processed']:,} jobs were changed. {row['skipped']:,} were claimed or finished "
             "first and were skipped."
         )
-        return row
+        return dict(row)
 
     async def _work_until(self, wanted: int) -> None:
         """Show progress until this many jobs have ended."""

@@ -17,6 +17,7 @@ from awa.apps.fleet.member import Member
 from awa.apps.fleet.members import FleetMembers
 from awa.apps.fleet.node import FleetNode
 from awa.batch import service as operations
+from awa.batch.rows import Operation
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
 from awa.core.db.pool import Pool, Url
@@ -213,7 +214,7 @@ class Fleet(AsyncClient):
 
     async def submit_missing_parts(
         self, operation_id: UUID | str, *, plan_token: str | None = None
-    ) -> dict[str, Any]:
+    ) -> Operation:
         """Submit an operation to the databases that it lists as `missing`, and return it.
 
         Raises Conflict if it was paused, cancelled or undone, and DatabaseError if they are down.
