@@ -83,7 +83,7 @@ SELECT t.id, t.host, t.pid, t.state FROM awa.runtimes t WHERE t.id = ANY (%(ids)
 -- params: skipped, max_rows, and those of the filter
 SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.tags, j.errors,
        j.run_at, j.created_at, j.ready_at, j.attempted_at, j.finalized_at, j.runtime_id, j.progress,
-       unless_large(j.args, per_row) AS args
+       unless_large(j.args, per_row) AS args, unless_large(j.metadata, per_row) AS metadata
   FROM {source} j WHERE {predicate}
  ORDER BY {order} NULLS LAST, j.id DESC OFFSET %(skipped)s LIMIT %(max_rows)s
 
