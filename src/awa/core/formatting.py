@@ -307,7 +307,7 @@ def attempts(job: Any) -> str:
 
     The limit of a Celery task follows from its `max_retries`, and is left out if it is unknown.
     """
-    field = job.get if isinstance(job, Mapping) else partial(getattr, job)
+    field: Any = job.get if isinstance(job, Mapping) else partial(getattr, job)
     attempt, limit = field("attempt"), field("max_attempts")
     match field("metadata"):
         case {"celery": {"_call": {"max_retries": int(retries)}}} if attempt <= retries + 1:

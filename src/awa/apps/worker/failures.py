@@ -18,7 +18,7 @@ from awa.apps.worker.exceptions import NO_TRACEBACK, RemoteTraceback
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.errors import AwaError
-from awa.core.formatting import format_span, plural
+from awa.core.formatting import attempts, format_span, plural
 from awa.core.logs import Log
 from awa.workflows.errors import WaitFailed
 
@@ -186,11 +186,12 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         wait_s = max((step.run_at - step.now).total_seconds(), 0.0)
         result = f"and runs again in {format_span(wait_s)}"
         fields["run_at"] = step.run_at.isoformat()
+    advice = f". To run it again: {command}" if command else ""
     log.log(
         failure.level,
-        "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempt)d of "
-        "%(max_attempts)d %(result)s: %(error)s%(advice)s",
-        {**fields, "result": result, "advice": f". To run it again: {command}" if command else ""},
+        "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempts)s "
+        "%(result)s: %(error)s%(advice)s",
+        {**fields, "attempts": attempts(failure.attempt.row), "result": result, "advice": advice},
         exc_info=raised if _has_traceback(failure) else None,
         extra=fields,
     )
