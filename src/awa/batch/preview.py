@@ -18,10 +18,11 @@ from awa.batch import lists, plan, relatives
 from awa.batch.arguments import shown_sample
 from awa.batch.kinds.base import Read
 from awa.batch.plan import Count, PlanSubject
+from awa.batch.rows import Estimate, Preview
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify, sqlstate
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query import causes, remarks
 from awa.core.query.secrets import masked_spec
@@ -36,33 +37,16 @@ MEASURED_MIN_JOBS: Final = 1_000
 ASSUMED_PER_S: Final = 20_000.0
 
 
-@dataclass(frozen=True, slots=True)
-class Estimate:
-    """The expected duration. `measured` is false for the assumed rate."""
-
-    jobs: int
-    rate_per_s: float
-    measured: bool
-
-    @property
-    def duration_s(self) -> float:
-        """The duration at this rate."""
-        return self.jobs / self.rate_per_s
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the estimate as a preview contains it."""
-        return {
-            "duration_s": round(self.duration_s, 3),
-            "rate_per_s": round(self.rate_per_s, 1),
-            "measured": self.measured,
-        }
-
-
 async def estimate(conn: Connection, op_kind: str, jobs: int) -> Estimate:
     """Estimate the duration for a number of jobs, from what this database did last."""
     params = {"op_kind": op_kind, "recent": RECENT_OPERATIONS, "min_jobs": MEASURED_MIN_JOBS}
-    rate = await run.value(conn, "runner/latest_rate", params)
-    return Estimate(jobs, rate or ASSUMED_PER_S, rate is not None)
+    measured = await run.value(conn, "runner/latest_rate", params)
+    rate = measured or ASSUMED_PER_S
+    return {
+        "duration_s": round(jobs / rate, 3),
+        "rate_per_s": round(rate, 1),
+        "measured": measured is not None,
+    }
 
 
 SAMPLE_ROWS: Final = 10
@@ -71,7 +55,6 @@ INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
 _CANCELLED: Final = "57014"
 
-Row = dict[str, Any]
 Counts = dict[str, int]
 
 
@@ -126,7 +109,7 @@ async def preview(
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
     is_part: bool = False,
-) -> Row:
+) -> Preview:
     """Count and sample the jobs that the operation would change now.
 
     An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
@@ -138,12 +121,11 @@ async def preview(
     predicate = compile_filter(operation.filter)
     unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
     unknown += await causes.merged_errors(conn, operation.filter)
-    jobs, listed = candidates(operation, predicate), {}
+    jobs, report = candidates(operation, predicate), None
     if operation.filter.has_list:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
         jobs = candidates(ParsedOperation(operation.spec, given), compile_filter(given))
-        listed = {"unmatched": report}
         unknown += [] if is_part else lists.warnings(operation.filter, report)
     found = await preview_candidates(
         conn,
@@ -154,7 +136,7 @@ async def preview(
         max_ms=max_ms,
         findings=operation.spec.findings,
     )
-    costs = [
+    costs: list[Row] = [
         {"field": name, "cost": one.cost, "note": one.note}
         for name, one in predicate.conditions.items()
     ]
@@ -162,8 +144,9 @@ async def preview(
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
     family = await relatives.warnings(conn, operation.spec.name, count)
     found["warnings"] = [text for text in found["warnings"] if text not in unknown]
+    if report is not None:
+        found["unmatched"] = report
     return found | {
-        **listed,
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
@@ -171,7 +154,7 @@ async def preview(
     }
 
 
-async def _order_warnings(conn: Connection, found: Row) -> list[str]:
+async def _order_warnings(conn: Connection, found: Preview) -> list[str]:
     queue, sources = found["spec"].get("queue"), list(found["breakdown"].get("queue", ()))
     if queue and await run.value(conn, "batch/splits_keys", {"queue": queue, "sources": sources}):
         warning = (
@@ -210,7 +193,7 @@ async def preview_candidates(
     plan_limits: PlanLimits | None,
     max_ms: int,
     findings: Callable[[Read], Awaitable[list[str]]] | None = None,
-) -> Row:
+) -> Preview:
     """Preview an operation over these jobs.
 
     `ineligible` receives the reasons that the count has found already, and returns all of them.
@@ -234,7 +217,7 @@ async def preview_candidates(
             for dimension, values in by.items()
         },
         "ineligible": reasons,
-        "estimate": takes.to_json(),
+        "estimate": takes,
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,

@@ -40,21 +40,13 @@ class Progress:
         """Return whether the operation has ended."""
         return self.operation is None or self.operation["state"] in FINAL_OPERATION_STATES
 
-    def seconds_left(self) -> float | None:
-        """Return the remaining time at the current rate, or None."""
-        if self.operation is None or self.operation["state"] != OperationState.RUNNING:
-            return None
-        pending = self.operation["pending"]
-        if pending is None or not self.rate_per_s:
-            return None
-        return round(float(pending) / self.rate_per_s, 1)
-
     def as_document(self) -> dict[str, Any] | None:
         """Return the operation with its rate (items per second) and remaining seconds."""
         if self.operation is None:
             return None
-        left = {"rate_per_s": self.rate_per_s, "seconds_left": self.seconds_left()}
-        return {**self.operation, **left}
+        rate, pending = self.rate_per_s, self.operation["pending"]
+        left_s = round(pending / rate, 1) if rate and pending is not None else None
+        return {**self.operation, "rate_per_s": rate, "seconds_left": left_s}
 
 
 async def read_progress(

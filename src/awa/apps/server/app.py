@@ -13,8 +13,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import BaseRoute
 
 from awa.apps.server import reference, session_api, session_pages
-from awa.batch import lists_api
-from awa.batch.api import approvals, items, operations
+from awa.batch.api import items, operations
 from awa.batch.pages import lists, missing, new, undo
 from awa.batch.pages import operation as pages
 from awa.callbacks import api as callbacks
@@ -57,8 +56,6 @@ _API = (
     *monitoring.ROUTERS,
     operations.router,
     items.router,
-    approvals.router,
-    lists_api.router,
     rules.router,
     export.router,  # before /api/jobs/{id}
     jobs_api.router,

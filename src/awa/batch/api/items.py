@@ -1,4 +1,4 @@
-"""The HTTP API for the results of each job, and the events of an operation."""
+"""The HTTP API for the results of each job, the unmatched values and the events of an operation."""
 
 from collections.abc import AsyncIterator, Iterable
 from typing import Annotated, Any
@@ -7,7 +7,7 @@ from uuid import UUID
 from fastapi import Header, Query, Request, Response
 from pydantic import BaseModel, Field
 
-from awa.batch import progress, read, service
+from awa.batch import lists, progress, read, rows, service
 from awa.batch.operation import ItemState
 from awa.batch.progress import Progress
 from awa.batch.rows import Item
@@ -15,9 +15,9 @@ from awa.batch.short_ids import resolve
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.tables import CSV, NDJSON
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import ServerContext, reading, served
-from awa.toolkit.http.fleet import databases_of, reading_all
-from awa.toolkit.http.openapi import as_text, problems, shown
+from awa.toolkit.http.context import ServerContext, reading, served, with_etag
+from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
+from awa.toolkit.http.openapi import as_text, fields_of, problems, shown
 from awa.toolkit.http.responses import download, downloads, format_of, page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
 from awa.toolkit.http.sse import MEDIA_TYPE, Event, EventStream
@@ -201,11 +201,55 @@ async def report(
                 conn, *part, outcome=outcome, reason=reason, with_jobs=with_jobs
             )
 
-    async def blocks(rows: list[Item]) -> AsyncIterator[bytes]:
+    async def blocks(items: list[Item]) -> AsyncIterator[bytes]:
         yield form.head(names)
-        while rows:
-            yield form.rows(rows, names)
-            rows = await page(rows[-1]["job_id"]) if len(rows) == REPORT_PAGE_ROWS else []
+        while items:
+            yield form.rows(items, names)
+            items = await page(items[-1]["job_id"]) if len(items) == REPORT_PAGE_ROWS else []
 
     # Read before the response starts, so that an unknown operation returns 404.
     return download(f"operation-{id}", form, blocks(await page(0)))
+
+
+_UNMATCHED = "order_id,reason\r\n17,no_job\r\n"
+
+
+class Unmatched(fields_of(rows.Unmatched)):  # type: ignore[misc]
+    """The values or ids of a list that select no job."""
+
+    model_config = shown(
+        {"path": "order_id", "no_job": ["17"], "not_eligible": ["18"], "unchecked": []}
+    )
+
+
+@router.get(
+    "/{id}/unmatched",
+    summary="Unmatched values",
+    response_model=Unmatched,
+    responses=problems(404, 409),
+)
+@needs(Right.READ)
+async def unmatched(request: Request, id: OperationId) -> Response:
+    """List the values or ids of an operation's list for which its scan found no job to change."""
+    async with reading_all(request) as target:
+        report = await service.unmatched(target, id)
+    return with_etag(request, with_gaps(request, {**report}))
+
+
+@router.get(
+    "/{id}/unmatched.csv",
+    summary="Unmatched values as CSV",
+    response_class=Response,
+    responses=problems(404, 409) | as_text("text/csv", _UNMATCHED, "each value with its reason"),
+)
+@needs(Right.READ)
+async def unmatched_csv(request: Request, id: OperationId) -> Response:
+    """Download the unmatched values. Cells that look like formulas begin with an apostrophe."""
+    async with reading_all(request) as target:
+        return unmatched_file(await service.unmatched(target, id))
+
+
+def unmatched_file(report: rows.Unmatched) -> Response:
+    """Return a report as a file."""
+    headers = {"Content-Disposition": 'attachment; filename="awa-unmatched.csv"'}
+    return Response(lists.as_csv(report), media_type=CSV.media_type, headers=headers)

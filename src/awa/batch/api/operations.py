@@ -311,3 +311,34 @@ async def submit_missing(
             check_may_submit(request, operation["op_kind"])
         options = options_of(request, plan_token=body.plan_token)
         return await service.submit_missing(target, id, **options)
+
+
+@router.post(
+    "/{id}/approve", summary="Approve", response_model=Operation, responses=problems(404, 409)
+)
+@needs(Right.CHANGE)
+async def approve_operation(
+    request: Request, id: OperationId, body: Reason = NO_REASON
+) -> rows.Operation:
+    """Approve an operation that somebody else has submitted. It needs the role of a submission.
+
+    Returns 409 if it doesn't wait for an approval, is the caller's own, or has expired.
+    """
+    async with changing_all(request) as target:
+        await check_may_continue(request, target, id)
+        return await service.approve(target, id, actor=actor_of(request).name, reason=body.reason)
+
+
+@router.post(
+    "/{id}/reject", summary="Reject", response_model=Operation, responses=problems(404, 409)
+)
+@needs(Right.CHANGE)
+async def reject_operation(
+    request: Request, id: OperationId, body: Reason = NO_REASON
+) -> rows.Operation:
+    """Reject and cancel an operation. Returns 409 if it doesn't wait for an approval."""
+    days = served(request).settings.batch_op_retention_days
+    async with changing_all(request, urgent=True) as target:
+        return await service.reject(
+            target, id, actor=actor_of(request).name, reason=body.reason, retention_days=days
+        )

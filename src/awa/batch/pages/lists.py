@@ -8,8 +8,8 @@ from fastapi import APIRouter, Request, Response
 from psycopg.types.json import Jsonb
 
 from awa.batch import lists, service
+from awa.batch.api.items import unmatched_file
 from awa.batch.fleet.previews import refuse_old_ids
-from awa.batch.lists_api import download
 from awa.batch.pages import check
 from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.pages.new import go_on, show_form
@@ -110,7 +110,7 @@ async def unmatched_of_preview(request: Request) -> Response:
         )
     if "unmatched" not in seen:
         raise invalid_field("q", "has no list of values or ids")
-    return download(seen["unmatched"])
+    return unmatched_file(seen["unmatched"])
 
 
 @router.get("/operations/{id}/unmatched")

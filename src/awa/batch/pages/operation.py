@@ -8,9 +8,14 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import approval, service, trial, wording
-from awa.batch.api.approvals import approve_operation, reject_operation
 from awa.batch.api.models import OperationChange
-from awa.batch.api.operations import change_operation, hold_operations, release_operations
+from awa.batch.api.operations import (
+    approve_operation,
+    change_operation,
+    hold_operations,
+    reject_operation,
+    release_operations,
+)
 from awa.batch.fleet.totals import as_known
 from awa.batch.kinds.base import KINDS
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
