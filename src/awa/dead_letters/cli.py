@@ -10,7 +10,7 @@ import typer
 from awa import batch
 from awa.core.checks import check_queue
 from awa.core.db.reading import omitting_large
-from awa.core.formatting import quantity
+from awa.core.formatting import attempts, quantity
 from awa.core.query import remarks
 from awa.dead_letters import service
 from awa.dead_letters.client import DeadLetterMethods
@@ -244,4 +244,4 @@ async def _go_on(
 
 
 def _line(row: service.DeadLetter) -> Mapping[str, Any]:
-    return {**row, "tries": f"{row['attempt']}/{row['max_attempts']}"}
+    return {**row, "tries": attempts(row).replace(" of ", "/")}

@@ -14,7 +14,7 @@ from rich.text import Text
 from awa import rules, workflows
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
-from awa.core.formatting import brief
+from awa.core.formatting import attempts, brief
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
 from awa.core.prepare import WORKFLOW_KEY
@@ -51,7 +51,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "queue": job.queue,
         "state": str(job.state),
         "priority": job.priority,
-        "attempts": f"{job.attempt}/{job.max_attempts}",
+        "attempts": attempts(job).replace(" of ", "/"),
         "run_at": short_time(job.run_at),
         "tags": list(job.tags),
         "args": brief(job.args),
@@ -65,7 +65,8 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
         document["unique"] = f"by {', '.join(unique['by'])}; {unique['description']}"
     args, errors = document.pop("args"), document.pop("errors")
     document["id"] = str(document["id"])
-    document["attempt"] = f"{document.pop('attempt')} of {document.pop('max_attempts')}"
+    del document["attempt"], document["max_attempts"]
+    document["attempt"] = attempts(job)
     known = {name: value for name, value in document.items() if value not in (None, {}, ())}
     is_omitted = isinstance(args, dict) and "_awa_omitted" in args
     parts: list[RenderableType] = [
