@@ -83,13 +83,15 @@ def test_hooks_of_a_base_class_see_the_result(working):
         assert client.get_job(working.job(result, "id")).result == 2
 
 
-def test_retries_are_attempts_of_one_job(working):
+def test_retries_are_attempts_of_one_job(working, bare):
     passes, fails = shop.flaky.delay(2), shop.flaky.delay(9)
     assert get(passes) == 2
     assert working.job(passes, "state, attempt") == ("completed", 3)
     with pytest.raises(OSError, match="not yet"):
         get(fails)
     assert working.job(fails, "state, attempt, errors -> -1 ->> 'kind'") == ("failed", 4, "OSError")
+    shown = bare("--database-url", working.url, "job", "show", str(working.job(fails, "id")))
+    assert "4 of 4" in shown.out
 
 
 def test_a_retry_changes_the_arguments_of_its_job(working):
