@@ -695,7 +695,9 @@ CREATE TABLE awa.celery_chords (
 CREATE TABLE awa.celery_jobs (
     job_id bigint NOT NULL,
     task_id text NOT NULL COLLATE pg_catalog."C",
-    check_at timestamp with time zone DEFAULT (clock_timestamp() + '2 days'::interval) NOT NULL
+    check_at timestamp with time zone DEFAULT (clock_timestamp() + '2 days'::interval) NOT NULL,
+    started_by uuid,
+    started_attempt integer
 );
 CREATE TABLE awa.celery_notes (
     app text NOT NULL,
