@@ -221,6 +221,18 @@ async def read_only_pool(
     await conn.execute(sql.SQL("DROP ROLE {}").format(role))
 
 
+@pytest.mark.parametrize("read_only_pool", ["viewer"], indirect=True)
+async def test_change_that_the_database_role_may_not_make_is_forbidden(
+    new_api: NewApi, read_only_pool: Pool, clock: Clock
+) -> None:
+    api = new_api(app=server(read_only_pool, clock))
+    bearer = {"Authorization": f"Bearer {OPERATOR}"}
+    response = await api.post("/api/queues/email/pause", headers=bearer, json={})
+    error = error_of(response, 403, "forbidden")
+    assert error["message"] == "the server's database role isn't allowed to do this"
+    assert "awa.grant_role" in error["hint"]
+
+
 @pytest.mark.parametrize("read_only_pool", ["standby", "viewer"], indirect=True)
 async def test_login_on_a_read_only_database_points_to_bearer_tokens(
     new_api: NewApi, new_server: NewServer, read_only_pool: Pool, clock: Clock

@@ -15,12 +15,20 @@ import orjson
 from fastapi import FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import Response
+from psycopg.errors import InsufficientPrivilege
 from starlette.exceptions import HTTPException
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
 
 from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, Failure, classify
-from awa.core.errors import AwaError, DatabaseError, FieldProblem, invalid_fields, shortened
+from awa.core.errors import (
+    AwaError,
+    DatabaseError,
+    FieldProblem,
+    Forbidden,
+    invalid_fields,
+    shortened,
+)
 from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
 
@@ -130,6 +138,12 @@ def problem(
 
 def of_awa_error(error: AwaError) -> Response:
     """Return the response for an AwaError."""
+    if isinstance(error, DatabaseError) and isinstance(error.__cause__, InsufficientPrivilege):
+        log.warning("%s", error.message)
+        error = Forbidden(
+            "the server's database role isn't allowed to do this",
+            hint="make it an operator with awa.grant_role; the server's log names the privilege",
+        )
     status = STATUS_OF_CODE.get(error.code)
     if status is None or (isinstance(error, DatabaseError) and classify(error) in _NOT_RETRIABLE):
         return of_unexpected(error)
