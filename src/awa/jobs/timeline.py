@@ -227,7 +227,7 @@ def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
 def _ahead(job: Row) -> Iterator[Event]:
     if job["state"] == "scheduled":
         is_woken = job["metadata"].get(workflows.AWAITS_KEY)
-        text = "Will be ready at the latest" if is_woken else "Will be ready"
+        text = "Will check again at the latest" if is_woken else "Will be ready"
         yield _event(job["run_at"], "due", text, future=True)
     elif job["state"] == "retryable":
         text = f"Attempt {job['attempt'] + 1} will be ready"
