@@ -143,7 +143,7 @@ def drop_silently(monkeypatch, chance, dropped):
         add(self, [attempt for attempt in attempts if keeps(attempt.row, "attempt")])
 
     async def lossy_send(conn, ledger, endings):
-        kept = [ended for ended in endings if keeps(ended.attempt.row, "result")]
+        kept = [ended for ended in endings if keeps(ended.row, "result")]
         return await send(conn, ledger, kept) if kept else (set(), {})
 
     monkeypatch.setattr(queue_loop, "claim", lossy_claim)

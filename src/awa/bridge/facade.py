@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any, Self
 
 from psycopg.rows import dict_row, tuple_row
@@ -37,8 +38,8 @@ class _Cursor:
         self._result = await self._adapter.run(statement, params, binary=self._binary)
 
     @property
-    def description(self) -> Any:
-        return self._result.columns
+    def pgresult(self) -> SimpleNamespace:
+        return SimpleNamespace(nfields=len(self._result.columns))
 
     async def fetchall(self) -> list[Any]:
         columns, rows = self._result

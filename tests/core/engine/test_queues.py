@@ -89,11 +89,12 @@ async def test_invalid_number_of_shards_is_rejected(world: World, shards: int) -
 
 
 async def test_queue_exists_once_it_has_a_job_or_a_setting(world: World) -> None:
-    assert not await queues.exists(world.conn, "q")
+    with pytest.raises(NotFound):
+        await queues.require(world.conn, "q")
     await world.enqueue(queue="q")
-    assert await queues.exists(world.conn, "q")
+    await queues.require(world.conn, "q")
     await world.pause("only paused")
-    assert await queues.exists(world.conn, "only paused")
+    await queues.require(world.conn, "only paused")
 
 
 async def test_enqueue_notifies_only_sleeping_workers_of_its_queue(
