@@ -50,7 +50,6 @@ RANGE_MAX_ROWS: Final = 100_000
 INCOMPLETE: Final = b"\r\nThe export failed here, so this file is incomplete.\r\n"
 # The end of a line that is held back until more is known. JSON without it is invalid.
 _END_BYTES: Final = 2
-_LINES: Final = bytes.maketrans(b"\n\r\x1e", b"  \n")
 
 
 async def export_to(
@@ -139,7 +138,7 @@ class Export:
                 self.jobs += page["jobs"]
                 end = b',"database":%b}\x1e' % orjson.dumps(name)
                 lines = page["lines"].replace(b"}\x1e", end) if name else page["lines"]
-                yield lines.translate(_LINES)
+                yield lines.replace(b"\n", b" ").replace(b"\r", b" ").replace(b"\x1e", b"\n")
 
     async def _page(
         self, conn: Connection, ids: list[int] | None, after: int, rows: int, last_id: int
