@@ -151,6 +151,7 @@ LINES: tuple[Line, ...] = (
         "wal",
         "WAL per job, enqueue to completed, small arguments",
         (at_most(1_000, "bytes"),),
+        of="awa-pg",
     ),
     Line(
         "open-writer",

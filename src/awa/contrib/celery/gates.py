@@ -59,8 +59,8 @@ class Revocations:
 
 
 class Starts:
-    """Records tasks before they start, so that those of a dead worker can be told from the ones
-    that it had only claimed. Tasks that start together share a statement.
+    """Records tasks before they start, to distinguish them from those that a dead worker had only
+    claimed. Tasks that start together share a statement.
     """
 
     def __init__(self, connection: Borrow) -> None:
