@@ -5,6 +5,7 @@
 --   state                not_needed, requested, approved, rejected, expired or withdrawn
 --   requested_by, login  who submitted it, as far as the database can tell
 --   jobs, breakdown      the preview; null until a program has counted the jobs
+--   descendants          those of `jobs` that aren't selected, but change with their workflows
 --   limit                the most jobs that it may list or change
 --   why, expires_at      of a request
 --   answered_by, answered_at, answer  who approved or rejected it, when and why
@@ -182,27 +183,31 @@ BEGIN
     RETURN operation;
 END $$;
 
--- Stores the preview of a pending operation, once, and requests an approval if it needs one.
+-- Stores the preview of a pending operation, and requests an approval if it needs one. A request
+-- keeps its first preview.
 -- params: the operation; its jobs; their numbers by queue and state; a reason to request an approval
---         anyway, which another database of a fleet has given
+--         anyway, which another database of a fleet has given; the descendants of its workflows
 -- The count needn't be trusted. If it is too low, the operation fails at its limit.
-CREATE OR REPLACE FUNCTION awa.note_preview(p_id uuid, p_jobs bigint, p_breakdown jsonb, p_why text)
-RETURNS void
+DROP FUNCTION IF EXISTS awa.note_preview(uuid, bigint, jsonb, text);
+CREATE OR REPLACE FUNCTION awa.note_preview(p_id uuid, p_jobs bigint, p_breakdown jsonb, p_why text,
+                                            p_descendants bigint DEFAULT 0) RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
     o constant awa.batch_operations := awa.lock_operation(p_id);
-    jobs constant bigint := greatest(least(p_jobs, o.max_jobs), 0);
+    descendants constant bigint := greatest(p_descendants, 0);
+    jobs constant bigint := greatest(least(p_jobs, o.max_jobs), 0) + descendants;
     why constant text := coalesce(awa.approval_reason(o.op_kind, o.spec, o.undo_of, jobs), p_why);
     document jsonb := coalesce(o.approval, awa.new_approval(o.submitted_by));
 BEGIN
-    IF o.state <> 'pending' OR document ->> 'jobs' IS NOT NULL
-       OR o.approval IS NULL AND p_why IS NULL THEN
+    IF o.state <> 'pending' OR o.approval IS NULL AND p_why IS NULL
+       OR document ->> 'jobs' IS NOT NULL AND document ->> 'state' <> 'not_needed' THEN
         RETURN;
     ELSIF document ->> 'state' = 'not_needed' AND why IS NOT NULL THEN
         document := document || awa.new_request(why, o.not_before);
     END IF;
     UPDATE awa.batch_operations b
-       SET approval = document || jsonb_build_object('jobs', jobs, 'breakdown', p_breakdown)
+       SET approval = document || jsonb_build_object('jobs', jobs, 'descendants', descendants,
+                                                     'breakdown', p_breakdown)
      WHERE b.id = p_id;
 END $$;
 
@@ -222,8 +227,8 @@ BEGIN
     RETURN request;
 END $$;
 
--- Approves the request of somebody else. The operation may then select a tenth more jobs than its
--- preview had, and at least ten more, because queues are live.
+-- Approves the request of somebody else. A request that nobody has counted has no confirmed jobs. So
+-- the limit allows a tenth more jobs than were approved, and at least ten more.
 -- params: the operation; a reason; the number of jobs to approve, which must be that of the
 --         preview, if there is one; the actor, if a trusted role calls it
 CREATE OR REPLACE FUNCTION awa.approve_batch_operation(

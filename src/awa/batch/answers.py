@@ -3,16 +3,17 @@
 from typing import Unpack
 from uuid import UUID
 
-from awa.batch import metrics, read
-from awa.batch.approval import is_requested, note_preview
+from awa.batch import confirmed, metrics, read
+from awa.batch.approval import is_requested
 from awa.batch.control import Author, checked_author
 from awa.batch.operation import BatchOperation
-from awa.batch.preview import PREVIEW_MAX_MS, candidates, count_of
+from awa.batch.plan import PlanSubject
+from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
 from awa.batch.rows import Operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.undo import UndoTarget
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict, Forbidden
 from awa.core.formatting import quantity
 from awa.core.query.sql import compile_filter
@@ -25,30 +26,39 @@ async def counted(conn: Connection, operation_id: UUID) -> Operation:
     async with conn.transaction():
         operation = await read.locked(conn, operation_id)
         if is_requested(operation.approval) and operation.approval["jobs"] is None:
-            await note_preview(conn, operation_id, await _count(conn, operation))
+            subject, jobs = await _jobs(conn, operation)
+            async with jobs.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+                await confirmed.apply_policy(conn, operation_id, subject, jobs)
     return await read.get(conn, operation_id)
 
 
 async def approve(conn: Connection, operation_id: UUID, **author: Unpack[Author]) -> Operation:
     """Approve the request of somebody else, and return the operation.
 
-    Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, it has
-    expired, or its jobs have outgrown its preview.
+    Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, or it has
+    expired.
     """
     params = {"id": operation_id, "jobs": None, **checked_author(**author)}
     async with conn.transaction():
         await counted(conn, operation_id)
         await run.value(conn, "awa.approve_batch_operation", params)
         operation = await read.locked(conn, operation_id)
-        count, _ = count_of(await _count(conn, operation))
-        jobs = min(count.jobs, operation.max_jobs or count.jobs)
-        if jobs > operation.approval["limit"]:
-            raise Conflict(
-                f"the request is for {quantity(operation.approval['jobs'])}, "
-                f"but {jobs:,} match now",
-                hint="reject it, and submit it again with created_at_lt in its filter",
-            )
+        if operation.confirmed is None and operation.undo_of is None:
+            await _refuse_outgrown(conn, operation)
     return await read.get(conn, operation_id)
+
+
+async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
+    """Refuse a request that an older release has counted, if it would fail at its limit."""
+    _, found = await _jobs(conn, operation)
+    async with found.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+        count, _ = count_of(await found.read(conn, found.counts))
+    jobs = min(count.jobs, operation.max_jobs or count.jobs)
+    if jobs > operation.approval["limit"]:
+        raise Conflict(
+            f"the request is for {quantity(operation.approval['jobs'])}, but {jobs:,} match now",
+            hint="reject it, and submit it again",
+        )
 
 
 async def reject(
@@ -78,12 +88,10 @@ async def _check_role(conn: Connection) -> None:
         )
 
 
-async def _count(conn: Connection, operation: BatchOperation) -> list[Row]:
+async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubject, Candidates]:
     if operation.undo_of is None:
         parsed = ParsedOperation.of(operation)
-        found = candidates(parsed, compile_filter(parsed.filter))
-    else:
-        undos = await run.rows(conn, "batch/undos", {"id": operation.undo_of})
-        found = UndoTarget(await read.get(conn, operation.undo_of), undos).candidates
-    async with found.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
-        return await found.read(conn, found.counts)
+        return parsed.subject, candidates(parsed, compile_filter(parsed.filter))
+    undos = await run.rows(conn, "batch/undos", {"id": operation.undo_of})
+    target = UndoTarget(await read.get(conn, operation.undo_of), undos)
+    return target.subject, target.candidates

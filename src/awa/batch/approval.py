@@ -83,8 +83,20 @@ async def reason_for(target: Target, subject: Mapping[str, Any], jobs: int) -> s
     return next(filter(None, found.values()), None)
 
 
+async def is_needed(
+    conn: Connection, operation_id: UUID, jobs: int, descendants: int, why: str | None
+) -> bool:
+    """Return whether a pending operation needs an approval if it has this many jobs."""
+    params = {"id": operation_id, "jobs": jobs, "descendants": descendants}
+    return why is not None or await run.value(conn, "batch/approval_needed", params) is True
+
+
 async def note_preview(
-    conn: Connection, operation_id: UUID, counts: Sequence[Row], why: str | None = None
+    conn: Connection,
+    operation_id: UUID,
+    counts: Sequence[Row],
+    descendants: int,
+    why: str | None = None,
 ) -> None:
     """Store the counts of a pending operation, which then waits for an approval if it needs one.
 
@@ -97,7 +109,17 @@ async def note_preview(
         if values is not None and len(values) < BREAKDOWN_MAX_VALUES:
             values[row["value"]] = row["jobs"]
     params = {"id": operation_id, "jobs": jobs, "breakdown": Jsonb(breakdown), "why": why}
-    await run.value(conn, "awa.note_preview", params)
+    await run.value(conn, "awa.note_preview", params | {"descendants": descendants})
+
+
+def counts_of(approval: Mapping[str, Any]) -> list[Row]:
+    """Return the `counts` that `note_preview` has stored."""
+    jobs = approval["jobs"] - approval.get("descendants", 0)
+    return [{"dimension": "all", "jobs": jobs, "noop": 0}] + [
+        {"dimension": dimension, "value": value, "jobs": jobs}
+        for dimension, values in (approval["breakdown"] or {}).items()
+        for value, jobs in values.items()
+    ]
 
 
 def is_requested(approval: Mapping[str, Any] | None) -> bool:
@@ -108,7 +130,12 @@ def is_requested(approval: Mapping[str, Any] | None) -> bool:
 def title(row: Mapping[str, Any]) -> str:
     """Return the headline of an operation. Before its scan, it has the number of its preview."""
     if row["started_at"] is None and row["approval"]:
-        row = {**row, "state": "pending", "total_matched": row["approval"]["jobs"]}
+        jobs, descendants = row["approval"]["jobs"], row["approval"].get("descendants")
+        selected = jobs and jobs - (descendants or 0)
+        headline = wording.headline({**row, "state": "pending", "total_matched": selected})
+        return (
+            f"{headline}, with {quantity(descendants, 'descendant')}" if descendants else headline
+        )
     return wording.headline(row)
 
 

@@ -60,7 +60,7 @@ class BatchMethods(ClientBase):
         """Return what an operation would change now: `total_matched`, a `sample`, a breakdown, and
         the expected duration.
 
-        Its `plan_token` binds a submission to these counts. Changes and locks nothing. Raises
+        Its `plan_token` binds a submission to these jobs. Changes and locks nothing. Raises
         ValidationError as `submit_batch_operation` does, and TooSlow.
         """
         return await service.preview(
@@ -79,8 +79,9 @@ class BatchMethods(ClientBase):
         """Submit an operation, which the maintenance leader runs, and return it.
 
         An empty filter needs `allow_all=True`. Raises ValidationError with the invalid fields, and
-        Conflict if the idempotency key belongs to another request. With a plan token it also raises
-        PlanDrifted if the number of jobs has changed, and PlanExpired.
+        Conflict if the idempotency key belongs to another request. With a plan token, jobs that
+        arrive after the preview are left out, and counted in `arrived_later`. It then also raises
+        PlanDrifted if many older jobs have begun to match, and PlanExpired.
         """
         row = await service.submit(
             self._databases,

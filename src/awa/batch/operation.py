@@ -122,7 +122,7 @@ class OperationOptions(TypedDict, total=False):
     max_jobs: int | None
     hold_jobs: bool | None  # matching jobs don't start before the operation reaches them
     trial: Mapping[str, float] | None  # {"jobs": 50, "min_success": 0.9}: a sample runs first
-    plan_token: str | None  # from a preview: refuse if the number of jobs has changed
+    plan_token: str | None  # from a preview: jobs that arrived later are left out
 
 
 class SubmitOptions(OperationOptions, total=False):
@@ -157,6 +157,7 @@ class BatchOperation:
     updated_at: datetime
     undo_of: UUID | None = None
     hold_jobs: bool = False
+    confirmed: int | None = None
     trial: Mapping[str, Any] = field(default_factory=dict)
     approval: Mapping[str, Any] = field(default_factory=dict)
 
@@ -172,6 +173,7 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
         "state": OperationState(row["state"]),
         "paused_from": row["paused_from"] and OperationState(row["paused_from"]),
         "hold_jobs": bool(row.get("hold_jobs")),
+        "confirmed": row.get("confirmed"),
     }
     values = {**row, **converted}
     return BatchOperation(**{one.name: values[one.name] for one in fields(BatchOperation)})

@@ -1,7 +1,8 @@
-"""Plan tokens bind a submission to the counts of a preview.
+"""Plan tokens bind a submission to the jobs of a preview.
 
-A token contains the counts, digests of the kind, filter and spec, and its expiry time. It is signed
-with a key that the database stores, so all clients of a database accept it. It grants no rights.
+A token contains their counts and their bound, digests of the kind, filter and spec, and its expiry
+time. It is signed with a key that the database stores, so all clients of a database accept it. It
+grants no rights.
 """
 
 import base64
@@ -10,7 +11,7 @@ import hmac
 import json
 import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, ClassVar, Final, Self
 
@@ -50,6 +51,16 @@ class Count:
 
 
 @dataclass(frozen=True, slots=True)
+class Bound:
+    """The highest id of the previewed jobs, and the latest time at which one of them began to
+    match. Jobs beyond either have arrived later. None sets no bound.
+    """
+
+    last_id: int | None = None
+    last_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class PlanSubject:
     """The kind, filter and spec that a plan token is bound to; all of them checked."""
 
@@ -69,6 +80,7 @@ class Plan:
     made_at: datetime
     expires_at: datetime
     nonce: str
+    bound: Bound = field(default_factory=Bound)
 
     @classmethod
     def make(cls, subject: PlanSubject, count: Count, now: datetime, minutes: float) -> Self:
@@ -124,6 +136,7 @@ def seal(plan: Plan, secret: bytes) -> str:
         "at": plan.made_at.timestamp(),
         "to": plan.expires_at.timestamp(),
         "id": plan.nonce,
+        "b": [plan.bound.last_id, plan.bound.last_at and plan.bound.last_at.isoformat()],
     }
     payload = _encoded(json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode())
     return f"{PREFIX}.{payload}.{_signature(payload, secret)}"
@@ -141,6 +154,7 @@ def unseal(token: object, secret: bytes) -> Plan:
     if not hmac.compare_digest(_signature(parts[1], secret), parts[2]):
         raise _not_ours("was not issued by this database, or was modified")
     content = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
+    last_id, last_at = content.get("b", (None, None))  # older releases set no bound
     return Plan(
         op_kind=content["k"],
         filter=content["f"],
@@ -149,6 +163,7 @@ def unseal(token: object, secret: bytes) -> Plan:
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),
         nonce=content["id"],
+        bound=Bound(last_id, last_at and datetime.fromisoformat(last_at)),
     )
 
 
@@ -193,7 +208,7 @@ def _not_ours(why: str) -> ValidationError:
 
 
 async def make(
-    conn: Connection, subject: PlanSubject, count: Count, limits: PlanLimits
+    conn: Connection, subject: PlanSubject, count: Count, bound: Bound, limits: PlanLimits
 ) -> tuple[str | None, datetime | None]:
     """Return a token for new counts, and its expiry time.
 
@@ -203,7 +218,7 @@ async def make(
     if known is None:
         return None, None
     secret, now = known
-    plan = Plan.make(subject, count, now, limits.minutes)
+    plan = replace(Plan.make(subject, count, now, limits.minutes), bound=bound)
     return seal(plan, secret), plan.expires_at
 
 

@@ -14,10 +14,10 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from awa.batch import lists, plan, relatives
+from awa.batch import approval, lists, plan, relatives
 from awa.batch.arguments import shown_sample
 from awa.batch.kinds.base import Read
-from awa.batch.plan import Count, PlanSubject
+from awa.batch.plan import Bound, Count, PlanSubject
 from awa.batch.rows import Estimate, Preview
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
@@ -54,6 +54,7 @@ BREAKDOWN_MAX_VALUES: Final = 100
 INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
 _CANCELLED: Final = "57014"
+_ANY_TIME: Final = sql.SQL("NULL::timestamptz")
 
 Counts = dict[str, int]
 
@@ -74,11 +75,17 @@ class Candidates:
     by_hash_join: bool = False
     """True if the planner has to be kept from looking up each job on its own."""
     if_slow: str = "narrow the filter by queue, state or priority"
+    since: sql.Composable | None = None
+    """The time at which a job began to match, if its state tells."""
 
     async def read(self, conn: Connection, name: str, **params: Any) -> list[Row]:
         """Run a statement about these jobs."""
         statement = run.statement(name).format(
-            jobs=self.jobs, filter=self.where, unchanged=self.unchanged, new_args=_new_args()
+            jobs=self.jobs,
+            filter=self.where,
+            unchanged=self.unchanged,
+            new_args=_new_args(),
+            since=self.since or _ANY_TIME,
         )
         return await run.rows_of(conn, statement, {**self.params, **params})
 
@@ -177,7 +184,20 @@ def candidates(operation: ParsedOperation, predicate: Predicate) -> Candidates:
         params={**predicate.params, **spec.preview_params()},
         sample="batch/sample_edited" if spec.changes_args else "batch/sample",
         renames=getattr(spec, "rename", None),
+        since=_since(operation),
     )
+
+
+def _since(operation: ParsedOperation) -> sql.Composable | None:
+    """Return when a job entered the selected states, unless it passes through them as it waits."""
+    given = operation.filter
+    states = set(operation.spec.states)
+    states &= {given.state} if given.state else states
+    states &= set(given.states or states)
+    if len(states) > 1 and states & {JobState.AVAILABLE, JobState.RUNNING}:
+        return None
+    keeps_failing = JobState.RETRYABLE in states
+    return run.statement("batch/since_failing" if keeps_failing else "batch/since_state")
 
 
 def _new_args() -> sql.SQL:
@@ -199,8 +219,13 @@ async def preview_candidates(
     `ineligible` receives the reasons that the count has found already, and returns all of them.
     """
     async with found.reading(conn, max_ms, "nothing was changed"):
-        count, by = count_of(await found.read(conn, found.counts))
-        token, until = await plan.make(conn, subject, count, plan_limits or PlanLimits())
+        rows = await found.read(conn, found.counts)
+        count, by = count_of(rows)
+        whole = next(row for row in rows if row["dimension"] == "all")
+        bound = Bound(whole.get("last_id"), whole.get("last_at"))
+        token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
+        has_policy = await approval.policy(conn) is not None
+        descendants = await relatives.descendants(conn, subject, found.read) if has_policy else None
         sample = await found.read(conn, found.sample, limit=SAMPLE_ROWS)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings(partial(found.read, conn)) if findings else []
@@ -211,6 +236,7 @@ async def preview_candidates(
         "spec": masked_spec(subject.spec),
         "total_matched": count.jobs,
         "noop": count.noop,
+        "descendants": descendants,
         "sample": shown_sample(sample, found.renames),
         "breakdown": {
             dimension: dict(list(values.items())[:BREAKDOWN_MAX_VALUES])

@@ -151,7 +151,7 @@ SELECT held_at, held_by, reason FROM awa.batch_operation_holds WHERE released_at
 
 -- name: preview_counts
 -- Counts the eligible jobs, and those that need no change, in total and by queue, kind, state and
--- priority.
+-- priority. Also returns their bound.
 -- index: that of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to walk
 --         through all
 -- bound: the backlog
@@ -160,7 +160,8 @@ SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 TH
             WHEN grouping(j.state) = 0 THEN 'state' WHEN grouping(j.priority) = 0 THEN 'priority'
                  ELSE 'all' END AS dimension,
        coalesce(j.queue, j.kind, j.state, j.priority::text, '') AS value, count(*) AS jobs,
-       count(*) FILTER (WHERE {unchanged}) AS noop
+       count(*) FILTER (WHERE {unchanged}) AS noop, coalesce(max(j.id), 0) AS last_id,
+       nullif(max({since}), '-infinity') AS last_at
   FROM {jobs} j
  WHERE {filter}
  GROUP BY GROUPING SETS ((), (j.queue), (j.kind), (j.state), (j.priority))
@@ -227,43 +228,6 @@ WITH submitted AS (
     SELECT id, submitted_by, 'pending', reason FROM submitted
 )
 SELECT id FROM submitted
-
-
--- name: submit_planned
--- Counts the jobs as a preview does, and stores the operation. The caller rolls back if they
--- differ too much from the plan.
--- index: those of {jobs}; batch_operations (idempotency_key)
--- bound: reads {jobs}, writes two rows
--- params: those of `submit` and {jobs}
--- Returns the counts, each with the operation's id, which is null if the operation wasn't stored.
-WITH counted AS MATERIALIZED (
-    SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.state) = 0 THEN 'state'
-           ELSE 'all' END AS dimension,
-           coalesce(j.queue, j.state, '') AS value, count(*) AS jobs,
-           count(*) FILTER (WHERE {unchanged}) AS noop
-      FROM {jobs} j
-     WHERE {filter}
-     GROUP BY GROUPING SETS ((), (j.queue), (j.state))
-), submitted AS (
-    INSERT INTO awa.batch_operations
-           (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-            idempotency_key,
-            not_before, max_jobs, undo_of, hold_jobs, trial)
-    SELECT %(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
-           %(priority)s,
-           %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
-           %(hold_jobs)s, %(trial)s::jsonb
-      FROM counted c
-     WHERE c.dimension = 'all'
-    ON CONFLICT (idempotency_key) WHERE idempotency_key IS NOT NULL DO NOTHING
-    RETURNING id, submitted_by, reason
-), noted AS (
-    INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
-    SELECT id, submitted_by, 'pending', reason FROM submitted
-)
-SELECT c.dimension, c.value, c.jobs, c.noop, (SELECT s.id FROM submitted s) AS id
-  FROM counted c
- ORDER BY c.dimension, c.jobs DESC, c.value
 
 
 -- name: submitted_with

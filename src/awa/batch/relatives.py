@@ -2,7 +2,10 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
+from uuid import UUID
 
+from awa.batch.kinds.base import UNDO
+from awa.batch.plan import PlanSubject
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.formatting import format_span, quantity
@@ -51,6 +54,28 @@ _SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {
 }
 _COUNT_WORKFLOWS: Final = ("workflows", "waiting", "parents")
 _UNCOUNTED: Final = "Workflows and children among these jobs could not be counted in time."
+# The kinds after which a workflow's waiting descendants are cancelled, or its failed ones run again
+_CANCELS: Final = frozenset({"cancel", "discard", "purge_dlq", "erase"})
+_REVIVES: Final = frozenset({"retry", "retry_from_dlq"})
+
+
+async def descendants(
+    conn: Connection,
+    subject: PlanSubject,
+    read: Callable[..., Awaitable[list[Row]]],
+    confirmed_for: UUID | None = None,
+) -> int:
+    """Return how many other jobs an operation would change, because their workflows are selected.
+
+    `read` is that of its candidates. With `confirmed_for`, only that operation's jobs count.
+    """
+    # An undo may undo another one, so it can go either way.
+    undoes = subject.op_kind == UNDO and subject.spec["op_kind"] in _CANCELS | _REVIVES
+    cancels, revives = undoes or subject.op_kind in _CANCELS, undoes or subject.op_kind in _REVIVES
+    if not (cancels or revives) or not await run.value(conn, "batch/any_workflows"):
+        return 0
+    params = {"operation": confirmed_for, "cancels": cancels, "revives": revives}
+    return int((await read(conn, "batch/descendants", **params))[0]["jobs"])
 
 
 async def warnings(

@@ -26,6 +26,10 @@ class OperationSummary(Result):
     processed: int
     skipped: int
     errored: int
+    confirmed: Annotated[
+        int | None, "the jobs that a plan token or an approval covers; no others are changed"
+    ]
+    arrived_later: Annotated[int, "matching jobs that are left out, because they aren't confirmed"]
     last_error: str | None
     runner_instance: UUID | None
     retention_until: datetime | None
@@ -118,6 +122,9 @@ class PreviewSummary(TypedDict):
 
     total_matched: Annotated[int, "jobs that match the filter and can be changed"]
     noop: Annotated[int, "matched jobs that already have the requested values"]
+    descendants: Annotated[
+        int | None, "under an approval policy: other jobs that change with their workflows"
+    ]
     sample: Annotated[list[_Object], "the first matched jobs, ordered by id"]
     breakdown: Annotated[
         dict[str, dict[str, int]], "all matched jobs by queue, kind, state and priority"

@@ -17,7 +17,7 @@ from awa.batch import undo as undos
 from awa.batch.fleet import operations as fleet
 from awa.batch.fleet import previews as fleet_previews
 from awa.batch.fleet import submissions as fleet_submissions
-from awa.batch.fleet.previews import _packed, tokens_in
+from awa.batch.fleet.previews import tokens_in
 from awa.batch.fleet.submissions import refuse_stopped
 from awa.batch.fleet.totals import grouped, jobs_left, total
 from awa.batch.plan import Count, Plan, PlanSubject
@@ -27,12 +27,10 @@ from awa.batch.since import Since, since
 from awa.batch.trial import KINDS_WITHOUT_RUNS
 from awa.core import formatting
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Row
 from awa.core.engine import runtimes
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import SOLE, Databases, as_databases, gather
-from awa.core.query.filter import JobFilter
-from awa.core.settings import PlanLimits
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each, either
 
@@ -66,7 +64,9 @@ async def preview_undo(target: Target, operation_id: UUID | str, **limits: Any) 
 async def _with_policy(target: Target, seen: Preview) -> Preview:
     away = seen.get("unreachable", ())
     reachable = {name: one for name, one in as_databases(target).items() if name not in away}
-    if why := await approval.reason_for(reachable, seen, seen["total_matched"]):
+    descendants = seen["descendants"] or 0
+    if why := await approval.reason_for(reachable, seen, seen["total_matched"] + descendants):
+        why += f", counting {formatting.quantity(descendants, 'descendant')}" if descendants else ""
         warning = f"Somebody else must approve this operation, because {why}."
         return seen | {"warnings": [*seen["warnings"], warning]}
     return seen
@@ -155,25 +155,6 @@ async def unsealed(target: Target, token: str, subject: PlanSubject) -> tuple[Pl
     first, now = plans[0]
     counts = [asdict(one.count) for one, _ in plans]
     return replace(first, count=Count(**{name: total(counts, name) for name in counts[0]})), now
-
-
-async def without_newer_jobs(
-    target: Target, subject: PlanSubject, token: str, limits: PlanLimits
-) -> tuple[JobFilter, str]:
-    """Return the filter limited to the time of the preview, and a token with the same counts."""
-    plans = {name: one for name, (one, _) in (await _plans(target, token, subject)).items()}
-    made_at = min(one.made_at for one in plans.values())
-    before = min(made_at, subject.filter.created_at_lt or made_at)
-    given = subject.filter.model_copy(update={"created_at_lt": before})
-
-    async def seal(name: str, conn: Connection) -> str:
-        sealed, _ = await plan.make(conn, replace(subject, filter=given), plans[name].count, limits)
-        assert sealed is not None  # `unsealed` could read the secret
-        return sealed
-
-    databases = as_databases(target)
-    tokens = (await gather({name: databases[name] for name in plans}, seal)).check().results
-    return given, tokens.get(SOLE) or _packed(tokens)
 
 
 async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Preview:

@@ -1,18 +1,18 @@
 """Check and record a batch operation. The runner of the maintenance leader carries it out.
 
 Everything that can be wrong is checked before anything is written, because an operation may change
-millions of jobs. With a plan token, the statement that records the operation counts the jobs again,
-in one snapshot, and is rolled back if they have grown or changed since the preview.
+millions of jobs. With a plan token, the transaction that records the operation also stores its
+confirmed jobs, and is rolled back if they differ too much from the preview.
 """
 
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any, Unpack, cast
+from typing import Any, Unpack
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import approval, metrics, plan, read
+from awa.batch import approval, confirmed, metrics, plan, read, relatives, wording
 from awa.batch.drift import PlanDrifted, drift_between
 from awa.batch.operation import SubmitOptions
 from awa.batch.plan import PlanSubject
@@ -67,7 +67,7 @@ async def submit(
     warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
     submitted = await submission.record(conn, options.get("plan_token"))
     row = await read.get(conn, submitted or await existing(conn, submission.params))
-    row = remarks.added(row, warnings)
+    row = remarks.added(row, warnings + wording.left_out(row))
     return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
@@ -103,51 +103,78 @@ class Submission:
     options: Options
     params: Row
 
-    async def count(self, conn: Connection) -> int:
-        """Return how many jobs match now."""
-        return count_of(await self._counts(conn))[0].jobs
+    async def count(self, conn: Connection, recorded: "Recorded | None" = None) -> tuple[int, int]:
+        """Return the number of jobs, and of the descendants that change with them.
 
-    async def _counts(self, conn: Connection) -> list[Row]:
+        These are the jobs that match now, unless `recorded` has confirmed ones.
+        """
+        stored, jobs = recorded and recorded.counts, self.candidates
+        only = recorded.id if recorded and stored and self.params["undo_of"] is None else None
         async with self._reading(conn):
-            return await self.candidates.read(conn, self.candidates.counts)
+            count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
+            return count.jobs, await relatives.descendants(conn, self.subject, jobs.read, only)
 
     def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
         max_ms = self.options.get("plan_max_ms", PREVIEW_MAX_MS)
         return self.candidates.reading(conn, max_ms, "nothing was submitted")
 
     async def record(
-        self, conn: Connection, plan_token: str | None, why: str | None = None
+        self,
+        conn: Connection,
+        plan_token: str | None,
+        why: str | None = None,
+        *,
+        is_checked: bool = False,
     ) -> UUID | None:
         """Record the operation and return its id, or None if its idempotency key was used before.
 
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
+        `is_checked` means that the plan was compared with the jobs a moment ago.
         """
         if why is None and await approval.policy(conn) is None:
-            submitted = await self.insert(conn, plan_token)
+            recorded = await self.insert(conn, plan_token, is_checked=is_checked)
         else:
-            async with conn.transaction():
-                if submitted := await self.insert(conn, plan_token):
-                    await approval.note_preview(conn, submitted, await self._counts(conn), why)
-        if submitted is not None:
-            metrics.SUBMITTED.add(1, self.subject.op_kind)
-        return submitted
+            async with self._reading(conn):
+                if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
+                    jobs, stored = self.candidates, recorded.counts
+                    await confirmed.apply_policy(
+                        conn, recorded.id, self.subject, jobs, stored=stored, why=why
+                    )
+        if recorded is None:
+            return None
+        metrics.SUBMITTED.add(1, self.subject.op_kind)
+        return recorded.id
 
-    async def insert(self, conn: Connection, plan_token: str | None) -> UUID | None:
+    async def insert(
+        self, conn: Connection, plan_token: str | None, *, is_checked: bool = False
+    ) -> "Recorded | None":
         """As `record`, without counting the jobs for an approval."""
         if plan_token is None:
-            return cast("UUID | None", await run.value(conn, "batch/submit", self.params))
+            submitted = await run.value(conn, "batch/submit", self.params)
+            return None if submitted is None else Recorded(submitted)
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
-        # A repeated request returns the first operation, however much has changed since.
-        key = self.params["idempotency_key"]
-        if key is not None and await read.submitted_with(conn, key):
-            return None
-        planned.check_fresh(now)
-        tolerance = (self.options.get("plan_limits") or PlanLimits()).tolerance(planned.count.jobs)
         async with self._reading(conn):
-            rows = await self.candidates.read(conn, "batch/submit_planned", **self.params)
-            if drift := drift_between(planned.count, count_of(rows)[0], tolerance):
+            # A repeated request returns the first operation, however much has changed since.
+            if (submitted := await run.value(conn, "batch/submit", self.params)) is None:
+                return None
+            if not is_checked:
+                planned.check_fresh(now)
+            jobs = self.candidates
+            counts = await confirmed.store(conn, submitted, self.subject, jobs, planned.bound)
+            limits = self.options.get("plan_limits") or PlanLimits()
+            tolerance = limits.tolerance(planned.count.jobs)
+            drift = drift_between(planned.count, count_of(counts)[0], tolerance)
+            if drift and not is_checked:
                 raise PlanDrifted.of(drift)
-        return cast("UUID | None", rows[0]["id"])
+        return Recorded(submitted, counts)
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded:
+    """A new operation, and the counts of its confirmed jobs if it had a plan token."""
+
+    id: UUID
+    counts: list[Row] | None = None
 
 
 def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None = None) -> Row:

@@ -179,9 +179,19 @@ def _unparsed(op_kind: str, spec: Any) -> str:
     return f"{op_kind} {json.dumps(spec, ensure_ascii=False, default=str)}"
 
 
+def left_out(row: Mapping[str, Any]) -> list[str]:
+    """Return a sentence about the matching jobs that an operation leaves out, if there are any."""
+    if not (jobs := row.get("arrived_later")):
+        return []
+    verb, them = ("is", "it") if jobs == 1 else ("are", "them")
+    fact = f"{number_of_jobs(jobs)} arrived after the preview and {verb} left out."
+    return [f"{fact} To change {them} too, submit the operation again."]
+
+
 TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {
     "headline": headline,
     "selection": selection,
+    "left_out": left_out,
     "json_text": json_text,
     "old_value": old_value,
     "reason_in_words": reason_in_words,

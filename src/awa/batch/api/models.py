@@ -138,8 +138,7 @@ class Options(BaseModel):
     )
     plan_token: StrictStr | None = Field(
         default=None,
-        description="from a preview; the submission is rejected if the number of jobs has changed "
-        "too much",
+        description="from a preview; jobs that have arrived since are left out",
     )
 
     def options(self) -> SubmitOptions:

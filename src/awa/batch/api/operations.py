@@ -109,8 +109,8 @@ async def submit_operation(request: Request, body: SubmitRequest) -> rows.Operat
     """Submit an operation, which the maintenance leader runs.
 
     `submitted_by` is the authenticated caller. An empty filter needs `"all": true`. With the
-    `plan_token` of a preview, returns 409 if the number of jobs has grown. Kinds that delete jobs
-    require the role admin.
+    `plan_token` of a preview, jobs that have arrived since are left out, and it returns 409 if many
+    older jobs have begun to match. Kinds that delete jobs require the role admin.
     """
     check_may_submit(request, body.op_kind)
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))

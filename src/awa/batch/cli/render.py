@@ -142,6 +142,7 @@ def operation_page(
         fields_table(known),
         counts_table(row),
         *_accounting(row),
+        *(Text(sentence, "yellow") for sentence in wording.left_out(row)),
         *_fates(fates),
         *_parts(row),
         *_history(events),

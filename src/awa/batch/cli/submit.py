@@ -1,7 +1,7 @@
 """`awa batch-ops preview` and `submit`.
 
 `submit` shows the preview and asks for confirmation, unless `--yes` is given. It submits the plan
-token of that preview, so nothing happens if the number of jobs grows before the confirmation.
+token of that preview, so jobs that arrive later are left out.
 """
 
 import shlex
@@ -26,7 +26,7 @@ from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.short_ids import short
 from awa.batch.trial import new_trial
 from awa.core.engine.confirm import unconfirmed_warning
-from awa.core.errors import AwaError, NotConfirmed
+from awa.core.errors import AwaError, NotConfirmed, TooSlow
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, filter_words, with_list
@@ -38,6 +38,8 @@ from awa.toolkit.cli.values import checked_object
 T = TypeVar("T")
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
+# With --yes, nobody is there to repeat the command if older jobs begin to match.
+PREVIEWS_MAX: Final = 3
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa batch-ops list"
 
 OpKind = Annotated[
@@ -137,7 +139,7 @@ def submit_operation(
             save_unmatched(context, session.out, seen)
             return seen
 
-        if context.params.get("unmatched") and flags.yes and session.out.as_json:
+        if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
             await preview()  # which isn't shown
         submit = bound(session, service.submit, *arguments, allow_all=flags.all_, **options)
         await confirm_and_submit(session, preview, submit, flags, planned)
@@ -173,10 +175,12 @@ async def confirm_and_submit(
         session.if_interrupted = _IN_DOUBT
         return await submit(plan_token=token)
 
-    if flags.yes:
+    if flags.yes and plan is not None:
         if not out.as_json:
             out.show(preview_page(service.with_limit(await preview(), max_jobs)))
         row = await send(plan)
+    elif flags.yes:
+        row = await _send_previewed(out, preview, send, max_jobs)
     else:
         token = _confirm(out, await preview(), planned, max_jobs)
         try:
@@ -188,6 +192,11 @@ async def confirm_and_submit(
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.databases else drift.planned
             row = await send(_confirm(out, await preview(), planned, max_jobs))
+    await _report(session, row, flags)
+
+
+async def _report(session: Session[BatchMethods], row: Operation, flags: Flags) -> None:
+    out = session.out
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."
     if approval.is_requested(row["approval"]):
@@ -201,12 +210,41 @@ async def confirm_and_submit(
     else:
         if out.as_json:
             out.json(row)
+        for sentence in wording.left_out(row):
+            out.say(sentence, style="yellow")
         out.say(f"{submitted}\nTo watch it: awa batch-ops watch {row['id']}")
         for line in missing_lines(row):
             out.show(line)
     for name in row.get("missing", ()):
         why = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
         session.errors.setdefault(name, AwaError(f"its part wasn't submitted{why}"))
+
+
+async def _send_previewed(
+    out: Output,
+    preview: Callable[[], Awaitable[Preview]],
+    send: Callable[[str | None], Awaitable[Operation]],
+    max_jobs: int | None,
+) -> Operation:
+    """Show a preview, and submit its jobs without asking."""
+
+    async def token() -> str | None:
+        try:
+            seen = await preview()
+        except TooSlow:
+            if out.as_json:  # which shows no preview, and so works for any number of jobs
+                return None
+            raise
+        if not out.as_json:
+            out.show(preview_page(service.with_limit(seen, max_jobs)))
+        return seen["plan_token"]
+
+    for _ in range(PREVIEWS_MAX - 1):
+        try:
+            return await send(await token())
+        except PlanDrifted as refused:
+            out.say(f"The jobs have changed: {refused.drift.sentence()}.")
+    return await send(await token())
 
 
 def _confirm(out: Output, seen: Preview, planned: Count | None, max_jobs: int | None) -> str | None:

@@ -101,6 +101,7 @@ def _added_up(found: Gathered[Any]) -> Preview:
     totals = {
         "total_matched": total(rows, "total_matched"),
         "noop": total(rows, "noop"),
+        "descendants": total(rows, "descendants"),
         "sample": sorted(in_turns[: single.SAMPLE_ROWS], key=lambda job: job["id"]),
         "breakdown": {
             dimension: dict(Counter(counts).most_common(single.BREAKDOWN_MAX_VALUES))

@@ -15,7 +15,7 @@ from uuid import UUID, uuid4, uuid5
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import approval, lists, read
+from awa.batch import approval, lists, read, wording
 from awa.batch.fleet.operations import get, read_part, whole
 from awa.batch.fleet.previews import (
     has_nothing_to_undo,
@@ -59,7 +59,7 @@ async def submit(
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
     row = await _Request(databases, _new_id(options), prepare).submit(databases, options)
     unknown = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
-    return remarks.added(row, unknown)
+    return remarks.added(row, unknown + wording.left_out(row))
 
 
 async def undo(
@@ -126,6 +126,8 @@ class _Checked:
     exists: bool = False
     is_planned: bool = True
     jobs: int = 0
+    descendants: int = 0
+    plan_token: str | None = None
     subject: Row = field(default_factory=dict)
 
 
@@ -136,6 +138,7 @@ class _Parts:
     shares: Mapping[str, int | None]
     samples: Mapping[str, int | None]
     why: str | None
+    checked: Mapping[str, _Checked]
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +177,8 @@ class _Request:
         trial = options.get("trial")
         sample = None if trial is None else int(trial.get("jobs", JOBS_DEFAULT))
         jobs = {name: min(ready[name], share or ready[name]) for name, share in shares.items()}
-        parts = _Parts(shares, _shares(sample, jobs), await self._why(checked, sum(jobs.values())))
+        why = await self._why(checked, sum(jobs.values()))
+        parts = _Parts(shares, _shares(sample, jobs), why, checked.results)
         store = partial(self._store, parts, note, now)
         stored = await gather(self.only(checked.results), store)
         operation = whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
@@ -205,7 +209,8 @@ class _Request:
         # The other parts have the sample, and nobody has approved these jobs.
         request = operation["approval"] or {}
         jobs = (request.get("jobs") or 0) + sum(ready.values())
-        parts = _Parts(shares, {}, request.get("why") or await self._why(checked, jobs))
+        why = request.get("why") or await self._why(checked, jobs)
+        parts = _Parts(shares, {}, why, checked.results)
         store = partial(self._store, parts, note, operation["submitted_at"])
         return whole(await gather(self.databases, store), self.id)
 
@@ -214,6 +219,7 @@ class _Request:
         subjects = [one.subject for one in checked.results.values() if one.subject]
         if not subjects:
             return None
+        jobs += sum(one.descendants for one in checked.results.values())
         return await approval.reason_for(self.only(checked.results), subjects[0], jobs)
 
     async def check(self, targets: Databases, plan_token: str | None) -> Gathered[_Checked]:
@@ -225,7 +231,7 @@ class _Request:
         async def check_one(name: str, conn: Connection) -> _Checked:
             async with conn.transaction(force_rollback=True):
                 submission = await self.prepare(conn)
-                checked = _Checked(await run.value(conn, "db/now"))
+                checked = _Checked(await run.value(conn, "db/now"), plan_token=tokens.get(name))
                 key = submission.params["idempotency_key"]
                 if key is not None and await read.submitted_with(conn, key):
                     if await existing(conn, submission.params) != self.id:
@@ -234,16 +240,16 @@ class _Request:
                             hint="use a new key for a new request",
                         )
                     return replace(checked, exists=True)
-                if name in tokens:
-                    await submission.insert(conn, tokens[name])
-                elif tokens:
+                if tokens and name not in tokens:
                     return replace(checked, is_planned=False)
+                recorded = await submission.insert(conn, tokens[name]) if tokens else None
                 params = submission.params
                 if has_policy:
                     subject = {**params, "spec": submission.subject.spec}
                     checked = replace(checked, subject=subject)
                 if has_policy or params["max_jobs"] is not None or params["trial"]:
-                    checked = replace(checked, jobs=await submission.count(conn))
+                    jobs, descendants = await submission.count(conn, recorded)
+                    checked = replace(checked, jobs=jobs, descendants=descendants)
             return checked
 
         found = await gather({name: targets[name] for name in policies.results}, check_one)
@@ -261,7 +267,8 @@ class _Request:
                 if trial := submission.params["trial"]:
                     share = {"jobs": parts.samples.get(name, 0), "shared": True}
                     submission.params["trial"] = Jsonb(trial.obj | share)
-                is_new = await submission.record(conn, None, parts.why)
+                token = parts.checked[name].plan_token
+                is_new = await submission.record(conn, token, parts.why, is_checked=True)
                 if not is_new and submission.params["idempotency_key"]:
                     await existing(conn, submission.params)
             await run.count(conn, "fleet/note_parts", {"id": self.id, **note})

@@ -14,7 +14,10 @@ STATE_ORDER: Final = (
     *("cancelling", "running", "scanning", "pending", "paused"),
     *("failed", "cancelled", "completed"),
 )
-_COUNTS: Final = ("total_matched", "pending", "processed", "skipped", "errored", "totals")
+_COUNTS: Final = (
+    *("total_matched", "pending", "processed", "skipped", "errored", "totals"),
+    *("confirmed", "arrived_later"),
+)
 
 
 def operation_of(
@@ -65,7 +68,9 @@ def _approval(parts: list[Row]) -> Row | None:
     parts = [part for part in parts if part["state"] == "requested"] or parts
     if not parts:
         return None
-    return parts[0] | {name: total(parts, name) for name in ("jobs", "breakdown", "limit")}
+    parts = [{"descendants": 0} | part for part in parts]
+    sums = ("jobs", "descendants", "breakdown", "limit")
+    return parts[0] | {name: total(parts, name) for name in sums}
 
 
 def as_known(operation: Mapping[str, Any]) -> Row:

@@ -36,7 +36,6 @@ from awa.toolkit.http.fleet import reading_all
 from awa.toolkit.http.forms import Form, read_form
 
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
-_NO_NEWER_FIELD: Final = "no_newer"
 _GROWTH_FIELD: Final = "accept_growth"
 _HELD_BY_DEFAULT: Final = ("cancel", "reschedule")
 _DEAD: Final = "in dead letters"
@@ -91,10 +90,6 @@ async def submit_operation(request: Request) -> Response:
         given = subject.filter
         if _GROWTH_FIELD in form:
             options["plan_limits"] = replace(options["plan_limits"], drift_percent=100)
-        if _NO_NEWER_FIELD in form:
-            given, options["plan_token"] = await service.without_newer_jobs(
-                target, subject, options["plan_token"], options["plan_limits"]
-            )
         return await service.submit(
             target, subject.op_kind, given, subject.spec, allow_all=given.is_empty(), **options
         )
@@ -147,7 +142,6 @@ async def _page(
         list_problem=list_problem,
         list_notice=list_notice,
         wanted=wanted,
-        no_newer=form is None or _NO_NEWER_FIELD in form,
         hold_jobs=operation.op_kind in _HELD_BY_DEFAULT if form is None else "hold_jobs" in form,
         accept_growth=form is not None and _GROWTH_FIELD in form,
         search_words=search_words.WORDS,

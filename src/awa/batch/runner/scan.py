@@ -2,7 +2,7 @@
 
 The start of the scan fixes what it can see: the highest job id (`scan_bound`), and a snapshot
 (`seen`). After a crash, it continues from the stored cursor. A job that is found twice is stored
-once.
+once. If the operation has confirmed jobs, other matching jobs are only counted.
 
 Jobs may move during the scan. A waiting job passes through three places of its lane: past the
 cursor (`window`), late (`late`), and pending (`owed`). The scan visits them in this order, so no
@@ -40,6 +40,8 @@ PLACES: Final = {
     "started": sql.Identifier("awa", "running_jobs"),
     "ended": sql.Identifier("awa", "finished_places"),
 }
+# These phases see jobs again that an earlier one has counted.
+REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
 
 Cursor = dict[str, Any]
 
@@ -86,6 +88,9 @@ class Scan:
         self._spec = parsed.spec
         self._sorted_ids = sorted(set(self._given.ids or ()))
         self._listed = 0
+        self._later_in_page = 0
+        self.later = 0
+        """The matching jobs that were left out, because they aren't confirmed."""
         self._phases, self._predicate = _search(operation, parsed)
 
     @property
@@ -101,7 +106,9 @@ class Scan:
         if cursor["phase"] == unmatched.PHASE:
             rest = await unmatched.page(self._conn, self._operation, self._given, cursor, rows)
             return Walked(rows if rest else 0, 0, rest)
+        self._later_in_page = 0
         walked = await self._walk(cursor, rows)
+        self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
         self._listed += walked.listed
         following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
         following = following or await unmatched.begin(self._conn, self._operation, self._given)
@@ -245,6 +252,11 @@ class Scan:
         """Run a statement that adds the jobs that match the filter."""
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
         holes["lane_rows"] = run.statement("runner/lane_rows")
+        holes["confirmed"] = (
+            sql.SQL("true")
+            if self._operation.confirmed is None
+            else run.statement("runner/confirmed")
+        )
         if walk is not None:
             holes["walk"] = run.statement(walk)
         statement = run.statement(name).format(**holes, unlisted=run.statement("runner/unlisted"))
@@ -256,4 +268,5 @@ class Scan:
         found = await run.rows_of(
             self._conn, statement, {**common, **params, **self._predicate.params}
         )
+        self._later_in_page = found[0].get("later", 0)
         return found[0]

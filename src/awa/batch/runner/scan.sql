@@ -1,3 +1,11 @@
+-- name: confirmed
+-- Selects those jobs `p` of `found` that were confirmed for the operation.
+-- index: confirmed_jobs primary key
+p.id <@ (SELECT coalesce(range_agg(c.ids), int8multirange()) FROM awa.confirmed_jobs c
+          WHERE c.operation_id = %(id)s
+            AND c.block = ANY (ARRAY(SELECT DISTINCT f.id >> 12 FROM found f)))
+
+
 -- name: held_ids
 -- Returns the next ids of jobs that were affected by rules in force during an operation's scan.
 -- index: rules (ended_at) and the partial index, rule_jobs primary key
@@ -38,14 +46,18 @@ WITH page AS MATERIALIZED (
                AND (NOT %(parked_only)s::boolean OR d.state = 'available')
              ORDER BY d.job_id
              LIMIT %(rows)s) j
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM page p
-     WHERE p.matches AND {unlisted}
+    SELECT %(id)s, p.id FROM found p
+     WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
-SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed FROM page p
+SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+  FROM page k
 
 
 -- name: scan_ids
@@ -55,20 +67,23 @@ SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) A
 -- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
 --         and those of the filter
 -- Jobs that were added before don't count towards the limit.
-WITH listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, j.id, j.lane_id, j.lane_seq, j.slot
+WITH found AS MATERIALIZED (
+    SELECT j.id, j.lane_id, j.lane_seq, j.slot
       FROM {jobs} j
      WHERE j.id = ANY (%(ids)s::bigint[]) AND j.id <= %(bound)s AND {filter}
-       AND (%(left)s::bigint IS NULL OR NOT EXISTS (
-           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = j.id
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
+      FROM found p
+     WHERE {confirmed} AND (%(left)s::bigint IS NULL OR NOT EXISTS (
+           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
            OFFSET 0))
-     ORDER BY j.id
+     ORDER BY p.id
      LIMIT %(left)s
     ON CONFLICT (operation_id, job_id) DO NOTHING
     RETURNING 1
 )
-SELECT count(*) AS listed FROM listed
+SELECT count(*) AS listed, (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later FROM listed
 
 
 -- name: scan_lanes
@@ -115,17 +130,20 @@ WITH lanes AS MATERIALIZED (
                         FROM seen e) AS dead
              FROM seen s) k
      LIMIT %(rows)s
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches AND p.dead IS NOT TRUE
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
-      FROM page p
-     WHERE p.matches AND p.dead IS NOT TRUE AND {unlisted}
+      FROM found p
+     WHERE {confirmed} AND {unlisted}
      ORDER BY p.id
      LIMIT %(left)s
     RETURNING 1
 )
 -- Where the next page begins: after the last row of a full page, or else in the next lane.
 SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later,
        coalesce((SELECT jsonb_build_object('lane', lane_id, 'txid', txid::text, 'seq', lane_seq)
                    FROM (SELECT * FROM page OFFSET %(rows)s - 1) last),
                 (SELECT jsonb_build_object('lane', max(lane_id) + 1, 'txid', '0', 'seq', 0)
@@ -145,14 +163,18 @@ WITH page AS MATERIALIZED (
                AND (%(queue)s::text IS NULL OR k.queue = %(queue)s)
              ORDER BY k.id
              LIMIT %(rows)s) j
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM page p
-     WHERE p.matches AND {unlisted}
+    SELECT %(id)s, p.id FROM found p
+     WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
-SELECT count(*) AS walked, max(p.id) AS last_id, (SELECT count(*) FROM listed) AS listed FROM page p
+SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+  FROM page k
 
 
 -- name: scan_undone

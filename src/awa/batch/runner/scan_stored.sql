@@ -36,16 +36,19 @@ WITH page AS (
              WHERE k.id = ANY ((SELECT ids FROM wanted)::bigint[])
             OFFSET 0) j
      WHERE j.id <= %(bound)s AND {filter}
+), found AS NOT MATERIALIZED (
+    SELECT * FROM matching m WHERE m.state = ANY (%(states)s)
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, attempt)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot,
            CASE WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END
-      FROM matching p  -- for the attempt, see awa.pick_chunk
-     WHERE p.state = ANY (%(states)s) AND {unlisted}
+      FROM found p  -- for the attempt, see awa.pick_chunk
+     WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING job_id
 )
 SELECT w.walked, w.last_id, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later,
        ARRAY(SELECT m.id FROM matching m
               WHERE m.state IN ('left', 'recorded')
                 AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers

@@ -13,13 +13,13 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
-from psycopg import sql
 from psycopg.types.json import Jsonb
 
-from awa.batch import approval, metrics
+from awa.batch import approval, confirmed, metrics, relatives
 from awa.batch import read as batch
 from awa.batch.kinds import KINDS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
+from awa.batch.preview import candidates
 from awa.batch.runner.chunk import ChunkDone, ParsedOperation, first_pending, give_up_on, run_chunk
 from awa.batch.runner.pace import Pace
 from awa.batch.runner.scan import Scan
@@ -104,8 +104,8 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     except ValidationError as problem:
         await context.fail(conn, operation, problem.message)
         return
-    if operation.approval and operation.approval["jobs"] is None and operation.undo_of is None:
-        await approval.note_preview(conn, operation.id, await _count(conn, parsed))
+    is_free = operation.approval.get("state") == "not_needed" and operation.undo_of is None
+    if is_free and await _needs_approval_now(conn, operation, parsed):
         return
     await context.move(conn, operation, OperationState.SCANNING)
     params = {
@@ -116,18 +116,24 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     await run.row(conn, "runner/begin_scan", params)
 
 
-async def _count(conn: Connection, parsed: ParsedOperation) -> list[run.Row]:
-    """Count the jobs of an operation that was submitted with SQL, for the approval policy."""
-    source, predicate = parsed.spec.jobs, compile_filter(parsed.filter)
-    statement = run.statement("batch/preview_counts").format(
-        jobs=source.by_walk if parsed.filter.ids is None else source.by_id,
-        filter=predicate.sql,
-        unchanged=sql.SQL("false"),
-    )
+async def _needs_approval_now(
+    conn: Connection, operation: BatchOperation, parsed: ParsedOperation
+) -> bool:
+    """Apply the approval policy to an operation that SQL has submitted, or whose workflows have
+    started more children while it waited.
+    """
+    jobs, subject = candidates(parsed, compile_filter(parsed.filter)), parsed.subject
+    counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
     await run.row(conn, "batch/by_any_plan")
     await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
-    params = {**predicate.params, **parsed.spec.preview_params()}
-    return await run.rows_of(conn, statement, params)
+    if counted is None:
+        return await confirmed.apply_policy(conn, operation.id, subject, jobs)
+    only = None if operation.confirmed is None else operation.id
+    descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    if descendants <= known:
+        return False
+    stored = None if only is None else approval.counts_of(operation.approval)
+    return await confirmed.apply_policy(conn, operation.id, subject, jobs, stored=stored)
 
 
 async def scan(
@@ -150,6 +156,12 @@ async def scan(
         listed, cursor = listed + page.listed, page.cursor
         if time.perf_counter() - began >= pace.target_s / 2:
             break
+    if operation.confirmed is not None:
+        later = operation.cursor.get("later", 0) + walk.later
+        if cursor is None:
+            await run.count(conn, "batch/confirmed_scanned", {"id": operation.id, "later": later})
+        else:
+            cursor = cursor | {"later": later}
     kept = {
         "id": operation.id,
         "listed": listed,
