@@ -118,14 +118,12 @@ WITH own AS MATERIALIZED (
 )
 SELECT o.effective_priority < o.priority AS aged, k.*,
        (SELECT coalesce(sum(b.jobs), 0) FROM lanes b JOIN awa.lanes l ON l.lane_id = b.lane_id
-         WHERE l.effective_priority < l.priority
-           AND (l.effective_priority, l.priority) > (o.effective_priority, o.priority))
-           AS aged_behind
+         WHERE l.effective_priority < l.priority AND l.priority > o.priority) AS aged_behind
   FROM own o CROSS JOIN LATERAL (
        SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(bool_and(k.exact), true) AS exact,
               coalesce(sum(k.jobs) FILTER (WHERE l.priority = o.priority), 0) AS peers
          FROM lanes k JOIN awa.lanes l ON l.lane_id = k.lane_id
-        WHERE (l.effective_priority, l.priority) <= (o.effective_priority, o.priority)) k
+        WHERE l.priority <= o.priority) k
 
 
 -- name: request_stack

@@ -83,7 +83,7 @@ CREATE OR REPLACE FUNCTION awa.count_starts(p_rule uuid, p_lane int, p_seqs int8
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     spec constant jsonb := (SELECT r.spec FROM awa.rules r WHERE r.id = p_rule);
-    jobs constant bigint := awa.positions_in(p_seqs);
+    jobs bigint;
     open int8multirange;
 BEGIN
     IF spec ? 'max_running' THEN
@@ -94,8 +94,9 @@ BEGIN
           FROM unnest(p_seqs) g;
     END IF;
     IF spec ? 'rate_limit' THEN
+        jobs := awa.positions_in(p_seqs) - awa.count_expired(p_lane, p_seqs, statement_timestamp());
         INSERT INTO awa.rule_starts (rule_id, total, jobs)
-        VALUES (p_rule, awa.starts_so_far(p_rule, clock_timestamp()) + jobs, jobs);
+        SELECT p_rule, awa.starts_so_far(p_rule, clock_timestamp()) + jobs, jobs WHERE jobs > 0;
     END IF;
 END $$;
 

@@ -98,6 +98,26 @@ async def test_aged_lane_gets_a_fifth_of_each_claim(world: World) -> None:
     assert len(aged) == 40
 
 
+@pytest.mark.parametrize("priority", [1, 2, 3])
+async def test_aged_backlog_leaves_the_rest_of_a_claim_to_higher_priorities(
+    world: World, priority: int
+) -> None:
+    await world.enqueue(60, priority=4)
+    await age(world, waited_s=3_600)
+    await world.enqueue(9, priority=priority)
+    assert [job.priority for job in await world.claim(limit=10)] == [4] * 2 + [priority] * 8
+    assert [job.priority for job in await world.claim(limit=10)] == [4] * 2 + [priority] + [4] * 7
+
+
+async def test_aged_backlog_does_not_take_the_whole_share_from_a_lower_one(world: World) -> None:
+    await world.enqueue(200, priority=2)
+    await world.enqueue(200, priority=4)
+    await age(world, waited_s=3_600)
+    await world.conn.execute("SELECT setseed(0)")
+    served = [job.priority for _ in range(30) for job in await world.claim(limit=5)]
+    assert 5 <= served.count(4) <= 30
+
+
 async def test_aged_lane_gets_its_share_of_small_claims_at_intervals(world: World) -> None:
     await world.enqueue(300, priority=4)
     await age(world, waited_s=121)

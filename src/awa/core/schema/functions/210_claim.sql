@@ -1,4 +1,4 @@
--- Claims up to p_limit jobs of a queue for a runtime, in order of effective priority.
+-- Claims up to p_limit jobs of a queue for a runtime, in order of priority.
 -- moves: available -> running
 -- index: those of awa.claim_lane
 -- bound: p_limit jobs; lanes that another worker is claiming from are skipped
@@ -9,7 +9,8 @@
 --         notification. Otherwise a queue limit reduced this claim: kind is busy, max_running or
 --         rate (see awa.limit_claim), and run_at - claimed_at is the time to wait (null: until a
 --         job ends). The kind 'rule' means that a rule holds jobs which may start after that time.
--- Lanes raised by ageing get a fifth of each claim first, so that priority 1 can't starve them.
+-- Lanes raised by ageing get a fifth of each claim first, so that nothing can starve them. Those
+-- that were raised equally far take turns. The rest of the claim ignores ageing.
 CREATE OR REPLACE FUNCTION awa.claim(p_queue text, p_limit int, p_runtime uuid,
                                      p_deadline_s float8 DEFAULT NULL)
 RETURNS SETOF awa.claimed_job
@@ -39,7 +40,8 @@ BEGIN
     LOCK TABLE awa.rules IN ROW SHARE MODE;
     has_rules := EXISTS (SELECT FROM awa.active_rules r
                       WHERE r.queues IS NULL OR p_queue = ANY (r.queues));
-    SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited INTO meta
+    SELECT m.paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS limited,
+           m.rate_limit IS NOT NULL AS has_rate INTO meta
       FROM awa.queue_meta m WHERE m.queue = p_queue;
     -- Conditions are cheaper than calls, and this function decides how soon a job starts.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
@@ -61,7 +63,9 @@ BEGIN
     lane_order := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
     IF cardinality(lane_order) > 1 THEN
         IF random() * 5 < p_limit THEN aged_share := greatest(1, p_limit / 5); END IF;
-        SELECT array_agg(l ORDER BY aged.first DESC, l.effective_priority, l.priority, random()),
+        SELECT array_agg(l ORDER BY aged.first DESC,
+                         CASE WHEN aged.first THEN l.effective_priority ELSE l.priority END,
+                         random()),
                count(*) FILTER (WHERE aged.first) INTO lane_order, aged_left
           FROM unnest(lane_order) l CROSS JOIN (VALUES (true), (false)) aged(first)
          WHERE NOT aged.first OR l.effective_priority < l.priority;
@@ -74,11 +78,15 @@ BEGIN
         IF has_held THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
         LOOP
             taken := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline,
-                                    has_rules);
+                                    has_rules, meta.has_rate);
             has_more := has_more OR taken.o_more;
             served := served + taken.o_jobs;
             room := room - taken.o_jobs;
             IF taken.o_jobs > 0 THEN
+                -- Expired jobs have left their part of the rate to the next claim.
+                IF taken.o_expired > 0 AND note.kind = 'rate' THEN
+                    note.run_at := claimed_at_;
+                END IF;
                 -- If the slot is known, only its partition is opened.
                 RETURN QUERY
                 SELECT r.job_id, lane.lane_id, taken.o_claim_no, r.lane_seq, p_queue, lane.priority,
@@ -136,6 +144,7 @@ END $$;
 
 DROP FUNCTION IF EXISTS awa.claim_lane(int, int, uuid, timestamptz, timestamptz);
 DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz);
+DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean);
 
 -- Raises an error unless the runtime is registered and alive.
 CREATE OR REPLACE FUNCTION awa.require_alive(p_runtime uuid) RETURNS void

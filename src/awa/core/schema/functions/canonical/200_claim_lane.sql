@@ -7,13 +7,14 @@
 --         release jobs). Call it only through awa.claim, which sets the planner's options.
 --         o_slot is always null, because this storage has no partitions.
 --         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
+--         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
 -- SKIP LOCKED checks the newest version of a row, so rows that were claimed, moved or cancelled
 -- since this statement's snapshot are skipped.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    p_ruled boolean DEFAULT false,
+    p_ruled boolean DEFAULT false, p_has_rate boolean DEFAULT false,
     OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint, OUT o_diverted boolean)
+    OUT o_slot smallint, OUT o_diverted boolean, OUT o_expired int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     number bigint;
@@ -51,8 +52,10 @@ BEGIN
                INTO o_seqs, keyed_
       FROM awa.ready_entries r WHERE r.lane_id = p_lane AND r.lane_seq = ANY (taken)
        AND r.claim_id = number;
-    INSERT INTO awa.limited_claims (lane_id, jobs, claimed_at)
-    SELECT p_lane, o_jobs, p_claimed_at FROM awa.lanes l JOIN awa.queue_meta m ON m.queue = l.queue
-     WHERE l.lane_id = p_lane AND m.rate_limit IS NOT NULL;
+    IF p_has_rate THEN
+        o_expired := awa.count_expired(p_lane, o_seqs, p_claimed_at);
+        INSERT INTO awa.limited_claims (lane_id, jobs, claimed_at)
+        SELECT p_lane, o_jobs - o_expired, p_claimed_at WHERE o_jobs > o_expired;
+    END IF;
     IF keyed_ IS NOT NULL THEN PERFORM awa.follow_claimed(p_lane, keyed_); END IF;
 END $$;

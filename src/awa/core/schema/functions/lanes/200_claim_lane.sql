@@ -9,11 +9,12 @@
 --         release the lane or its jobs). Call it only through awa.claim, which sets the planner's
 --         options. o_slot is set only if all claimed jobs are in that slot and have no keys.
 --         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
+--         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    p_ruled boolean DEFAULT false,
+    p_ruled boolean DEFAULT false, p_has_rate boolean DEFAULT false,
     OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint, OUT o_diverted boolean)
+    OUT o_slot smallint, OUT o_diverted boolean, OUT o_expired int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     walk_limit constant int := 5000;  -- rows skipped in one call if there are tombstones among them
@@ -149,6 +150,10 @@ BEGIN
         taken := taken - awa.apply_rules(p_lane, taken, NULL, o_claim_no);
         o_diverted := awa.positions_in(taken) < o_jobs;
         o_jobs := awa.positions_in(taken);
+    END IF;
+    IF p_has_rate AND o_jobs > 0 THEN
+        o_expired := awa.count_expired(p_lane, taken, p_claimed_at);
+        head_total := head_total - o_expired;
     END IF;
     o_seqs := taken;
     IF NOT o_more AND NOT at_limit AND NOT isempty(owed) THEN o_more := NULL; END IF;

@@ -28,7 +28,7 @@ $$;
 -- bound: a binary search in the claims of each lane
 -- Claims of a limited queue have increasing times. A binary search finds the first one after
 -- `p_since`, and the difference of the totals is the number of jobs since then. Claims in the
--- future are from before the clock was set back, and count as old.
+-- future are from before the clock was set back, and count as old. The totals omit expired jobs.
 CREATE OR REPLACE FUNCTION awa.started_since(p_lanes int[], p_since timestamptz, OUT jobs bigint,
                                              OUT oldest timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
@@ -51,7 +51,10 @@ BEGIN
         SELECT min(c.claimed_at) AS at, min(c.total) - sum(c.jobs) AS before INTO first
           FROM awa.lane_claims c
          WHERE c.lane_id = lane AND c.claim_no = first_no;
-        jobs := jobs + newest.total - first.before;
+        -- That is too low if the claim had expired jobs. Its predecessor may have been pruned.
+        jobs := jobs + newest.total - greatest(0, first.before, (
+            SELECT c.total FROM awa.lane_claims c
+             WHERE c.lane_id = lane AND c.claim_no = first_no - 1 LIMIT 1));
         oldest := least(oldest, first.at);
     END LOOP;
 END $$;
