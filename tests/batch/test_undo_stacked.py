@@ -135,7 +135,7 @@ async def test_undo_restores_jobs_that_became_due_and_wait_for_their_key(
 ) -> None:
     *due, hurried = await add_jobs(conn, 4, **KEYED)
     first = await apply(conn, runner, "reschedule")
-    await promote(conn, due)
+    await conn.execute("SELECT awa.make_ready(pg_current_xact_id(), %s::bigint[])", [due])
     await conn.execute("SELECT awa.retry_jobs(%s::bigint[])", [[hurried]])
     if later:
         await undo(conn, runner, await apply(conn, runner, later))

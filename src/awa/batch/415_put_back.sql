@@ -48,6 +48,16 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Returns whether an undo would overwrite a value that was set after its operation. A job's place
+-- doesn't show this for changes in place, nor once a deferred job has entered its lane.
+-- params: `before` and the time of the operation's item; then the job's current values
+CREATE OR REPLACE FUNCTION awa.is_set_since(p_before jsonb, p_at timestamptz, p_run_at timestamptz,
+                                            p_max_attempts smallint, p_replaced_at timestamptz)
+RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN (p_replaced_at > p_at OR p_max_attempts <> (p_before ->> 'instead_of')::int
+            OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz) IS TRUE;
+
 -- Returns the values that each job had before the operation, or why the job can't be restored.
 -- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys; ready_entries
 --        (lane_id, lane_seq) for jobs with a new position
@@ -68,7 +78,12 @@ LANGUAGE sql VOLATILE AS $$
                         WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i, f.finalized_at) THEN NULL
                         WHEN f.state = 'cancelled' THEN 'cancelled'
                         WHEN f.job_id IS NOT NULL THEN 'finished'
-                        ELSE w.why END AS why
+                        WHEN w.why IS NOT NULL THEN w.why
+                        WHEN awa.is_set_since(i.before, i.processed_at,
+                                              coalesce(d.run_at, r.run_at, r.created_at),
+                                              coalesce(d.max_attempts, r.max_attempts),
+                                              coalesce(d.replaced_at, r.replaced_at))
+                             THEN 'changed_since' END AS why
               FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
                    u(id, lane_id, lane_seq, slot)
               -- Full joins are never nested loops. Each of these rows has its job.
@@ -86,9 +101,10 @@ LANGUAGE sql VOLATILE AS $$
                                     AND (i.lane_seq = u.lane_seq) IS NOT TRUE OFFSET 0) l ON true
               LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = u.lane_id
                                     AND l.lane_id IS NOT NULL OFFSET 0) n ON true
-              LEFT JOIN LATERAL (SELECT x.attempt FROM awa.ready_entries x
-                                  WHERE i.lane_seq IS DISTINCT FROM u.lane_seq AND x.slot = u.slot
-                                    AND x.lane_id = u.lane_id
+              LEFT JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
+                                  WHERE (i.lane_seq IS DISTINCT FROM u.lane_seq
+                                         OR i.before ?& '{state,instead_of}')
+                                    AND x.slot = u.slot AND x.lane_id = u.lane_id
                                     AND x.lane_seq = u.lane_seq OFFSET 0) r ON true
              CROSS JOIN LATERAL awa.check_waiting(
                    p_operation, u.id, i.before, i.processed_at, i.lane_id, l.queue, l.priority,

@@ -117,12 +117,17 @@ BEGIN
     IF flags & 6 = 0 THEN RETURN p_recipe; END IF;  -- doesn't depend on the arguments
     IF flags & 12 <> 0 THEN
         opts := (SELECT k.unique_opts FROM awa.task_keys k WHERE k.kind = p_kind);
-        IF opts IS NULL
-           OR substr(awa.unique_recipe(p_kind, p_old, opts, at), 3) <> substr(p_recipe, 3) THEN
-            RETURN NULL;
+        IF opts IS NULL THEN RETURN NULL; END IF;
+        IF substr(awa.unique_recipe(p_kind, awa.completed_args(p_kind, p_old), opts, at), 3)
+           <> substr(p_recipe, 3) THEN
+            -- The job may be older than the description of its task.
+            IF substr(awa.unique_recipe(p_kind, p_old, opts, at), 3) <> substr(p_recipe, 3) THEN
+                RETURN NULL;
+            END IF;
         END IF;
     END IF;
-    RETURN substr(p_recipe, 1, 2) || substr(awa.unique_recipe(p_kind, p_new, opts, at), 3);
+    RETURN substr(p_recipe, 1, 2)
+        || substr(awa.unique_recipe(p_kind, awa.completed_args(p_kind, p_new), opts, at), 3);
 EXCEPTION WHEN invalid_parameter_value THEN  -- the arguments lack a field of by_args
     RETURN NULL;
 END $$;

@@ -35,7 +35,7 @@ BEGIN
     WITH old AS NOT MATERIALIZED (
         SELECT r.job_id, r.ctid AS address, r.lane_id, r.lane_seq, r.slot, g.queue,
                'available' AS state, r.attempt, r.kind, to_json(r.args) AS args, r.unique_key,
-               r.concurrency_key
+               r.concurrency_key, r.replaced_at, r.metadata ? '_awa_awaits' AS awaits
           FROM (SELECT k.*, l.queue FROM awa.ranges_of(p_lanes, p_seqs, p_slots) k
                   JOIN awa.lanes l USING (lane_id) OFFSET 0) g
          CROSS JOIN LATERAL (SELECT e.ctid, e.* FROM awa.ready_entries e
@@ -44,11 +44,13 @@ BEGIN
                               ORDER BY e.lane_seq OFFSET 0) r
         UNION ALL
         (SELECT d.job_id, d.ctid, NULL, NULL, NULL, d.queue, d.state, d.attempt, d.kind,
-                to_json(d.args), d.unique_key, d.concurrency_key
+                to_json(d.args), d.unique_key, d.concurrency_key, d.replaced_at,
+                d.metadata ? '_awa_awaits'
            FROM awa.deferred_jobs d WHERE d.job_id = ANY (outside) ORDER BY d.job_id)
         UNION ALL
         (SELECT f.job_id, f.ctid, NULL, NULL, NULL, f.queue, f.state, f.attempt, f.kind,
-                to_json(f.args), f.unique_key, f.concurrency_key
+                to_json(f.args), f.unique_key, f.concurrency_key, f.replaced_at,
+                f.metadata ? '_awa_awaits'
            FROM awa.finished_jobs f WHERE f.job_id = ANY (outside) ORDER BY f.job_id)
     ), new AS MATERIALIZED (
         SELECT e.job_id, e.address, e.lane_id, e.lane_seq, e.slot, e.queue, e.state, e.attempt,
@@ -65,19 +67,20 @@ BEGIN
                         e.concurrency_key) AS new_key,
                CASE WHEN e.state = 'waiting_external' THEN e.state
                     WHEN e.state = 'completed' THEN 'finished'
-                    WHEN e.job_id IN (SELECT unnest(started)) THEN 'workflow_started'
+                    WHEN e.awaits OR e.job_id IN (SELECT unnest(started)) THEN 'workflow_started'
                     WHEN e.stays IS NOT NULL THEN e.stays
                     WHEN e.new_args IS NULL THEN 'not_editable'
                     WHEN e.new_args::text = e.args::text THEN 'noop' END AS why
           FROM (SELECT o.*, i.before - 'args' AS undone,
-                       CASE WHEN p_undo_of IS NOT NULL THEN
+                       CASE WHEN o.replaced_at > i.processed_at THEN 'changed_since'
+                            WHEN p_undo_of IS NOT NULL THEN
                            awa.why_edit_stays(i.before, i.attempt, o.args, o.attempt) END AS stays,
                        CASE WHEN p_undo_of IS NOT NULL THEN (i.before ->> 'args')::json
                             ELSE awa.edited_args(o.args, steps.paths, steps.sources,
                                                  steps.new_values) END AS new_args
                   FROM old o
                   -- A full join is never a nested loop. Each of these items has its job.
-                  FULL JOIN (SELECT x.job_id, x.before || '{}' AS before, x.attempt
+                  FULL JOIN (SELECT x.job_id, x.before || '{}' AS before, x.attempt, x.processed_at
                                FROM awa.batch_operation_items x
                               WHERE x.operation_id = p_undo_of AND x.job_id = ANY (p_ids)
                               ORDER BY x.job_id) i ON i.job_id = o.job_id

@@ -30,14 +30,16 @@ BEGIN
     WITH old AS NOT MATERIALIZED (
         SELECT r.job_id, s.queue, s.priority, r.max_attempts, r.route_shard, r.kind, r.args, r.tags,
                r.metadata, r.unique_key, r.route_key, r.concurrency_key, r.concurrency_limit,
-               NULL::bigint AS parent_step  -- a workflow must not count a copy of its child
+               NULL::bigint AS parent_step,  -- a workflow must not count a copy of its child
+               NULL::timestamptz AS replaced_at
           FROM awa.lane_states_of(p_ids) s
          CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                               WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r
          WHERE s.state = 'completed'
         UNION ALL
         SELECT f.job_id, f.queue, f.priority, f.max_attempts, f.route_shard, f.kind, f.args, f.tags,
-               f.metadata, f.unique_key, f.route_key, f.concurrency_key, f.concurrency_limit, NULL
+               f.metadata, f.unique_key, f.route_key, f.concurrency_key, f.concurrency_limit, NULL,
+               NULL
           FROM (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = ANY (p_ids) OFFSET 0) f
          WHERE f.state = 'completed'
     ), new AS MATERIALIZED (  -- because a plan that reads it twice would draw positions twice
@@ -70,6 +72,9 @@ BEGIN
         SELECT n.*, n.state = 'available' AND n.concurrency_key IS NULL AS is_ready,
                CASE WHEN n.route_shard IS NOT NULL THEN n.shard END AS new_route,
                CASE WHEN n.metadata IS NULL THEN jsonb_build_object('_awa_rerun_of', n.job_id)
+                    WHEN awa.is_expired(n.metadata - own_metadata, now_, coalesce(n.run_at, now_))
+                    THEN n.metadata - own_metadata - '_awa_expires'
+                         || jsonb_build_object('_awa_rerun_of', n.job_id)
                     ELSE n.metadata - own_metadata || jsonb_build_object('_awa_rerun_of', n.job_id)
                END AS new_metadata
           FROM new n WHERE n.id NOT IN (SELECT id FROM conflicts)

@@ -64,7 +64,10 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
                 WHEN j.id IS NULL AND d.job_id IS NULL THEN 'not_waiting'
                 ELSE c.why END,
-           CASE WHEN j.max_attempts <> (i.before ->> 'instead_of')::int THEN 'changed_since'
+           CASE WHEN f.job_id IS NULL AND awa.is_set_since(
+                         i.before, i.processed_at, coalesce(d.run_at, e.run_at, e.created_at),
+                         coalesce(j.max_attempts, d.max_attempts),
+                         coalesce(d.replaced_at, e.replaced_at)) THEN 'changed_since'
                 WHEN i.before ? 'with_tags' AND to_jsonb(j.tags) @> (i.before -> 'with_tags')
                      OR NOT (i.before -> 'without_tags') ?| j.tags THEN 'noop'
                 -- Only jobs that wait again or change their queue need to take a key.
@@ -89,6 +92,9 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
   LEFT JOIN LATERAL (SELECT k.* FROM awa.deferred_jobs k
                       WHERE j.lane_id IS NULL AND f.job_id IS NULL AND k.job_id = i.job_id
                      OFFSET 0) d ON true
+  LEFT JOIN LATERAL (SELECT k.* FROM awa.ready_entries k
+                      WHERE j.lane_seq IS DISTINCT FROM i.lane_seq AND k.slot = j.slot
+                        AND k.lane_id = j.lane_id AND k.lane_seq = j.lane_seq OFFSET 0) e ON true
  CROSS JOIN LATERAL (SELECT coalesce(j.queue, d.queue, f.queue) AS queue,
                             coalesce(j.state, d.state, f.state) AS state,
                             coalesce(j.priority, d.priority, f.priority) AS priority) n

@@ -217,7 +217,7 @@ def complete_options(
     complete = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
     if "expires" in complete:
         if complete.get("unique_opts", {}).get("on_conflict") == "replace":
-            why = "because a replaced job keeps its first limit"
+            why = "because a replaced job keeps the time of its first enqueue"
             raise invalid_field("expires", f'can\'t be combined with on_conflict "replace", {why}')
         expires = check_metadata({EXPIRES_KEY: complete.pop("expires")})
         complete["metadata"] = complete.get("metadata", {}) | expires

@@ -113,7 +113,7 @@ def test_invalid_limit_is_refused(given):
 
 
 async def test_replacement_cannot_expire(note):
-    with pytest.raises(awa.ValidationError, match="keeps its first limit"):
+    with pytest.raises(awa.ValidationError, match="time of its first enqueue"):
         await note.options(unique_opts={"on_conflict": "replace"}).enqueue()
 
 

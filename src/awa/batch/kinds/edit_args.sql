@@ -67,6 +67,22 @@ SELECT count(*) FILTER (WHERE k.unique_key IS NOT NULL AND awa.edited_recipe(
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, i.before,
        CASE WHEN j.id IS NULL THEN 'not_waiting'
+            WHEN x.metadata ? '_awa_awaits'
+                 OR x.metadata ? '_awa_workflow' AND cardinality(awa.with_journal(ARRAY[j.id])) > 0
+                 THEN 'workflow_started'
+            WHEN x.replaced_at > i.processed_at THEN 'changed_since'
             ELSE awa.why_edit_stays(i.before, i.attempt, j.args, j.attempt) END AS why
   FROM {items} i
   LEFT JOIN LATERAL {current} j ON j.id = i.job_id
+  -- A job that has the same position has neither run nor been replaced.
+  LEFT JOIN LATERAL (
+       SELECT r.metadata, r.replaced_at FROM awa.ready_entries r
+        WHERE j.lane_seq IS DISTINCT FROM i.lane_seq AND r.slot = j.slot AND r.lane_id = j.lane_id
+          AND r.lane_seq = j.lane_seq
+       UNION ALL
+       SELECT d.metadata, d.replaced_at FROM awa.deferred_jobs d
+        WHERE j.lane_seq IS NULL AND d.job_id = j.id
+       UNION ALL
+       SELECT f.metadata, f.replaced_at FROM awa.finished_jobs f
+        WHERE j.lane_seq IS NULL AND f.job_id = j.id
+       LIMIT 1) x ON true

@@ -32,6 +32,7 @@ KEPT_COLUMNS: Final = (
     "concurrency_key",
     "concurrency_limit",
     "parent_step",
+    "replaced_at",
 )
 
 # `unless_large(j.args, 64)` expands to the column, or to a placeholder if the value exceeds 64 KiB

@@ -1,22 +1,26 @@
-"""Tell the database how tasks derive keys, so that an edit of arguments can recompute them."""
+"""Tell the database how tasks derive keys, for edits and for producers that lack the tasks."""
 
 from collections.abc import Iterable
 from typing import Any
 
 from psycopg.types.json import Jsonb
 
+from awa.core.args_form import args_form
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.task import Task
 
 
 async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
-    """Store the unique options and the templates of concurrency keys of these tasks."""
+    """Store the unique options, the templates of concurrency keys and the defaults of tasks."""
     keys = {}
+    is_utf8 = conn.info.parameter_status("server_encoding") == "UTF8"
     for task in tasks:
         key = task.concurrency and task.concurrency.key
-        template, unique = key if isinstance(key, str) else None, task.defaults.get("unique_opts")
-        if template or unique:
-            keys[task.kind] = {"unique_opts": unique, "concurrency_key": template}
+        keys[task.kind] = {
+            "unique_opts": task.defaults.get("unique_opts"),
+            "concurrency_key": key if isinstance(key, str) else None,
+            "args_form": args_form(task, is_utf8=is_utf8),
+        }
     if keys:
         await run.count(conn, "engine/publish_keys", {"keys": Jsonb(keys)})

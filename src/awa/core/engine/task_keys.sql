@@ -3,8 +3,11 @@
 -- index: task_keys primary key
 -- params: keys (an object with the other columns of each kind)
 -- In the order of the key, so that workers that start together can't deadlock.
-INSERT INTO awa.task_keys (kind, unique_opts, concurrency_key)
-SELECT k.key, nullif(k.value -> 'unique_opts', 'null'), k.value ->> 'concurrency_key'
+INSERT INTO awa.task_keys AS t (kind, unique_opts, concurrency_key, args_form)
+SELECT k.key, nullif(k.value -> 'unique_opts', 'null'), k.value ->> 'concurrency_key',
+       nullif(k.value -> 'args_form', 'null')
   FROM jsonb_each(%(keys)s) k ORDER BY k.key
 ON CONFLICT (kind) DO UPDATE
-   SET unique_opts = excluded.unique_opts, concurrency_key = excluded.concurrency_key
+   SET unique_opts = excluded.unique_opts, concurrency_key = excluded.concurrency_key,
+       args_form = excluded.args_form
+ WHERE t::text <> excluded::text

@@ -16,7 +16,7 @@ DECLARE
     started constant timestamptz := clock_timestamp();
     new_state constant text := CASE WHEN o.run_at > started THEN 'scheduled' ELSE 'available' END;
     recipe constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN
-        awa.unique_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started)) END;
+        awa.new_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue) END;
     wanted constant bytea := awa.held_key(recipe, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
@@ -35,8 +35,7 @@ BEGIN
         END IF;
         outcome := CASE o.unique_opts ->> 'on_conflict'
             WHEN 'ignore' THEN 'ignored'
-            WHEN 'replace' THEN
-                awa.replace_holder(own_txid, job_id, wanted, p_args, o.priority, o.run_at)
+            WHEN 'replace' THEN awa.replace_holder(own_txid, job_id, wanted, p_args, o)
             ELSE 'conflict' END;
         IF outcome <> 'again' THEN RETURN; END IF;
         PERFORM pg_sleep(0.01);
@@ -77,7 +76,7 @@ DECLARE
     wanted bytea;
 BEGIN
     PERFORM awa.check_unique_opts(unique_opts);
-    wanted := awa.held_key(awa.unique_recipe(kind, args, unique_opts,
-                                             coalesce(run_at, clock_timestamp())), queue);
+    wanted := awa.held_key(awa.new_recipe(kind, args, unique_opts,
+                                          coalesce(run_at, clock_timestamp()), queue), queue);
     RETURN (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = wanted);
 END $$;

@@ -1,20 +1,23 @@
--- Replaces the arguments, priority and run time of the job that holds a unique key, if that job is
--- still waiting.
+DROP FUNCTION IF EXISTS awa.replace_holder(xid8, bigint, bytea, json, int, timestamptz),
+    awa.replace_deferred(xid8, bigint, json, int, timestamptz),
+    awa.replace_ready(xid8, int, bigint, smallint, json, int, timestamptz);
+
+-- Gives the job that holds a unique key the arguments and options of its duplicate, if that job is
+-- still waiting to start.
 -- moves: available | scheduled | retryable -> available | scheduled
 -- index: those of awa.lock_waiting_by_id, unique_keys primary key
 -- bound: one job
--- params: the transaction id; the holder and its key; the new arguments, priority and run_at (null:
---         now). Returns replaced, conflict (the job is running, waits for a callback, or has ended
---         and keeps its key), or again (the job is locked or has lost the key: try again).
--- The job keeps everything else, such as its id, queue and attempts. An available job goes to the
--- end of its lane.
+-- params: the transaction id; the holder and its key; the duplicate's arguments and options.
+--         Returns replaced, conflict (the job is running, has begun work that it will continue, or
+--         has ended and keeps its key), or again (the job is locked or has lost the key).
+-- An available job goes to the end of its lane.
 CREATE OR REPLACE FUNCTION awa.replace_holder(
-    p_txid xid8, p_holder bigint, p_key bytea, p_args json, p_priority int,
-    p_run_at timestamptz) RETURNS text
+    p_txid xid8, p_holder bigint, p_key bytea, p_args json, o awa.job_options) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     place record;
     why text;
+    old awa.deferred_jobs;
 BEGIN
     PERFORM awa.pause_point('unique.before_lock');
     SELECT k.ids, k.lanes[1] AS lane_id, k.seqs[1] AS lane_seq, k.slots[1] AS slot INTO place
@@ -27,87 +30,138 @@ BEGIN
         THEN RETURN 'again'; END IF;
     IF why IS NOT NULL THEN RETURN CASE why WHEN 'locked' THEN 'again' ELSE 'conflict' END; END IF;
     IF place.lane_id IS NULL THEN
-        RETURN awa.replace_deferred(p_txid, p_holder, p_args, p_priority,
-                                    coalesce(p_run_at, clock_timestamp()));
+        SELECT * INTO old FROM awa.deferred_jobs d WHERE d.job_id = p_holder
+           AND d.state IN ('scheduled', 'retryable', 'available');
+    ELSE
+        SELECT r.job_id, r.created_at, l.priority, r.attempt, r.max_attempts, r.route_shard,
+               'available', l.queue, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
+          INTO old.job_id, old.created_at, old.priority, old.attempt, old.max_attempts,
+               old.route_shard, old.state, old.queue, old.kind, old.args, old.tags, old.metadata,
+               old.errors, old.kept_columns
+          FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = place.lane_id
+         WHERE r.slot = place.slot AND r.lane_id = place.lane_id AND r.lane_seq = place.lane_seq;
     END IF;
-    PERFORM awa.replace_ready(p_txid, place.lane_id, place.lane_seq, place.slot, p_args, p_priority,
-                              p_run_at);
+    -- A journal, or the result of a callback, belongs to the old arguments.
+    IF old.job_id IS NULL OR awa.continues_work(old.metadata)
+       OR awa.with_journal(ARRAY[p_holder]) <> '{}' THEN
+        RETURN 'conflict';
+    ELSIF place.lane_id IS NULL THEN
+        PERFORM awa.replace_deferred(p_txid, old, awa.replaced_job(old, p_args, o));
+    ELSE
+        PERFORM awa.leave_lanes(ARRAY[place.lane_id], ARRAY[place.lane_seq], ARRAY[place.slot],
+                                'replaced');
+        PERFORM awa.replace_ready(p_txid, old, awa.replaced_job(old, p_args, o));
+    END IF;
     RETURN 'replaced';
 END $$;
 
--- Does the same for a deferred job that the caller has locked, and promotes the job if it is now
--- due.
--- moves: scheduled | retryable -> the same, or available
+-- Returns a job with the arguments and options of its duplicate. It keeps its id, attempts and
+-- errors, and the tags, metadata and keys that the duplicate doesn't have.
+-- index: queue_meta and task_keys primary keys
+CREATE OR REPLACE FUNCTION awa.replaced_job(p_job awa.deferred_jobs, p_args json, o awa.job_options)
+RETURNS awa.deferred_jobs
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    job awa.deferred_jobs := p_job;
+    outdated text[] := '{_awa_call,_awa_progress,_awa_expires}';  -- describe the old arguments
+    shards int;
+BEGIN
+    job.replaced_at := clock_timestamp();
+    job.kind := o.kind;
+    job.args := p_args;
+    job.priority := o.priority;
+    job.run_at := coalesce(o.run_at, job.replaced_at);
+    job.max_attempts := greatest(o.max_attempts, job.attempt + 1);
+    job.tags := coalesce(nullif(o.tags, '{}'), job.tags);
+    IF job.state = 'available' AND job.run_at > job.replaced_at THEN
+        job.state := 'scheduled';
+    END IF;
+    -- If the application names the same queue as before, an operator's move stays in force.
+    IF o.queue <> coalesce(job.metadata ->> '_awa_original_queue', job.queue) THEN
+        job.queue := o.queue;
+        outdated := outdated || '_awa_original_queue'::text;
+    END IF;
+    IF o.kind <> p_job.kind THEN outdated := outdated || '_awa_workflow'::text; END IF;
+    job.metadata := nullif((coalesce(job.metadata, '{}') - outdated) || coalesce(o.metadata, '{}'),
+                           '{}');
+    IF o.concurrency_key IS NOT NULL THEN
+        job.concurrency_key := o.concurrency_key;
+        job.concurrency_limit := o.concurrency_limit;
+    ELSIF job.concurrency_key IS NOT NULL THEN  -- the producer may not have imported the task
+        job.concurrency_key := coalesce(
+            awa.edited_key(job.concurrency_key, p_job.kind, p_job.args, p_args),
+            job.concurrency_key);
+    END IF;
+    IF o.ordering_key IS NOT NULL OR job.route_shard IS NOT NULL THEN
+        shards := coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m
+                             WHERE m.queue = job.queue), 1);
+        job.route_key := coalesce(awa.route_key(o.ordering_key), job.route_key);
+        job.route_shard := CASE WHEN o.ordering_key IS NULL THEN job.route_shard % shards
+                                ELSE awa.shard_for(shards, o.ordering_key) END;
+    END IF;
+    RETURN job;
+END $$;
+
+-- Stores the new values of a deferred job that the caller has locked, and promotes it if it is due.
+-- moves: scheduled | retryable -> the same | available; available (parked) -> the same | scheduled
 -- index: deferred_jobs primary key
 -- bound: one job
-CREATE OR REPLACE FUNCTION awa.replace_deferred(p_txid xid8, p_id bigint, p_args json,
-                                                p_priority int, p_run_at timestamptz) RETURNS text
+CREATE OR REPLACE FUNCTION awa.replace_deferred(p_txid xid8, p_old awa.deferred_jobs,
+                                                j awa.deferred_jobs) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    is_due constant boolean := p_run_at <= clock_timestamp();
-    in_queue text;
-    old awa.deferred_jobs;
 BEGIN
-    SELECT * INTO old FROM awa.deferred_jobs d WHERE d.job_id = p_id
-       AND d.state IN ('scheduled', 'retryable', 'available');
-    IF NOT FOUND THEN RETURN 'conflict'; END IF;
-    in_queue := old.queue;
-    -- A job that is parked for its concurrency key stays parked, unless its new run time is later.
-    UPDATE awa.deferred_jobs d SET args = p_args, priority = p_priority, run_at = p_run_at,
-           state = CASE WHEN d.state = 'available' AND NOT is_due THEN 'scheduled' ELSE d.state END
-     WHERE d.job_id = p_id;
-    IF old.state = 'available' THEN
-        IF NOT is_due THEN
-            PERFORM awa.follow_keys(ARRAY[p_id], ARRAY[old.unique_key], ARRAY[in_queue],
-                                    ARRAY['available'], ARRAY['scheduled']);
-        END IF;
-    ELSIF is_due THEN
-        PERFORM awa.make_ready(p_txid, ARRAY[p_id]);
-        PERFORM awa.notify_if_idle(in_queue);
+    UPDATE awa.deferred_jobs d
+       SET (run_at, priority, max_attempts, route_shard, state, queue, kind, args, tags, metadata,
+            kept_columns)
+         = (j.run_at, j.priority, j.max_attempts, j.route_shard, j.state, j.queue, j.kind, j.args,
+            j.tags, j.metadata, j.kept_columns)
+     WHERE d.job_id = j.job_id;
+    IF j.state <> p_old.state THEN
+        PERFORM awa.follow_keys(ARRAY[j.job_id], ARRAY[j.unique_key], ARRAY[j.queue],
+                                ARRAY[p_old.state], ARRAY[j.state]);
+    ELSIF j.state = 'available' THEN
+        PERFORM awa.admit(p_txid, ARRAY[j.concurrency_key]);
+    ELSIF j.run_at <= j.replaced_at THEN
+        PERFORM awa.make_ready(p_txid, ARRAY[j.job_id]);
+        PERFORM awa.notify_if_idle(j.queue);
     END IF;
-    RETURN 'replaced';
 END $$;
 
--- Does the same for an available job that the caller has locked. The job gets a new row.
+-- Inserts the new row of a job that the caller has taken out of its lane.
 -- moves: available -> available | scheduled
--- index: ready_entries (lane_id, lane_seq)
+-- index: those of awa.release_places and awa.admit
 -- bound: one job
-CREATE OR REPLACE FUNCTION awa.replace_ready(
-    p_txid xid8, p_lane int, p_seq bigint, p_slot smallint, p_args json, p_priority int,
-    p_run_at timestamptz) RETURNS void
+-- The job keeps the place of its concurrency key only if it stays available with the same key.
+CREATE OR REPLACE FUNCTION awa.replace_ready(p_txid xid8, p_old awa.deferred_jobs,
+                                             j awa.deferred_jobs) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    old awa.ready_entries;
-    in_queue text;
-    shard smallint;
 BEGIN
-    SELECT * INTO old FROM awa.ready_entries r WHERE r.slot = p_slot AND r.lane_id = p_lane
-       AND r.lane_seq = p_seq;
-    SELECT l.queue, l.enqueue_shard INTO in_queue, shard FROM awa.lanes l WHERE l.lane_id = p_lane;
-    PERFORM awa.leave_lanes(ARRAY[p_lane], ARRAY[p_seq], ARRAY[p_slot], 'replaced');
-    IF p_run_at > clock_timestamp() THEN
-        INSERT INTO awa.deferred_jobs
-               (job_id, created_at, run_at, priority, attempt, max_attempts, route_shard, state,
-                queue, kind, args, tags, metadata,
-                errors, kept_columns)
-        VALUES (old.job_id, old.created_at, p_run_at, p_priority, old.attempt, old.max_attempts,
-                old.route_shard, 'scheduled',
-                in_queue, old.kind, p_args, old.tags, old.metadata, old.errors, old.kept_columns);
-        PERFORM awa.follow_keys(ARRAY[old.job_id], ARRAY[old.unique_key], ARRAY[in_queue],
-                                ARRAY['available'], ARRAY['scheduled']);
-        IF old.concurrency_key IS NOT NULL THEN PERFORM awa.release_places(p_txid,
-            ARRAY[old.job_id], ARRAY[old.concurrency_key]); END IF;
+    IF j.state = 'available' AND (j.concurrency_key, j.concurrency_limit)
+       IS NOT DISTINCT FROM (p_old.concurrency_key, p_old.concurrency_limit) THEN
+        INSERT INTO awa.ready_entries
+               (lane_seq, job_id, txid, created_at, run_at, lane_id, slot, attempt, max_attempts,
+                route_shard, kind, args, tags, metadata, errors, kept_columns)
+        SELECT nextval('awa.job_positions'), j.job_id, p_txid, j.created_at, j.run_at,
+               awa.lane_for(j.queue, j.priority,
+                            coalesce(j.route_shard, awa.shard_for(m.enqueue_shards, NULL), 0)),
+               g.current_slot, j.attempt, j.max_attempts, j.route_shard, j.kind, j.args, j.tags,
+               j.metadata, j.errors, j.kept_columns
+          FROM awa.ring g LEFT JOIN awa.queue_meta m ON m.queue = j.queue;
+        PERFORM awa.notify_if_idle(j.queue);
         RETURN;
     END IF;
-    INSERT INTO awa.ready_entries
-           (lane_seq, job_id, txid, created_at, run_at, lane_id, slot, attempt, max_attempts,
-            route_shard, kind, args, tags, metadata,
-            errors, kept_columns)
-    SELECT nextval('awa.job_positions'), old.job_id, p_txid, old.created_at, p_run_at,
-           awa.lane_for(in_queue, p_priority, shard),
-           g.current_slot, old.attempt, old.max_attempts, old.route_shard, old.kind, p_args,
-           old.tags, old.metadata, old.errors,
-           old.kept_columns
-      FROM awa.ring g;
-    PERFORM awa.notify_if_idle(in_queue);
+    IF p_old.concurrency_key IS NOT NULL THEN
+        PERFORM awa.release_places(p_txid, ARRAY[j.job_id], ARRAY[p_old.concurrency_key]);
+    END IF;
+    INSERT INTO awa.deferred_jobs
+           (job_id, created_at, run_at, priority, attempt, max_attempts, route_shard, state, queue,
+            kind, args, tags, metadata, errors, kept_columns)
+    VALUES (j.job_id, j.created_at, j.run_at, j.priority, j.attempt, j.max_attempts, j.route_shard,
+            j.state, j.queue, j.kind, j.args, j.tags, j.metadata, j.errors, j.kept_columns);
+    IF j.state = 'available' THEN
+        PERFORM awa.admit(p_txid, ARRAY[j.concurrency_key]);
+    ELSE
+        PERFORM awa.follow_keys(ARRAY[j.job_id], ARRAY[j.unique_key], ARRAY[j.queue],
+                                ARRAY['available'], ARRAY[j.state]);
+    END IF;
 END $$;

@@ -22,8 +22,8 @@ BEGIN
                      ORDER BY k.ord) AS states INTO batch
       FROM (SELECT u.ordinality AS ord, u.queue, u.run_at, nextval('awa.job_positions') AS id,
                    CASE WHEN u.unique_opts IS NOT NULL
-                        THEN awa.unique_recipe(u.kind, u.args, u.unique_opts,
-                                               coalesce(u.run_at, started)) END AS recipe
+                        THEN awa.new_recipe(u.kind, u.args, u.unique_opts,
+                                            coalesce(u.run_at, started), u.queue) END AS recipe
               FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)) k;
     SELECT array_agg(k.key ORDER BY k.key) AS keys, array_agg(k.id ORDER BY k.key) AS ids
       INTO wanted

@@ -1,3 +1,11 @@
+-- Returns whether changes for awa.change_jobs retry a job that is in this state. The undo of a
+-- cancellation is the only change that removes an error.
+CREATE OR REPLACE FUNCTION awa.is_retry(p_state text, p_changes jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_changes ? 'is_retry'
+        OR p_state IN ('failed', 'cancelled') AND NOT p_changes @> '{"error": null}'
+           AND (p_changes ->> 'state' NOT IN ('failed', 'cancelled')) IS TRUE;
+
 -- Gives locked jobs another state, due time, queue or number of attempts. Jobs get a new row, so
 -- available ones go to the end of their lane.
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
@@ -8,6 +16,8 @@
 --         max_attempts, error (an object to add; null: remove the last one), and for some states
 --         attempted_at, finalized_at, callback_id and unknown_until. A job that will wait has at
 --         least one attempt left. An object with `skip` leaves the job as it is.
+--         A job that is retried loses its `expires` if that has passed when it is due (see
+--         awa.is_retry). An undo passes the old limit as `expires`.
 --         For dead letters also attempt, queue and priority (in an undo with shard and metadata),
 --         and dlq (reason and time), without which a failed job isn't a dead letter afterwards.
 -- Returns for each job
@@ -141,7 +151,17 @@ BEGIN
                    || CASE WHEN k.new_run_at IS DISTINCT FROM k.run_at
                            THEN jsonb_build_object('run_at', k.run_at) ELSE '{}' END
                    || CASE WHEN k.new_max_attempts <> k.max_attempts
-                           THEN jsonb_build_object('max_attempts', k.max_attempts) ELSE '{}' END
+                           THEN jsonb_build_object('max_attempts', k.max_attempts,
+                                                   'instead_of', k.new_max_attempts) ELSE '{}' END
+                   -- A deferred job has no position by which an undo could recognise a change.
+                   || CASE WHEN k.new_state IN ('scheduled', 'retryable')
+                                OR k.new_state = 'available' AND k.concurrency_key IS NOT NULL
+                           THEN jsonb_build_object('instead_of_run_at',
+                                                   coalesce(k.new_run_at, k.created_at))
+                           ELSE '{}' END
+                   || CASE WHEN k.new_expires IS NOT NULL
+                           THEN jsonb_build_object('expires', k.metadata -> '_awa_expires')
+                           ELSE '{}' END
                    || CASE WHEN k.changes ?| '{attempt,dlq}' THEN awa.before_letter(
                                k.changes, k.attempt, k.queue, k.priority, k.route_shard, k.metadata)
                            ELSE '{}' END
@@ -161,6 +181,11 @@ BEGIN
                                  THEN awa.restored_metadata(s.metadata, s.changes)
                             ELSE awa.with_origin(s.metadata, s.queue, s.priority, s.new_queue,
                                                  s.new_priority) END AS new_metadata,
+                       CASE WHEN s.metadata ? '_awa_expires' AND NOT s.changes ? 'expires'
+                                 AND awa.is_retry(s.state, s.changes)
+                                 AND awa.is_expired(s.metadata, s.created_at, greatest(
+                                         now_, (s.changes ->> 'run_at')::timestamptz))
+                            THEN 'null' ELSE s.changes -> 'expires' END AS new_expires,
                        CASE WHEN s.changes -> 'error' = 'null' THEN nullif(s.errors - -1, '[]')
                             ELSE awa.with_error(s.errors, s.changes -> 'error', s.attempt, now_,
                                                 keep_errors) END AS new_errors
@@ -175,7 +200,7 @@ BEGIN
                 route_shard, kind, args, tags, metadata, errors, kept_columns)
         SELECT n.position, n.job_id, own_txid, n.created_at, n.new_run_at, n.lane_id,
                n.current_slot, n.new_attempt, n.new_max_attempts, n.new_route, n.kind, n.args,
-               n.tags, n.new_metadata, n.new_errors, n.kept_columns
+               n.tags, awa.with_expiry(n.new_metadata, n.new_expires), n.new_errors, n.kept_columns
           FROM new n WHERE n.position IS NOT NULL
     ), into_deferred AS (
         INSERT INTO awa.deferred_jobs
@@ -184,8 +209,9 @@ BEGIN
                 callback_id, unknown_until)
         SELECT n.job_id, n.created_at, coalesce(n.new_run_at, n.created_at), now_, n.new_priority,
                n.new_attempt, n.new_max_attempts, n.new_route, n.new_state, n.new_queue, n.kind,
-               n.args, n.tags, n.new_metadata, n.new_errors, n.kept_columns,
-               (n.changes ->> 'callback_id')::uuid, (n.changes ->> 'unknown_until')::timestamptz
+               n.args, n.tags, awa.with_expiry(n.new_metadata, n.new_expires), n.new_errors,
+               n.kept_columns, (n.changes ->> 'callback_id')::uuid,
+               (n.changes ->> 'unknown_until')::timestamptz
           FROM new n WHERE n.position IS NULL AND n.new_state NOT IN ('failed', 'cancelled')
     ), into_finished AS (
         INSERT INTO awa.finished_jobs
@@ -197,7 +223,7 @@ BEGIN
                coalesce((coalesce(n.more || n.changes, n.changes) ->> 'finalized_at')::timestamptz,
                         now_), n.new_priority, n.new_attempt,
                n.new_max_attempts, n.new_route, n.new_state, n.new_queue, n.kind, n.args, n.tags,
-               n.new_metadata, n.new_errors, n.kept_columns
+               awa.with_expiry(n.new_metadata, n.new_expires), n.new_errors, n.kept_columns
           FROM new n WHERE n.new_state IN ('failed', 'cancelled')
     ), dead AS MATERIALIZED (
         SELECT awa.leave_lanes(taken.lanes, taken.seqs, taken.slots, min(n.changes ->> 'state'))

@@ -25,7 +25,7 @@ BEGIN
     RETURN QUERY
     SELECT c.job_id, c.outcome, c.holder
       FROM awa.change_jobs(deferred || ended, NULL, NULL, NULL,
-                           ARRAY[jsonb_build_object('state', 'available',
+                           ARRAY[jsonb_build_object('state', 'available', 'is_retry', true,
                                                     'run_at', clock_timestamp())]) c;
 END $$;
 
@@ -53,7 +53,8 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
-    extra constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts));
+    extra constant jsonb := jsonb_strip_nulls(jsonb_build_object('max_attempts', p_max_attempts,
+                                                                 'is_retry', true));
     at_once constant jsonb := jsonb_build_object('state', 'available', 'run_at', clock_timestamp())
                               || extra;
     changes jsonb[];

@@ -1,0 +1,68 @@
+-- Functions that give equal calls of a task the same unique key, whether or not the producer has
+-- imported the task. Workers store what their tasks add to a call in awa.task_keys.args_form: the
+-- `defaults`, and the names of the `floats`, for which 1 is stored as 1.0.
+
+-- Returns arguments as a producer that knows the task would store them.
+CREATE OR REPLACE FUNCTION awa.with_form(p_args jsonb, p_form jsonb) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    args jsonb := (p_form -> 'defaults') || p_args;
+    name text;
+BEGIN
+    FOR n IN 0 .. jsonb_array_length(p_form -> 'floats') - 1 LOOP
+        name := p_form -> 'floats' ->> n;
+        IF (args -> name)::text ~ '^-?[0-9]{1,15}$' THEN
+            args := jsonb_set(args, ARRAY[name], (args ->> name || '.0')::jsonb);
+        END IF;
+    END LOOP;
+    RETURN args;
+END $$;
+
+-- Does the same for a kind. Returns the arguments themselves if no worker has described its task.
+-- index: task_keys primary key
+CREATE OR REPLACE FUNCTION awa.completed_args(p_kind text, p_args json) RETURNS json
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce((SELECT awa.with_form(awa.unique_args(p_args, 'true'), k.args_form)::json
+                       FROM awa.task_keys k
+                      WHERE k.kind = p_kind AND k.args_form IS NOT NULL
+                        AND json_typeof(p_args) = 'object'), p_args);
+END $$;
+
+-- Returns the recipe of a new job: that of its completed arguments.
+-- index: task_keys and unique_keys primary keys
+-- params: as awa.unique_recipe, and the job's queue
+-- A job that was enqueued before its task was described has a key without the defaults. While it
+-- holds that key, an equal call gets its recipe, and is therefore its duplicate.
+CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
+                                          p_queue text) RETURNS bytea
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    by_args constant jsonb := coalesce(p_opts -> 'by_args', to_jsonb(NOT p_opts ? 'key'));
+    form jsonb;
+    given jsonb;
+    complete jsonb;
+    shortest jsonb;
+    earlier jsonb;
+    recipe bytea;
+BEGIN
+    IF by_args <> 'false' AND json_typeof(p_args) = 'object' THEN
+        SELECT k.args_form INTO form FROM awa.task_keys k WHERE k.kind = p_kind;
+    END IF;
+    IF form IS NULL THEN RETURN awa.unique_recipe(p_kind, p_args, p_opts, p_at); END IF;
+    given := awa.unique_args(p_args, 'true');
+    complete := awa.with_form(given, form);
+    shortest := given - ARRAY(SELECT d.key FROM jsonb_each(form -> 'defaults') d
+                               WHERE d.value = given -> d.key);
+    FOREACH earlier IN ARRAY ARRAY[given, nullif(shortest, given)] LOOP
+        CONTINUE WHEN earlier IS NULL OR earlier::text = complete::text;
+        IF by_args <> 'true' THEN
+            CONTINUE WHEN NOT earlier ?& ARRAY(SELECT jsonb_array_elements_text(by_args));
+        END IF;
+        recipe := awa.unique_recipe(p_kind, earlier::json, p_opts, p_at);
+        IF EXISTS (SELECT FROM awa.unique_keys k WHERE k.key = awa.held_key(recipe, p_queue)) THEN
+            RETURN recipe;
+        END IF;
+    END LOOP;
+    RETURN awa.unique_recipe(p_kind, complete::json, p_opts, p_at);
+END $$;

@@ -1,0 +1,43 @@
+"""An undo never overwrites a value that was set after its operation, and its preview agrees."""
+
+import pytest
+
+from tests.batch.kit import add_jobs, add_scheduled, operate, pictures
+from tests.batch.test_undo_stacked import SPECS, WORK, apply, undo
+
+UNIQUE = {"unique_opts": {"key": "own", "on_conflict": "replace"}}
+
+
+@pytest.mark.parametrize("add", [add_jobs, add_scheduled])
+@pytest.mark.parametrize("kind", ["reschedule", "set_priority", "add_tags", "edit_args"])
+async def test_undo_skips_a_job_that_was_replaced_even_with_equal_values(conn, runner, kind, add):
+    await add_scheduled(conn, 1, **UNIQUE)
+    first = await operate(conn, runner, kind, SPECS.get(kind, {"set": {"n": 1}}), WORK)
+    await add(conn, 1, args={"n": 1}, priority=1 if kind == "set_priority" else 2, **UNIQUE)
+    replaced = await pictures(conn)
+    await undo(conn, runner, first, changed_since=1)
+    assert await pictures(conn) == replaced
+
+
+@pytest.mark.parametrize("by", ["retry", "reschedule", "snooze"])
+async def test_undo_skips_a_job_that_got_another_time_and_entered_its_lane(world, runner, by):
+    conn = world.conn
+    (job,) = await add_scheduled(conn, 1)
+    first = await apply(conn, runner, "reschedule")
+    if by == "retry":
+        await world.retry([job])
+    elif by == "reschedule":
+        await operate(conn, runner, by, {"run_at": "2020-01-01T00:00:00Z"}, WORK)
+    else:
+        await world.promote(await world.now(later_s=2 * 86_400))
+        await world.finish(await world.claim(), "snoozed", delay_s=0.0)
+        await world.promote()
+    await undo(conn, runner, first, changed_since=1)
+
+
+async def test_undo_of_a_retry_keeps_a_newer_maximum_of_attempts(world, runner):
+    await add_jobs(world.conn, 1, max_attempts=1)
+    await world.finish(await world.claim(), "failed")
+    first = await apply(world.conn, runner, "retry")
+    await apply(world.conn, runner, "set_max_attempts")
+    await undo(world.conn, runner, first, changed_since=1)
