@@ -1,6 +1,7 @@
 """Lists on the command line, over HTTP, in the console and in a fleet."""
 
 import csv
+import re
 import shlex
 from pathlib import Path
 
@@ -26,6 +27,7 @@ def test_preview_prints_a_short_command_and_writes_the_unmatched_values(awa: Awa
     Path("orders.csv").write_text("\n".join(["order_id", "17", "=1+1", *FILLERS]))
     options = ["--op-kind", "cancel", "--values-from", "orders.csv", "--arg", "order_id"]
     ran = awa("batch-ops", "preview", *options, "--unmatched", "rest.csv")
+    assert "Read 102 values from column 1, `order_id`." in ran.out
     assert "No job for 101 values" in ran.out
     assert "x50" not in ran.out
     assert Path("rest.csv").read_text().splitlines()[:2] == ["order_id,reason", "'=1+1,no_job"]
@@ -88,11 +90,23 @@ async def upload(visitor: Visitor, content: bytes, **fields: str) -> httpx.Respo
     )
 
 
+def search_of(response: httpx.Response) -> str:
+    assert response.status_code == 200
+    return re.findall(r'id="q" name="q" value="([^"]*)"', response.text)[0]
+
+
 async def test_an_upload_replaces_the_list_of_a_search(conn: Conn, console: Visitor) -> None:
     await add_jobs(conn, 2, args={"order_id": 17})
     content = "\r\n".join(["name\torder_id", *(f"a\t{n}" for n in range(500))]).encode("utf-16")
     response = await upload(console, content, arg="order_id", q="kind:work in:order_id=1")
-    query = httpx.URL(response.headers["location"]).params
+    assert "Read 500 values from column 2, `order_id`." in response.text
+    assert "<mark>0</mark>" in response.text
+    assert "<mark>a</mark>" not in response.text
+    query = {"q": search_of(response)}
+    preview = await console.client.get(
+        "/operations/new", params=query | {"op_kind": "cancel", "check": "1"}
+    )
+    assert "Read 500 values from column 2, `order_id`." in preview.text
     assert query["q"].startswith("kind:work list:order_id=500-")
     download = await console.client.get(
         "/operations/new/unmatched.csv", params={"q": query["q"], "op_kind": "cancel"}
@@ -108,12 +122,12 @@ async def test_viewers_store_no_list_and_secrets_stay_out_of_the_address(
 ) -> None:
     viewer = visit(tokens=TOKENS)
     await viewer.log_in("viewer")
-    assert (await upload(viewer, b"1\n2\n")).headers["location"].endswith("q=id%3A1%2C2")
+    assert search_of(await upload(viewer, b"1\n2\n")) == "id:1,2"
     assert (await upload(viewer, "\n".join(FILLERS).encode(), arg="a")).status_code == 403
     operator = visit(tokens=TOKENS)
     await operator.log_in("operator")
     assert (await upload(operator, b"hunter2", arg="password")).status_code == 403
-    assert "hunter2" not in (await upload(console, b"hunter2", arg="password")).headers["location"]
+    assert "hunter2" not in search_of(await upload(console, b"hunter2", arg="password"))
 
 
 async def test_a_fleet_reports_values_that_match_in_no_database(

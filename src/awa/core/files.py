@@ -13,10 +13,10 @@ import re
 import sys
 import tempfile
 import zlib
-from collections.abc import Collection, Generator, Iterator, Mapping
+from collections.abc import Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
@@ -29,10 +29,11 @@ MARK: Final = "\N{ZERO WIDTH NO-BREAK SPACE}"
 _HEAD_BYTES: Final = 6
 _UNDECODED: Final = re.compile(r"[\udc80-\udcff]")
 _GZIP: Final = b"\x1f\x8b"
+_ZIP: Final = b"PK\x03\x04"
 # The mark of UTF-32-LE starts with that of UTF-16-LE.
 _MARKED: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be", "utf-8")
 _OTHER_FORMATS: Final = {
-    b"PK\x03\x04": "a zip archive or a spreadsheet",
+    _ZIP: "a zip archive or a spreadsheet",
     b"\xd0\xcf\x11\xe0": "an Office document",
     b"{\\rtf": "rich text (RTF)",
     b"BZh9": "compressed with bzip2",
@@ -79,11 +80,34 @@ class File:
             line, hint = text.count("\n", 0, undecoded.start()) + 1, "save the file as UTF-8"
             raise self.error("it is not UTF-8 text", line=line, hint=hint) from None
 
+    def encoding_remarks(self, values: Iterable[str]) -> list[str]:
+        """Return a remark if values from `table_text` depend on its guess at the encoding."""
+        if not self.is_windows_1252 or all(map(str.isascii, values)):
+            return []
+        return ["The file isn't UTF-8, so it was read as Windows-1252. Check the accented values."]
+
+    def zip_data(self, max_bytes: int) -> bytes | None:
+        """Return the content if it is a zip archive, such as `.xlsx`. Raises ValidationError.
+
+        The content is kept for the other methods, because a pipe can be read only once.
+        """
+        with self._errors_named(), self._open() as raw:
+            self._data = b"".join(
+                islice(iter(partial(raw.read, BLOCK_BYTES), b""), max_bytes // BLOCK_BYTES + 1)
+            )
+        if len(self._data) > max_bytes:
+            raise self.error(f"it is longer than the limit of {max_bytes:,} bytes")
+        return self._data if self._data.startswith(_ZIP) else None
+
     def blocks(self) -> Generator[str, None, None]:
         """Yield the text in parts, with "\\n" as the end of each line. Raises ValidationError."""
+        with self._errors_named(), self._open() as raw:
+            yield from self._decoded(_unpacked(raw))
+
+    @contextmanager
+    def _errors_named(self) -> Iterator[None]:
         try:
-            with self._open() as raw:
-                yield from self._decoded(_unpacked(raw))
+            yield
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise self.error(f"its gzip data is damaged or incomplete: {error}") from None
         except OSError as error:

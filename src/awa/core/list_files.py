@@ -1,289 +1,284 @@
-"""Read a list of values or job ids from a file that people have at hand.
-
-That is a table with any separator, a header and title rows; one value per line; the output of psql
-or of Awa; or JSON. A wrong column would select the wrong jobs, so doubt is an error.
-"""
+"""Read a list of values or job ids from a file, by the rules in docs/guide/lists.md."""
 
 import csv
-import io
 import json
 import re
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
 from itertools import chain, islice
 from typing import Any, Final
 
+from awa.core import workbooks
 from awa.core.checks import JOB_ID_MAX
 from awa.core.errors import ValidationError
 from awa.core.files import File, letters
-from awa.core.masking import MASKED
-from awa.core.query.listed import LIST_MAX_COUNT, VALUE_MAX_CHARS, key_of
+from awa.core.list_reading import Reading, Row
+from awa.core.query import listed
 
 FILE_MAX_CHARS: Final = 256 * 1024 * 1024
-SAMPLE_ROWS: Final = 50
-TITLE_MAX_ROWS: Final = 10
-SHOWN_MAX_COLUMNS: Final = 12
+HEAD_ROWS: Final = 20
+NEAR: Final = 100  # a number so near to the others is no total: 1, 2, 3
 
-_ID_COLUMNS: Final = ("job_id", "job", "id")
-_SEPARATORS: Final[tuple[str, ...]] = tuple("\t;,|│")
-_GAP: Final = " {2,}"  # a pattern for the space between the columns of Awa's own tables
-# These also occur inside of values, so they count only if they separate the wanted column's name.
-_RARE_SEPARATORS: Final[tuple[str, ...]] = (*":^~#\x1f\x01", _GAP, " +")
-_DECLARED: Final = re.compile(r'"?sep=(.)"?\n', re.IGNORECASE)
-# The rules and footers of the tables of psql, Markdown and Awa.
-_DECORATION: Final = re.compile(
-    r"[-+=|: ─-╿]*[-=─═]{2}[-+=|: ─-╿]*"
-    r"|\(\d+ \w+\)|Time: [\d.,]+ ms.*|```\w*|More: --.*"
+_NO_SEPARATOR: Final = "\0"
+_SEPARATORS: Final = (*"\t│|;,", "  ")
+_FRAME: Final = re.compile(  # the rules and footers of psql, Markdown and Awa
+    r"(?=.*[-=─═]{2})[-+=|: ─-╿]+|\(\d+ \w+\)|Time: [\d.,]+ ms.*|```\w*|More: --.*"
 )
-_ROUNDED: Final = re.compile(r"\d[.,]\d+E\+\d+")
-# The ways to keep a spreadsheet from changing a text: ="007" and '=1+1.
-_PROTECTED: Final = re.compile(r"""="(.*)"|'([-=+@].*)""")
-_JSON: Final = re.compile(r'\s*(\[\s*([-\d"{\]])|\{\s*")')
-_SPACE: Final = re.compile(r"\s*")
-_LIKE_DATA: Final = re.compile(r"\S*[\d@]\S*")
+_TOTAL: Final = re.compile(
+    r"\0[ *]*(\w+ )?(sub|gesamt|zwischen)?(totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt)\b"
+)
+_NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
+_JSON: Final = json.JSONDecoder(parse_int=str, parse_float=listed.key_of_json)
+_PROTECTED: Final = re.compile(r"""^="(.*)"$|^'(?=[-=+@])""")
+_WORD: Final = re.compile(r"\S")
 
-Row = tuple[int, list[str]]
-Cell = tuple[int | None, str]
-"""A text, after the number of its line."""
-
-
-def read_values(file: File, path: str, column: str | None = None) -> list[str]:
-    """Return the distinct values for the argument `path`, in order. Raises ValidationError.
-
-    `column` is a name or a number from 1. It defaults to the only column, or the one named `path`.
-    """
-    names = (f"args.{path}", path, path.rpartition(".")[2])
-    return list(_distinct(file, _Reader(file, column, names).cells()))
-
-
-def encoding_remark(file: File, values: Iterable[str]) -> str:
-    """Return a remark if the values of a file depend on a guess at its encoding."""
-    if not file.is_windows_1252 or all(map(str.isascii, values)):
-        return ""
-    return f"{file.name} isn't UTF-8, so it was read as Windows-1252. Check the accented values."
-
-
-def read_ids(file: File, column: str | None = None) -> list[int]:
-    """Return distinct job ids, as `read_values` does."""
-    cells = _Reader(file, column, _ID_COLUMNS, only_named=True).cells()
-    ids = []
-    for text, line in _distinct(file, cells).items():
-        digits = text.removeprefix("#")
-        if not (re.fullmatch("[0-9]{1,19}", digits) and 0 < int(digits) <= JOB_ID_MAX):
-            raise file.error("expected a job id, which is a positive whole number", line=line)
-        ids.append(int(digits))
-    return list(dict.fromkeys(ids))
-
-
-def _distinct(file: File, cells: Iterable[Cell]) -> dict[str, int | None]:
-    """Return each value with its first line."""
-    found: dict[str, int | None] = {}
-    for line, cell in cells:
-        text = cell.strip()
-        if text.startswith(("=", "'")) and (protected := _PROTECTED.fullmatch(text)):
-            text = protected[1] or protected[2] or ""
-        if "E+" in text and _ROUNDED.fullmatch(text):
-            hint = "format the column as text, and enter or import the values again"
-            raise file.error("a spreadsheet has rounded this number", line=line, hint=hint)
-        if text == MASKED:
-            raise file.error("this value was hidden when the file was written", line=line)
-        if len(text) > VALUE_MAX_CHARS:
-            raise file.error(f"a value is longer than {VALUE_MAX_CHARS} characters", line=line)
-        if text:
-            found.setdefault(key_of(text), line)
-        if len(found) > LIST_MAX_COUNT:
-            raise file.error(f"it has more than {LIST_MAX_COUNT:,} values", hint="split the list")
-    if not found:
-        raise file.error("it has no values")
-    return found
+Cells = Iterator[tuple[int, str]]
 
 
 @dataclass(frozen=True, slots=True)
-class _Reader:
-    """Finds the wanted column of a file. `defaults` are its usual names, the best first."""
+class ListReader:
+    """Reads values of the argument `path`, or else job ids. The other fields are the options."""
 
     file: File
-    column: str | None
-    defaults: Sequence[str]
-    only_named: bool = False
-    """True if a column with another name is no default, even if it is the only one."""
+    path: str | None = None
+    column: str | None = None
+    sheet: str | None = None
+    totals: str | None = None
 
-    @property
-    def names(self) -> Sequence[str]:
-        return self.defaults if self.column is None else (self.column,)
+    def read(self) -> Reading:
+        """Return the values, and how they were found. Raises ValidationError."""
+        found = Reading("value" if self.path else "job id")
+        for line, cell in self._cells(found):
+            if not (value := self._value(line, cell)) or value in found.values:
+                found.skip("repeated values" if value else "empty cells", line)
+            elif len(found.values) < listed.LIST_MAX_COUNT:
+                found.values[value] = None
+            else:
+                raise self.file.error(f"it has more than {len(found.values):,} values; split it")
+        if not found.values:
+            raise self.file.error("it has no values")
+        found.remarks += self.file.encoding_remarks(found.values)
+        return found
 
-    def cells(self) -> Iterator[Cell]:
+    def _cells(self, found: Reading) -> Cells:
+        if (data := self.file.zip_data(FILE_MAX_CHARS)) is not None:
+            return self._of_table(found, self._sheet(found, data))
         text = self.file.table_text(FILE_MAX_CHARS).rstrip("\x1a")
-        if _JSON.match(text):
-            return self._of_json(text)
+        if re.match(r'\s*(\[\s*[-\d"{\]]|\{\s*")', text):
+            return self._of_json(found, text)
         if text.lstrip().startswith("-[ RECORD"):
             raise self.file.error("it is expanded output of psql", hint="run the query with --csv")
-        return self._of_table(self._rows(text))
+        if declared := re.match(r'(?i)"?sep=([^"\n])"?(?=\n)', text):
+            return self._of_table(found, self._split(text[declared.end() :], declared[1]))
+        if self.column is None and _NUMBERS.fullmatch(text.strip()):
+            return ((1, number[0]) for number in re.finditer(r"\d+", text))
+        separators = [one for one in _SEPARATORS if one in text and self.column != "line"]
+        separator = max([_NO_SEPARATOR, *separators], key=lambda one: self._rank(text, one))
+        return self._of_table(found, self._split(text, separator))
 
-    def _of_json(self, text: str) -> Iterator[Cell]:
-        decoder, at = json.JSONDecoder(parse_int=str, parse_float=str), 0
-        while (space := _SPACE.match(text, at)) and space.end() < len(text):
-            try:
-                document, at = decoder.raw_decode(text, space.end())
-            except (json.JSONDecodeError, RecursionError) as error:
-                line = getattr(error, "lineno", None)
-                raise self.file.error("it is not valid JSON", line=line) from None
-            if isinstance(document, dict) and isinstance(document.get("items"), list):
-                document = document["items"]
-            for item in document if isinstance(document, list) else [document]:
-                value = self._field(item) if isinstance(item, dict) else item
-                if not isinstance(value, str | None):
-                    raise self.file.error("expected strings or numbers as values")
-                yield None, value or ""
+    def _sheet(self, found: Reading, data: bytes) -> Iterator[Row]:
+        sheets = workbooks.sheets(self.file, data)
+        heads = {name: _head(rows()) for name, rows in sheets.items() if self.sheet in (None, name)}
+        used = [name for name, head in heads.items() if head]
+        if len(names := [name for name in used if self._headers(heads[name])] or used) != 1:
+            hint = f"choose one with --sheet: {', '.join(map(repr, sheets))}"
+            raise self.file.error(f"{len(names)} of its sheets could be the list", hint=hint)
+        found.sheet = names[0]
+        return sheets[found.sheet]()
 
-    def _field(self, item: dict[str, Any]) -> Any:
-        for name in self.names:
-            value: Any = item
-            for key in name.split("."):
-                value = value.get(key, ...) if isinstance(value, dict) else ...
-            if value is not ...:
-                return value
-        if "args" in item and self.names[0].startswith("args."):  # a job without this argument
-            return None
-        raise self._ask(f"an object has no key {self.names[-1]!r}", list(item))
+    def _rank(self, text: str, separator: str) -> tuple[int, ...]:
+        """Prefer the separator that sets the column's name apart, or else splits most lines."""
+        head = _head(self._split(text, separator, strict=False))
+        splits = (0, sum(len(row) > 1 for _, row in head), separator != _NO_SEPARATOR)
+        return max(((_width(row), len(row)) for (_, row), _ in self._headers(head)), default=splits)
 
-    def _rows(self, text: str) -> Iterator[Row]:
-        """Yield the rows that have content, split at the separator that fits best."""
-        declared = _DECLARED.match(text)
-        if declared:
-            return _split(self.file, "\n" + text[declared.end() :], declared[1])
-        lines = list(islice(filter(_has_content, io.StringIO(text[: 1024 * 1024])), SAMPLE_ROWS))
-        is_header = any(
-            self._header([_sample_cells(lines[0], one)]) for one in _SEPARATORS if lines
+    def _split(self, text: str, separator: str, *, strict: bool = True) -> Iterator[Row]:
+        lines = (found[0] for found in re.finditer(".+\n?|\n", text))
+        if separator == "  ":
+            lines, separator = (re.sub(" {2,}", "\t", line.strip()) for line in lines), "\t"
+        csv.field_size_limit(max(csv.field_size_limit(), FILE_MAX_CHARS))
+        quote = None if separator in "|│" and '|"' not in text[:4096] else '"'  # psql has none
+        rows = csv.reader(
+            lines, delimiter=separator, quotechar=quote, skipinitialspace=True, strict=strict
         )
-        if len(lines) == 1 and self.column is None and not is_header:
-            return self._of_line(text.strip())
-        return _split(self.file, text, self._separator(lines))
+        try:
+            yield from ((rows.line_num, row) for row in rows)
+        except csv.Error as error:
+            raise self.file.error(f"it is not valid CSV: {error}", line=rows.line_num) from None
 
-    def _of_line(self, line: str) -> Iterator[Row]:
-        """Yield the values of a single line, such as 17, 18, 19, as rows."""
-        separator = max(_SEPARATORS, key=line.count)
-        if re.fullmatch(r"[\d ]+", line):
-            line, separator = line.replace(" ", ","), ","
-        for _, cells in _split(self.file, line, separator):
-            yield from ((1, [cell]) for cell in cells if cell)
+    def _headers(self, rows: list[Row]) -> list[tuple[Row, int]]:
+        """Return the cells that name the column, in the widest rows that have one."""
+        found = [(row, at) for row in rows for at in self._named(row[1])]
+        widest = max((_width(row) for (_, row), _ in found), default=0)
+        return [(row, at) for row, at in found if _width(row[1]) == widest]
 
-    def _separator(self, lines: Sequence[str]) -> str:
-        """Return the separator that isolates the column's name, or else gives even rows."""
-        tables = {
-            separator: [_sample_cells(line, separator) for line in lines]
-            for separator in _SEPARATORS + _RARE_SEPARATORS
-        }
-        alone = [[line.strip().strip('"')] for line in lines]
-        usual = {separator: _usual_width(table) for separator, table in tables.items()}
-        for separator in sorted(tables, key=lambda one: (one not in _SEPARATORS, -usual[one][1])):
-            header = self._header(tables[separator])
-            is_row = header and len(tables[separator][header[0]]) > 1
-            if is_row and (
-                separator in _SEPARATORS or (usual[separator][0] > 1 and not self._header(alone))
-            ):
-                return separator
-        if self._header(alone):
-            return "\0"
-        wide = [one for one in _SEPARATORS if usual[one][0] > 1]
-        return max(wide, key=lambda one: usual[one][1], default="\0")
+    def _named(self, row: list[str]) -> list[int]:
+        names, number = list(map(_name, row)), _number(self.column or "")
+        if self.column and not number and self.column != "line":
+            wanted = [self.column]
+        elif self.path is None:
+            wanted = ["job_id", "job_ids", "id", "ids", "job"]
+        elif "args" in names or {"kind", "queue"} <= set(names):  # the other columns are the job's
+            wanted = [f"args.{self.path}", "args"]
+        else:
+            last = self.path.rpartition(".")[2] if _width(row) == 1 else self.path
+            wanted = [f"args.{self.path}", self.path, last]
+        best = next(filter(names.__contains__, map(_name, wanted)), None)
+        return [at for at, name in enumerate(names) if name == best and number in (0, at + 1)]
 
-    def _header(self, rows: Sequence[list[str]]) -> tuple[int, list[int]] | None:
-        """Return the index of the row that names the column, and of the cells with that name."""
-        for name in map(letters, self.names):
-            for at, cells in enumerate(rows[: TITLE_MAX_ROWS + 1]):
-                if named := [n for n, cell in enumerate(cells) if letters(cell) == name]:
-                    return at, named
-        return None
+    def _locate(self, found: Reading) -> int:
+        """Return the position of the column, and note the header if there is one."""
+        headers, (_, first) = self._headers(found.head), found.head[0]
+        if len(places := sorted({at + 1 for _, at in headers})) > 1:
+            raise self._ask(f"columns {places[0]} and {places[1]} have the expected name", [])
+        if headers:
+            found.header, at = headers[0]
+            above = dict(found.head).get(found.header[0] - 1, [])
+            is_row = _width(above) >= _width(found.header[1]) and len(_cell(above, at).split()) == 1
+            if is_row and self.column is None:
+                hint = f"skip it with --column {at + 1}, or read every cell with --column all"
+                line = found.header[0] - 1
+                raise self.file.error("it can be a title or a value", line=line, hint=hint)
+            return at
+        if 0 < (number := _number(self.column or "")) <= max(len(row) for _, row in found.head):
+            if self.path is None and not re.search(r"\d", _cell(first, number - 1)):
+                found.header = found.head[0]
+            return number - 1
+        if self.column not in (None, "line"):
+            raise self._ask(f"it has no column {self.column!r}", found.names)
+        return next(at for at, cell in enumerate(first) if cell.strip())
 
-    def _of_table(self, rows: Iterator[Row]) -> Iterator[Cell]:
-        head = list(islice(rows, SAMPLE_ROWS))
-        first, index = self._locate([cells for _, cells in head])
-        header = head[first - 1][1] if first else None
-        width = len(head[max(first - 1, 0)][1]) if head else 0
-        if width <= index:  # a title without column names
-            width = len(head[first][1]) if head[first:] else 0
-        for line, cells in chain(head[first:], rows):
-            if any(map(str.strip, cells[width:])):
-                hint = "put values that contain the separator in double quotes"
-                raise self.file.error("it has more cells than the first row", line=line, hint=hint)
-            if cells != header and index < len(cells):
-                yield line, cells[index]
+    def _of_table(self, found: Reading, rows: Iterator[Row]) -> Cells:
+        rows = _filled(rows, found)
+        found.head = list(islice(rows, HEAD_ROWS))
+        rows = chain(found.head, rows)
+        if self.column == "all" or not found.head:
+            return ((line, cell) for line, row in rows for cell in row)
+        found.index = at = self._locate(found)
+        if self.path and self.column is None and _name(found.title) == "args":
+            args = ((n, self._json(row[at], 0, n)[0]) for n, row in self._body(found, rows, at))
+            return ((line, self._scalar(line, one, self.path)) for line, one in args)
+        return self._data(found, self._body(found, rows, at), at)
 
-    def _locate(self, rows: list[list[str]]) -> tuple[int, int]:
-        """Return the index of the first row with a value, and that of the column."""
-        is_number = self.column is not None and re.fullmatch("[1-9][0-9]{0,3}", self.column)
-        if not is_number and (header := self._header(rows)):
-            at, (index, *others) = header
-            if others:
-                raise self._ask("several columns have this name; use the number", rows[at])
-            return at + 1, index
-        first = _title_rows(rows)
-        titles = rows[first - 1] if first else []
-        used = {n for cells in rows[first:] for n, cell in enumerate(cells) if cell.strip()}
-        if is_number and (index := int(is_number[0]) - 1) < max(map(len, rows), default=0):
-            return first, index
-        if self.column is not None:
-            raise self._ask(f"it has no column {self.column!r}", titles)
-        if len(used) > 1:
-            raise self._ask(f"it has {len(used)} columns, none named {self.names[-1]!r}", titles)
-        index = min(used, default=0)
-        title = letters(titles[index]) if index < len(titles) else ""
-        if self.only_named and title and "job" not in title and title != "ids":
-            raise self._ask("its column isn't named 'id' or 'job_id'", titles)
-        return first, index
+    def _body(self, found: Reading, rows: Iterator[Row], at: int) -> Iterator[Row]:
+        """Yield the rows that have a cell in the column, unless that may be another column's."""
+        start, header = found.header or (0, max((row for _, row in found.head), key=len))
+        is_alone = self.column is None and not (start and _width(header) > 1)
+        usual = next((max(len(row), len(header)) for line, row in found.head if line > start), 0)
+        title = _name(found.title)
+        for line, row in rows:
+            is_long, is_uneven = _width(row[len(header) :]), len(row) not in (len(header), usual)
+            if line <= start or (title and _name(_cell(row, at)) == title):
+                if line != start:
+                    found.skip("the title" if line < start else "a repeated header", line)
+            elif is_alone and _width(row) > bool(_cell(row, at)):
+                problem = f"line {line} has several cells, which can be one row or several values"
+                raise self._ask(f"{problem}; no column is {self.path or 'job_id'!r}", found.names)
+            elif not _cell(row, at):
+                found.skip("empty cells", line)
+            elif not found.sheet and (is_long or (at and is_uneven)):
+                problem = "it has more or fewer cells than the other rows"
+                raise self.file.error(problem, line=line, hint="quote values with a separator")
+            else:
+                yield line, row
 
-    def _ask(self, problem: str, titles: Sequence[str]) -> ValidationError:
-        names = [title.strip()[:40] for title in titles if title.strip()][:SHOWN_MAX_COLUMNS]
-        choices = f"one of {', '.join(map(repr, names))}, or " if names else ""
-        hint = f"choose the column with --column: {choices}its number, starting at 1"
-        return self.file.error(problem, hint=hint)
+    def _data(self, found: Reading, rows: Iterator[Row], at: int) -> Cells:
+        """Yield the cells, but refuse a row that may be a total or the header of another table."""
+        count, total, low, high, above_line, above = 0, 0, JOB_ID_MAX, 0, 0, list[str]()
+        for line, row in rows:
+            number, is_label = _number(row[at]), _TOTAL.search("\0".join(["", *row]).lower())
+            is_far = (found.header or self.column) and not low - NEAR <= number <= high + NEAR
+            is_sum = count > 1 and number in (count, total) and (is_far or not row[0].strip())
+            if number and (is_label or is_sum) and not found.is_jobs and self.totals != "keep":
+                if self.totals != "skip":
+                    hint = "choose with --totals skip or --totals keep"
+                    raise self.file.error("it can be a total or a value", line=line, hint=hint)
+                found.skip("a total", line)
+                continue
+            is_word = _number(_cell(above, at)) and not (is_label or re.search(r"\d", row[at]))
+            if is_word and _width(row) > 1 and (line > above_line + 1 or found.title in row):
+                problem = "it can be a value or the header of another table"
+                raise self.file.error(problem, line=line, hint="keep one table without empty lines")
+            if number:
+                count, total = count + 1, total + number
+                low, high = min(low, number), max(high, number)
+            above_line, above = line, row
+            yield line, row[at]
+
+    def _of_json(self, found: Reading, text: str) -> Cells:
+        items, line, start, end = list[tuple[int, Any]](), 1, 0, 0
+        while word := _WORD.search(text, end):
+            line, start = line + text.count("\n", start, word.start()), word.start()
+            value, end = self._json(text, start, line)
+            value = value["items"] if isinstance(_at(value, "items"), list) else value
+            items += [(line, one) for one in (value if isinstance(value, list) else [value])]
+        keys = [key for _, item in items if isinstance(item, dict) for key in item]
+        nested = self.column or self.path
+        keys += [nested] if nested and any(_at(item, nested) for _, item in items) else []
+        if (keys := list(dict.fromkeys(keys))) and len(named := self._named(keys)) != 1:
+            raise self._ask(f"{len(named) or 'none'} of its keys have the expected name", keys)
+        found.key = keys[named[0]] if keys else ""
+        found.key += f".{self.path}" if found.key == "args" and self.path else ""
+        return ((line, self._scalar(line, item, found.key)) for line, item in items)
+
+    def _json(self, text: str, start: int, line: int) -> tuple[Any, int]:
+        try:
+            return _JSON.raw_decode(text, start)
+        except (json.JSONDecodeError, RecursionError):
+            raise self.file.error("it is not valid JSON", line=line) from None
+
+    def _scalar(self, line: int, item: Any, path: str | None) -> str:
+        if not isinstance(value := _at(item, path) if path else item, str | None):
+            raise self.file.error("expected strings or numbers as values", line=line)
+        return value or ""
+
+    def _value(self, line: int, cell: str) -> str:
+        """Return a cell as it is compared, without what protects it from being a formula."""
+        text = _PROTECTED.sub(lambda found: found[1] or "", cell.strip())
+        if doubt := listed.doubt_about(text):
+            raise self.file.error(doubt, line=line)
+        if self.path or not text:
+            return listed.key_of(text)
+        if not 0 < (job_id := _number(text.removeprefix("#"))) <= JOB_ID_MAX:
+            hint = "if this line is the header, pass its name with --column"
+            raise self.file.error("expected a job id, which is a number", line=line, hint=hint)
+        return str(job_id)
+
+    def _ask(self, problem: str, names: list[str]) -> ValidationError:
+        choices = "".join(f"{name[:40]!r}, " for name in names[:12])
+        hint = f"{choices}a number from 1, 'all' for every cell, or 'line' for whole lines"
+        return self.file.error(problem, hint=f"choose the column with --column: {hint}")
 
 
-def _title_rows(rows: Sequence[list[str]]) -> int:
-    """Return the number of rows above the values: those without a cell that looks like one.
-
-    If values look like words, all rows count. A title then shows up as a value without a job.
-    """
-    is_data = [any(_LIKE_DATA.fullmatch(cell.strip()) for cell in cells) for cells in rows]
-    first = is_data.index(True) if any(is_data) else 0
-    return first if first <= TITLE_MAX_ROWS and all(is_data[first:-1]) else 0
+def _filled(rows: Iterator[Row], found: Reading) -> Iterator[Row]:
+    for line, row in rows:
+        if _FRAME.fullmatch(text := "".join(row).strip()):
+            found.skip("the table's frame", line)
+        elif text:
+            yield line, row
 
 
-def _has_content(line: str) -> bool:
-    text = line.strip()
-    return bool(text) and not _DECORATION.fullmatch(text)
+def _head(rows: Iterator[Row]) -> list[Row]:
+    return list(islice(_filled(rows, Reading("")), HEAD_ROWS))
 
 
-def _sample_cells(line: str, separator: str) -> list[str]:
-    """Split a line roughly, to compare separators."""
-    plain = re.sub(r'"([^"]*)"', lambda quoted: quoted[1].replace(separator, "_"), line)
-    return re.split(separator, plain.strip()) if len(separator) > 1 else plain.split(separator)
+def _at(item: Any, path: str) -> Any:
+    if isinstance(item, dict) and path not in item and "." in path:
+        return _at(item.get(path.partition(".")[0]), path.partition(".")[2])
+    return item.get(path) if isinstance(item, dict) else None
 
 
-def _usual_width(table: Sequence[list[str]]) -> tuple[int, int]:
-    """Return the most common number of cells, and how many rows have it."""
-    widths = Counter(map(len, table))
-    return max(widths.items(), key=lambda pair: (pair[1], pair[0]), default=(1, 0))
+def _width(row: list[str]) -> int:
+    return sum(map(bool, map(str.strip, row)))
 
 
-def _split(file: File, text: str, separator: str) -> Iterator[Row]:
-    lines: Iterable[str] = (found[0] for found in re.finditer(".+\n?|\n", text))
-    if len(separator) > 1:
-        lines, separator = map(partial(re.sub, separator, "\t"), map(str.strip, lines)), "\t"
-    is_drawn = separator in "|│"  # psql doesn't quote
-    reader = csv.reader(
-        lines,
-        delimiter=separator,
-        skipinitialspace=True,
-        strict=True,
-        quoting=csv.QUOTE_NONE if is_drawn and '|"' not in text[:4096] else csv.QUOTE_MINIMAL,
-    )
-    try:
-        for cells in reader:
-            if _has_content("".join(cells)):
-                yield reader.line_num, cells
-    except csv.Error as error:
-        raise file.error(f"it is not valid CSV: {error}", line=reader.line_num) from None
+def _cell(row: list[str], at: int) -> str:
+    return row[at].strip() if at < len(row) else ""
+
+
+def _name(text: str) -> str:
+    return letters(text.replace(".", " "))
+
+
+def _number(text: str) -> int:
+    return int(key) if len(key := listed.key_of(text.strip())) < 20 and key.isdecimal() else 0

@@ -1,6 +1,7 @@
 """Upload or paste a list for a new operation, and see the values that matched nothing."""
 
 import asyncio
+import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -10,13 +11,14 @@ from psycopg.types.json import Jsonb
 from awa.batch import lists, service
 from awa.batch.api.items import unmatched_file
 from awa.batch.fleet.previews import refuse_old_ids
-from awa.batch.pages import check
+from awa.batch.pages import check, last_list
 from awa.batch.pages.form import OperationForm, read_operation
-from awa.batch.pages.new import go_on, show_form
+from awa.batch.pages.new import show_form
 from awa.core.db import run
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.files import File
-from awa.core.list_files import encoding_remark, read_ids, read_values
+from awa.core.list_files import ListReader
+from awa.core.list_reading import Reading
 from awa.core.masking import Mask
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
@@ -32,6 +34,7 @@ from awa.toolkit.http.forms import Form, read_form, takes_files
 # Shorter lists are written out in the search, which needs no right to change anything.
 WRITTEN_MAX_CHARS: Final = 200
 _LIST_WORDS: Final = ("id", "in", "list")
+_OPTION: Final = re.compile(r"--(column|sheet|totals)(?: (\w+))?")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -44,15 +47,23 @@ async def use_list(request: Request) -> Response:
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     try:
-        given, remark = await asyncio.to_thread(_read, form)
+        given, found = await asyncio.to_thread(_read, form)
         term = await _term(request, given)
     except ValidationError as error:
-        hint = (error.hint or "").replace(" with --column", "")
+        hint = _OPTION.sub(_as_field, error.hint or "")
         problem = "; ".join(filter(None, [error.message, hint]))
         return await show_form(request, operation, list_form=form, list_problem=problem)
     fields = {"q": " ".join([*_other_terms(operation), term]), "op_kind": operation.op_kind or ""}
     operation = read_operation(fields | operation.spec_texts, datetime.now(UTC))
-    return await go_on(request, operation, wanted=False, notice=remark)
+    request.state.list_reading = found  # a redirect would lose its rows
+    response = await show_form(request, operation)
+    response.status_code = 200
+    last_list.remember(request, response, term, found.sentence)
+    return response
+
+
+def _as_field(option: re.Match[str]) -> str:
+    return f"the field “{option[1].capitalize()}”" + (f" set to {option[2]}" if option[2] else "")
 
 
 def _other_terms(operation: OperationForm) -> list[str]:
@@ -61,18 +72,16 @@ def _other_terms(operation: OperationForm) -> list[str]:
     return [chip.text for chip in operation.search.chips if chip.name not in _LIST_WORDS]
 
 
-def _read(form: Form) -> tuple[JobFilter, str]:
-    pasted, uploaded = form.get("values").strip(), form.files.get("file")
-    if bool(pasted) == bool(uploaded):
-        raise ValidationError("choose a file or paste a list" + (", not both" if pasted else ""))
+def _read(form: Form) -> tuple[JobFilter, Reading]:
+    pasted, uploaded = form.get("values"), form.files.get("file")
+    if bool(pasted.strip()) == bool(uploaded):
+        raise ValidationError("choose a file or paste a list" + (", not both" if uploaded else ""))
     name, data = uploaded or ("the list", pasted.encode())
-    file = File("", "file", name=name, data=data)
-    path, column = form.get("arg").strip(), form.get("column").strip() or None
-    if not path:
-        return JobFilter.parse({"ids": read_ids(file, column)}), ""
-    values = read_values(file, path, column)
-    given = JobFilter.parse({"args_in": {"path": path, "values": values}})
-    return given, encoding_remark(file, values)
+    path, *choices = (form.get(one).strip() or None for one in ("arg", "column", "sheet", "totals"))
+    if path is not None:
+        path = JobFilter.parse({"args_in": {"path": path, "values": []}}).args_in["path"]
+    found = ListReader(File("", "file", name=name, data=data), path, *choices).read()
+    return JobFilter.parse(found.filter(path)), found
 
 
 async def _term(request: Request, given: JobFilter) -> str:

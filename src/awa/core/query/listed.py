@@ -14,6 +14,7 @@ from uuid import UUID
 
 import orjson
 
+from awa.core.masking import MASKED
 from awa.core.pydantic_errors import refused
 
 LIST_MAX_COUNT: Final = 100_000
@@ -41,6 +42,8 @@ SCHEMA: Final = {
 }
 
 _WHOLE: Final = re.compile(r"-?(0|[1-9][0-9]*)\.0+")
+_GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}\.000")
+_ROUNDED: Final = re.compile(r"-?\d(?:[.,]\d+)?E\+\d+")
 _PATH: Final = re.compile(r"(?:[^.=\[\]*\x00-\x1f\ud800-\udfff]+(?:\.(?!$)|$))+")
 _UNSTORABLE: Final = re.compile(r"[\x00\ud800-\udfff]")
 
@@ -88,6 +91,24 @@ def key_of(value: str | float) -> str:
     if isinstance(value, str):
         return value.partition(".")[0] if "." in value and _WHOLE.fullmatch(value) else value
     return str(int(value)) if value == int(value) else format(Decimal(repr(value)), "f")
+
+
+def key_of_json(number: str) -> str:
+    """Return the text that is compared for a JSON number with a fraction."""
+    return number if "e" in number.lower() else number.rstrip("0").removesuffix(".")
+
+
+def doubt_about(text: str) -> str | None:
+    """Return why a value from a file or a search can't be used as it is, without repeating it."""
+    if _GROUPED.fullmatch(text):
+        return "a number such as 17.000 can mean 17 or 17000; write it without the point"
+    if _ROUNDED.fullmatch(text):
+        return "a spreadsheet has rounded this number; format the column as text, and fill it again"
+    if text == MASKED:
+        return "this value was hidden when it was written"
+    if len(text) > VALUE_MAX_CHARS or "\n" in text:
+        return f"a value has several lines, or more than {VALUE_MAX_CHARS} characters"
+    return None
 
 
 def check_args_in(given: object) -> ArgsIn:

@@ -12,7 +12,7 @@ from awa.core.query import remarks
 from awa.jobs.client import JobMethods
 from awa.jobs.export import Export, format_named
 from awa.toolkit.cli.flags import with_flags
-from awa.toolkit.cli.lists import ListFlags, with_list
+from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Scope, Session, run
@@ -44,7 +44,7 @@ def export(
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
-    given = with_list(context, read_search(search), listed)
+    given = with_list(context, read_search(search), listed, is_preview=False)
 
     async def work(session: Session[JobMethods]) -> None:
         databases = session.databases or {SOLE: session.client.connection}
@@ -69,7 +69,7 @@ def export(
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:
             result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)
-            session.out.result(result, f"{words} to {output}.")
+            session.out.result(result | list_read(context), f"{words} to {output}.")
         elif warnings or not jobs.jobs:
             typer.echo("\n".join([f"{words}.", *warnings]), err=True)
 

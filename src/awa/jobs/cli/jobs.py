@@ -28,7 +28,7 @@ from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
 from awa.toolkit.cli.flags import Limit, with_flags
-from awa.toolkit.cli.lists import ListFlags, with_list
+from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
 from awa.toolkit.cli.search import SearchWords, read_search
@@ -149,13 +149,15 @@ def list_jobs(
     searched = read_search(words).given()
     if twice := given.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
-    wanted = with_list(context, JobFilter.parse(searched | given), listed)
+    wanted = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
 
     async def work(session: Session[JobMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             warnings = [] if jobs else await remarks.about(conn, wanted)
             waits = await workflows.waits(conn, [job.id for job in jobs])
+        if session.out.as_json:
+            warnings += list_read(context).values()
         _list(session.out, jobs, limit, warnings, waits)
 
     run(context, work, JobMethods)

@@ -1,16 +1,19 @@
 """The options that select jobs by a list in a file."""
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Final, Literal
 
 import orjson
 import typer
 
 from awa.core.files import File
-from awa.core.list_files import encoding_remark, read_ids, read_values
+from awa.core.list_files import ListReader
 from awa.core.query.filter import JobFilter
-from awa.toolkit.cli.options import refuse_repeated
+from awa.toolkit.cli.options import options_of, refuse_repeated
+from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.values import wrong
+
+_READ: Final = "list_read"
 
 UnmatchedFile = Annotated[
     str | None,
@@ -28,7 +31,7 @@ class ListFlags:
         str | None,
         typer.Option(
             metavar="FILE",
-            help="Only jobs whose id is in this file: CSV, one per line, psql output or a report.",
+            help="Only jobs whose id is in this file: CSV, .xlsx, one per line, or a report.",
         ),
     ] = None
     values_from: Annotated[
@@ -42,7 +45,19 @@ class ListFlags:
         ),
     ] = None
     column: Annotated[
-        str | None, typer.Option(metavar="NAME", help="The column of the file, by name or number.")
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="The column of the file: its name or number, all for every cell, or line for "
+            "whole lines.",
+        ),
+    ] = None
+    sheet: Annotated[
+        str | None, typer.Option(metavar="NAME", help="The sheet of an .xlsx file.")
+    ] = None
+    totals: Annotated[
+        Literal["skip", "keep"] | None,
+        typer.Option(help="What to do with rows of the file that look like totals."),
     ] = None
 
 
@@ -57,30 +72,48 @@ def filter_words(context: typer.Context, given: JobFilter) -> list[str]:
     return ["--filter", text if text.startswith("@") else orjson.dumps(fields).decode(), *words]
 
 
-def with_list(context: typer.Context, given: JobFilter, flags: ListFlags) -> JobFilter:
-    """Return the filter, narrowed to the list that the options name. Raises ValidationError."""
-    refuse_repeated(context, "--ids-from", "--values-from", "--arg", "--column")
-    ids_from, values_from, arg, column = flags.ids_from, flags.values_from, flags.arg, flags.column
-    if ids_from is not None and values_from is not None:
+def with_list(
+    context: typer.Context, given: JobFilter, flags: ListFlags, *, is_preview: bool = True
+) -> JobFilter:
+    """Return the filter, narrowed to the list that the options name. Raises ValidationError.
+
+    Says what was read: on standard error if the output is data rather than a preview.
+    """
+    refuse_repeated(context, *(f"--{name.replace('_', '-')}" for name in ListFlags.__slots__))
+    if (source := _source(given, flags)) is None:
+        return given
+    file, path = source
+    found = ListReader(file, path, flags.column, flags.sheet, flags.totals).read()
+    context.meta[_READ] = found.sentence
+    if is_preview:
+        Output(as_json=options_of(context).as_json).say(found.sentence)
+    elif not options_of(context).as_json:
+        typer.echo(found.sentence, err=True)
+    return JobFilter.parse(given.given() | found.filter(path))
+
+
+def list_read(context: typer.Context) -> dict[str, str]:
+    """Return the field of a JSON result that says what was read from a list, if there is one."""
+    return {_READ: context.meta[_READ]} if _READ in context.meta else {}
+
+
+def _source(given: JobFilter, flags: ListFlags) -> tuple[File, str | None] | None:
+    """Return the file of the list, and the path of its argument unless it has ids."""
+    if flags.ids_from is not None and flags.values_from is not None:
         raise wrong("--ids-from", "--ids-from can't be combined with --values-from")
-    if (values_from is None) is not (arg is None):
+    if (flags.values_from is None) is not (flags.arg is None):
         hint = "for example: --values-from orders.csv --arg order_id"
         raise wrong("--arg", "--values-from and --arg must be given together", hint)
-    if ids_from is not None:
+    if flags.ids_from is not None:
         if given.ids is not None or given.ids_in is not None:
             raise wrong("--ids-from", "--ids-from can't be combined with other ids")
-        return JobFilter.parse(
-            given.given() | {"ids": read_ids(File(ids_from, "ids_from"), column)}
-        )
-    if values_from is not None and arg is not None:
+        return File(flags.ids_from, "ids_from"), None
+    if flags.values_from is not None:
         if given.args_in is not None:
             raise wrong("--values-from", "--values-from can't be combined with another list")
-        path = JobFilter.parse({"args_in": {"path": arg, "values": []}}).given()["args_in"]["path"]
-        file = File(values_from, "values_from")
-        values = read_values(file, path, column)
-        if remark := encoding_remark(file, values):
-            typer.echo(remark, err=True)
-        return JobFilter.parse(given.given() | {"args_in": {"path": path, "values": values}})
-    if column is not None:
-        raise wrong("--column", "--column needs --ids-from or --values-from")
-    return given
+        empty = JobFilter.parse({"args_in": {"path": flags.arg, "values": []}})
+        return File(flags.values_from, "values_from"), empty.args_in["path"]
+    for name in "column", "sheet", "totals":
+        if getattr(flags, name) is not None:
+            raise wrong(f"--{name}", f"--{name} needs --ids-from or --values-from")
+    return None
