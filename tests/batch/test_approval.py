@@ -160,22 +160,27 @@ async def test_operator_cannot_write_an_approval_or_start_without_one(
         await bob.sql("SELECT awa.approve_batch_operation(%s)", wanted)
 
 
-async def test_understated_or_outgrown_count_changes_nothing(
+async def test_understated_count_changes_nothing(conn: Conn, runner: Runner, users: Users) -> None:
+    ada, _ = users
+    understated = await ada.sql(SUBMIT)
+    await ada.sql("SELECT awa.note_preview(%s, 3, NULL, NULL)", understated)
+    await run_to_end(runner)
+    operation = await read.get(conn, understated)
+    assert (operation["state"], "limited to" in operation["last_error"]) == ("failed", True)
+    assert await jobs_by(conn, "state") == {"available": 30}
+
+
+async def test_approval_covers_the_jobs_of_its_request(
     conn: Conn, runner: Runner, users: Users
 ) -> None:
     ada, bob = users
-    understated = await ada.sql(SUBMIT)
-    await ada.sql("SELECT awa.note_preview(%s, 3, NULL, NULL)", understated)
-    approved, waiting = [(await ada.cancel_mail())["id"] for _ in range(2)]
-    await bob.client.approve_batch_operation(approved)
-    await add_jobs(conn, 11, queue="mail")
-    with pytest.raises(awa.Conflict, match="41 match now"):
-        await bob.client.approve_batch_operation(waiting)
+    request = (await ada.cancel_mail())["id"]
+    await add_jobs(conn, 40, queue="mail")
+    await bob.client.approve_batch_operation(request)
+    await add_jobs(conn, 2, queue="mail")
     await run_to_end(runner)
-    for wanted in (understated, approved):
-        operation = await read.get(conn, wanted)
-        assert (operation["state"], "limited to" in operation["last_error"]) == ("failed", True)
-    assert await jobs_by(conn, "state") == {"available": 41}
+    done = await read.get(conn, request)
+    assert (done["state"], done["processed"], done["arrived_later"]) == ("completed", 30, 42)
 
 
 async def test_runner_that_waited_for_a_new_request_leaves_it_pending(

@@ -8,6 +8,7 @@ from uuid import uuid4
 import pytest
 
 import awa
+from tests.fixtures.plans import unbounded
 from tests.fixtures.refusals import details, fields
 
 
@@ -103,6 +104,7 @@ async def test_same_idempotency_key_submits_only_once(client: awa.AsyncClient) -
         await client.set_priority(2, allow_all=True, idempotency_key="k")
 
 
+@unbounded
 async def test_submission_with_a_plan_token_rejects_a_changed_backlog(
     client: awa.AsyncClient,
 ) -> None:

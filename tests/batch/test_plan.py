@@ -21,7 +21,7 @@ from tests.batch.kit import (
     run_to_end,
     value,
 )
-from tests.fixtures.plans import aged
+from tests.fixtures.plans import aged, unbounded
 from tests.fixtures.refusals import details, fields
 
 WHERE = {"kind": "work"}
@@ -61,6 +61,7 @@ async def test_planned_operation_runs_like_any_other(conn: Conn, runner: Runner)
     assert await value(conn, "SELECT count(*) FROM awa.jobs WHERE queue = 'z'") == 12
 
 
+@unbounded
 async def test_plan_with_more_jobs_than_counted_is_rejected_with_the_differences(
     conn: Conn,
 ) -> None:
@@ -100,6 +101,7 @@ async def test_plan_with_fewer_jobs_than_counted_is_accepted(conn: Conn) -> None
     assert await operations(conn) == 1
 
 
+@unbounded
 async def test_plan_accepts_a_difference_within_the_tolerance(conn: Conn) -> None:
     await add_jobs(conn, 100)
     token = await token_of(conn)
@@ -110,6 +112,7 @@ async def test_plan_accepts_a_difference_within_the_tolerance(conn: Conn) -> Non
         await submit_with(conn, token)
 
 
+@unbounded
 async def test_plan_of_a_few_jobs_accepts_no_increase(conn: Conn) -> None:
     await add_jobs(conn, 5)
     token = await token_of(conn)
@@ -118,6 +121,7 @@ async def test_plan_of_a_few_jobs_accepts_no_increase(conn: Conn) -> None:
         await submit_with(conn, token)
 
 
+@unbounded
 async def test_tolerance_is_a_setting_of_the_submitting_process(conn: Conn) -> None:
     await add_jobs(conn, 100)
     token = await token_of(conn)
@@ -255,6 +259,7 @@ async def blocked(conn: Conn, watcher: Conn) -> None:
                 return
 
 
+@unbounded
 async def test_jobs_are_counted_in_the_snapshot_in_which_the_operation_is_recorded(
     conn: Conn, connect: Any
 ) -> None:

@@ -10,6 +10,7 @@ import awa
 from awa.batch import service, webhook
 from awa.batch.fleet import submissions
 from tests.apps.fleet.conftest import Line, fill
+from tests.fixtures.plans import unbounded
 
 MAIL = {"queue": "mail"}
 
@@ -49,6 +50,7 @@ async def test_one_plan_one_operation_and_one_undo(fleet: awa.Fleet) -> None:
     assert ([one["id"] for one in first + second], end) == ([undo, moved], None)
 
 
+@unbounded
 async def test_refusal_of_one_database_submits_nothing(fleet: awa.Fleet) -> None:
     await fill(fleet, eu=5, us=5)
     token = (await fleet.preview_move_queue("slow", filter=MAIL))["plan_token"]
@@ -230,3 +232,12 @@ async def test_webhook_notices_name_their_part_of_the_operation(
     line.cut()
     await fleet.cancel_batch_operation((await fleet.set_priority(1, MAIL))["id"])
     assert await notice("eu") == ("eu", ["eu", "us"], ["us"])
+
+
+async def test_plan_token_leaves_out_newer_jobs_in_each_database(fleet: awa.Fleet) -> None:
+    await fill(fleet, eu=5, us=5)
+    token = (await fleet.preview_move_queue("slow", filter=MAIL))["plan_token"]
+    await fill(fleet, eu=1, us=50)
+    submitted = await fleet.move_queue("slow", filter=MAIL, plan_token=token)
+    assert by_database(submitted, "confirmed") == {"eu": 5, "us": 5}
+    assert (submitted["confirmed"], submitted["arrived_later"]) == (10, 51)

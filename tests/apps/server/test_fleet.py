@@ -139,7 +139,7 @@ async def test_console_submits_missing_part_later(
     form = await user.send(form, "/operations/new", 409)
     with two.down("us"):
         form = await user.send(form, "/operations/new", 409)
-        path = (await user.send(form, "/operations/new", no_newer="1")).location
+        path = (await user.send(form, "/operations/new")).location
         assert (await user.send(form, "/operations/new")).location == path
         assert (await user.get(path)).says("Not submitted to us")
     await all_back(fleet_app)

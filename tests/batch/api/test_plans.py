@@ -10,7 +10,7 @@ from psycopg import AsyncConnection
 
 from awa.core.settings import Settings
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of, fields_of
-from tests.fixtures.plans import aged
+from tests.fixtures.plans import aged, unbounded
 
 
 async def enqueue(conn: AsyncConnection[Any], count: int, queue: str = "email") -> None:
@@ -48,6 +48,7 @@ async def test_preview_returns_estimate_and_plan_token(
     assert (await submit(api, seen["plan_token"])).status_code == 201
 
 
+@unbounded
 async def test_changed_backlog_returns_409_with_the_difference(
     api: httpx.AsyncClient, conn: AsyncConnection[Any]
 ) -> None:

@@ -13,7 +13,7 @@ from playwright.async_api import expect
 from awa.batch import service
 from awa.core.errors import TooSlow
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.plans import aged
+from tests.fixtures.plans import aged, unbounded
 from tests.fixtures.site import WAIT_S, Site
 from tests.fixtures.steps import MATCHING, all_accounted_for, check_operation, submit_button
 from tests.toolkit.console.browser.test_pages import look_at
@@ -26,6 +26,7 @@ async def operations_of(site: Site) -> list[Any]:
     return await site.client.list_batch_operations()
 
 
+@unbounded
 async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(900, queue="email")
     await site.work()
@@ -33,7 +34,6 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
     page = watched.page
     await check_operation(page, "queue:email", "bulk")
     await page.locator("[name=reason]").fill("provider is down")
-    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(300, queue="email")
     watched.expect_status(409)
     await submit_button(page, "900 jobs").click()
@@ -47,24 +47,24 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
 
     # The new check contains all values of the old one.
     await expect(page.locator("[name=reason]")).to_have_value("provider is down")
-    await expect(page.locator("[name=no_newer]")).not_to_be_checked()
     await page.locator("[name=typed]").fill("1200")
     await submit_button(page, "1,200 jobs").click()
     await all_accounted_for(page, "1,200")
     assert await site.count(queue="bulk") == 1_200
 
 
+@unbounded
 async def test_difference_within_the_tolerance_is_accepted(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(900, queue="email")
     await site.work()
     page = (await open_page(site)).page
     await check_operation(page, "queue:email", "bulk")
-    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(10, queue="email")
     await submit_button(page, "900 jobs").click()
     await all_accounted_for(page, "910")
 
 
+@unbounded
 async def test_difference_is_shown_in_a_table(site: Site, open_page: OpenPage) -> None:
     for queue in ("email", "sms"):
         await site.enqueue(200, queue=queue, tags=["acme"])
@@ -72,7 +72,6 @@ async def test_difference_is_shown_in_a_table(site: Site, open_page: OpenPage) -
     page = watched.page
     await page.add_init_script(Axe().axe_script)
     await check_operation(page, "tag:acme", "bulk")
-    await page.locator("[name=no_newer]").uncheck()
     await site.enqueue(100, queue="email", tags=["acme"])
     await site.enqueue(7, queue="push", tags=["acme"])
     watched.expect_status(409)
@@ -107,13 +106,13 @@ async def test_changed_numbers_are_always_shown(site: Site) -> None:
     assert await operations_of(site) == []
 
 
+@unbounded
 async def test_further_changes_need_another_confirmation(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
     watched = await open_page(site)
     page = watched.page
     await check_operation(page, "queue:email", "bulk")
     for jobs in (5, 6):
-        await page.locator("[name=no_newer]").uncheck()
         await site.enqueue(1, queue="email")
         watched.expect_status(409)
         await submit_button(page, f"{jobs} jobs").click()

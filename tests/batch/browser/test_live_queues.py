@@ -13,18 +13,20 @@ from tests.fixtures.steps import all_accounted_for, follow, submit_button
 NOW = datetime(2026, 6, 1, 23, tzinfo=UTC)
 
 
-async def test_newer_jobs_can_be_left_out(site: Site) -> None:
+async def test_newer_jobs_are_left_out(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
         form = await form_of(browser)
         await site.enqueue(30, queue="email")
         for _ in range(2):
-            response = await browser.post("operations/new", data=form | {"no_newer": "1"})
+            response = await browser.post("operations/new", data=form)
             assert response.status_code == 303
     await site.work()
     (operation,) = await site.client.list_batch_operations()
     await site.client.wait_batch_operation(operation["id"], timeout=60)
     assert await site.count(queue="bulk") == 20
+    async with browser_of(site) as browser:
+        assert "30 jobs arrived after" in (await browser.get(f"operations/{operation['id']}")).text
 
 
 async def test_older_jobs_that_match_later_are_still_refused(site: Site) -> None:
@@ -34,7 +36,7 @@ async def test_older_jobs_that_match_later_are_still_refused(site: Site) -> None
         form = await form_of(browser)
         (job,) = await site.client.list_jobs(queue="sms")
         await site.client.move_job(job.id, "email")
-        response = await browser.post("operations/new", data=form | {"no_newer": "1"})
+        response = await browser.post("operations/new", data=form)
     assert response.status_code == 409
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from awa.batch.cli import submit
 from tests.fixtures.commands import Awa
-from tests.fixtures.plans import aged
+from tests.fixtures.plans import aged, unbounded
 
 Rows = Callable[[str], list[tuple[Any, ...]]]
 
@@ -68,6 +68,7 @@ def test_preview_without_matches_shows_no_command(awa: Awa) -> None:
     assert "submit" not in output
 
 
+@unbounded
 def test_changed_backlog_is_rejected_with_the_difference(awa: Awa, rows: Rows) -> None:
     token = token_of(awa)
     enqueue(awa, 20)
@@ -111,6 +112,7 @@ def test_expired_plan_token_is_rejected(awa: Awa, rows: Rows, database_url: str)
     assert submitted(rows) == 0
 
 
+@unbounded
 def test_tolerance_is_a_setting(awa: Awa, rows: Rows, monkeypatch: pytest.MonkeyPatch) -> None:
     token = token_of(awa)
     enqueue(awa, 1)
@@ -121,6 +123,7 @@ def test_tolerance_is_a_setting(awa: Awa, rows: Rows, monkeypatch: pytest.Monkey
     assert submitted(rows) == 1
 
 
+@unbounded
 def test_person_is_offered_the_jobs_that_are_left(
     awa: Awa, rows: Rows, monkeypatch: pytest.MonkeyPatch
 ) -> None:
