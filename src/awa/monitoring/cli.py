@@ -16,7 +16,7 @@ from awa.core.fleet.nodes import identity
 from awa.core.settings import Settings
 from awa.monitoring import diagnosis, installation
 from awa.monitoring.findings import Finding, Severity, by_severity, report
-from awa.monitoring.fleet import citus_findings, node_findings
+from awa.monitoring.fleet import citus_findings, control_findings, node_findings
 from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
@@ -42,7 +42,8 @@ def doctor(context: typer.Context) -> None:
     """Check the server, the schema, the workers and the queues."""
     options = options_of(context)
     if urls := find_fleet(options):
-        installed, running = asyncio.run(_examine_fleet(connections(urls)))
+        is_whole = options.member is None
+        installed, running = asyncio.run(_examine_fleet(connections(urls), is_whole=is_whole))
     else:
         with database(options) as url:
             try:
@@ -62,7 +63,7 @@ def _problem(error: AwaError, name: str = "") -> Finding:
     return Finding(error.code, Severity.PROBLEM, title, next_step=seen.hint or "")
 
 
-async def _examine_fleet(databases: Databases) -> _Findings:
+async def _examine_fleet(databases: Databases, *, is_whole: bool) -> _Findings:
     found = await gather(databases, lambda _, conn: _examine(conn))
     installed = [_problem(error, name).of(name) for name, error in found.errors.items()]
     running: list[Finding] = []
@@ -72,6 +73,7 @@ async def _examine_fleet(databases: Databases) -> _Findings:
     reachable = {name: databases[name] for name in found.results}
     nodes = await gather(reachable, lambda _, conn: identity(conn))
     installed += node_findings(nodes.results, databases)
+    running += await control_findings(databases) if is_whole else []
     if not found.errors:
         installed += await citus_findings(databases)
     return installed, running

@@ -4,6 +4,7 @@ from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
 from awa.core.db.run import Connection, Row
+from awa.core.fleet import controls
 from awa.core.fleet.gather import Databases, gather
 from awa.core.fleet.nodes import identity, problems
 from awa.core.fleet.placement import citus_node, citus_nodes_outside, in_different_clusters
@@ -50,6 +51,30 @@ def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[
     title = "The list of databases doesn't match the fleet"
     texts = problems(identities, names)
     return [Finding("fleet_nodes", Severity.PROBLEM, title, text) for text in texts]
+
+
+async def control_findings(databases: Databases) -> list[Finding]:
+    """Report controls that differ between the databases, and members that aren't listed."""
+    found = (await gather(databases, lambda _, conn: controls.read(conn))).results
+    return [
+        Finding(
+            "fleet_member_dropped",
+            Severity.WARNING,
+            f"The database {name} is no longer listed, and may still have jobs",
+            "No worker with this list runs them, and no search or operation finds them.",
+            f"List it until its jobs have ended, and then run: awa migrate --remove {name}",
+        )
+        for name in controls.dropped(found, databases)
+    ] + [
+        Finding(
+            "fleet_differs",
+            Severity.WARNING,
+            difference,
+            "Jobs are treated differently, depending on the database that holds them.",
+            "Unless that is intended, set it or end it without --database.",
+        )
+        for difference in controls.differences(found)
+    ]
 
 
 async def citus_findings(databases: Databases) -> list[Finding]:

@@ -12,10 +12,13 @@ from awa.core.db.convert import convert_to_lanes
 from awa.core.db.migrate import migrate as apply_pending
 from awa.core.db.migrate import pending, render_sql
 from awa.core.db.pool import connect
+from awa.core.errors import invalid_field
+from awa.core.fleet import nodes
 from awa.core.fleet.gather import Databases, gather
-from awa.core.fleet.nodes import migrate_all, node_number
 from awa.core.formatting import quantity
+from awa.core.query import remarks
 from awa.core.settings import Settings
+from awa.monitoring.fleet import control_findings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.fleet import check_all_done
 from awa.toolkit.cli.options import options_of
@@ -40,12 +43,23 @@ def migrate(
     only_pending: Annotated[
         bool, typer.Option("--pending", help="List the pending migrations without applying them.")
     ] = False,
+    remove: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME", help="Take a database out of the fleet, unless it has open jobs."
+        ),
+    ] = None,
 ) -> None:
     """Create or upgrade the schema. In a fleet, migrate one database after the other."""
     options = options_of(context)
     out = Output(as_json=options.as_json)
     try:
-        if sql and out.as_json:
+        if remove is not None:
+            urls = whole_fleet(options)
+            if not urls or sql or only_pending or storage:
+                raise invalid_field("--remove", "needs a whole fleet, and no other option")
+            asyncio.run(_remove(out, connections(urls), remove))
+        elif sql and out.as_json:
             out.json({"sql": render_sql(storage or LANES)})
         elif sql:
             sys.stdout.write(render_sql(storage or LANES))  # unchanged, for a file or psql
@@ -58,6 +72,16 @@ def migrate(
                 out.say("New databases join the fleet when you run awa migrate without --database.")
     except KeyboardInterrupt:
         raise Interrupted("Interrupted. Run the command again to continue.") from None
+
+
+async def _remove(out: Output, databases: Databases, name: str) -> None:
+    is_checked = await nodes.remove(databases, name)
+    words = (
+        f"The database {name} has no open jobs, and has left the fleet. Take it off all lists."
+        if is_checked
+        else f"The database {name} has left the fleet. Its jobs weren't checked."
+    )
+    out.result({"removed": name, "checked": is_checked}, words)
 
 
 async def _migrate_one(out: Output, url: str, storage: Storage | None, only_pending: bool) -> None:
@@ -79,13 +103,18 @@ async def _migrate_fleet(
         out.say(f"{name}: {verb} {', '.join(names)}" if names else f"{name}: up to date")
 
     if not only_pending:
-        done = await migrate_all(databases, storage=storage, on_migrated=report)
-        nodes = ", ".join(f"{name} (node {one['node']})" for name, one in done.items())
-        out.result({"databases": done}, f"The fleet is ready: {nodes}.")
+        done = await nodes.migrate_all(databases, storage=storage, on_migrated=report)
+        for name, one in done.items():
+            for label in one["received"]:
+                out.say(f"{name}: received {label}")
+        warnings = [f"{one.title}. {one.next_step}" for one in await control_findings(databases)]
+        members = ", ".join(f"{name} (node {one['node']})" for name, one in done.items())
+        result = remarks.added({"databases": done}, warnings)
+        out.result(result, f"The fleet is {'migrated' if warnings else 'ready'}: {members}.")
         return
     found = await gather(databases, lambda _, conn: pending(conn, storage=storage))
     current = {name: databases[name] for name, names in found.results.items() if not names}
-    numbers = await gather(current, lambda _, conn: node_number(conn))
+    numbers = await gather(current, lambda _, conn: nodes.node_number(conn))
     for name, names in found.results.items():
         if numbers.results.get(name, 0) is None:
             names.append("node number")

@@ -19,9 +19,9 @@ from awa.apps.worker.status import WorkerStatus
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
-from awa.core.errors import AwaError
-from awa.core.fleet import nodes
-from awa.core.fleet.gather import TimedBorrow, responsive
+from awa.core.errors import AwaError, SchemaNotMigrated
+from awa.core.fleet import controls, nodes
+from awa.core.fleet.gather import TimedBorrow, gather, responsive
 from awa.core.metrics import MEMBER_GAUGES
 from awa.core.waiting import Backoff, end_tasks
 
@@ -127,6 +127,8 @@ class FleetNode:
         self._members.numbers[name] = number  # also a duplicate, which makes job ids ambiguous
         if (error := nodes.duplicate(self._numbers | {name: number})) is not None:
             raise error
+        if number is None:
+            await self._wait_for_controls(name)
         self._numbers[name] = number
         node = self._nodes[name]
         try:
@@ -139,6 +141,15 @@ class FleetNode:
         self.workers = self.workers | {name: node.worker}  # other threads iterate over it
         if number is None and len(self._nodes) > 1:
             log.warning("database %s hasn't joined the fleet; run: awa migrate", name)
+
+    async def _wait_for_controls(self, name: str) -> None:
+        """Keep a database that hasn't joined from running jobs against the fleet's controls."""
+        found = (await gather(self._members.databases, lambda _, conn: controls.read(conn))).results
+        if name in found and (missing := controls.lacking(found, name)):
+            raise SchemaNotMigrated(
+                f"the database {name} hasn't joined the fleet, and lacks {missing[0]['label']}",
+                hint="run awa migrate for the whole fleet",
+            )
 
     async def _stop(self, name: str, timeout_s: float) -> int:
         """Stop in one database. Don't wait for it if it is down and none of its jobs are held."""

@@ -9,8 +9,10 @@ from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.engine.change import check_job_id, get_job
 from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated
+from awa.core.fleet import controls
 from awa.core.fleet.config import FLEET_MAX_DATABASES
 from awa.core.fleet.gather import Databases, gather, named_errors, responsive, without_name
+from awa.core.formatting import quantity
 from awa.core.job import Job
 
 NODE_SHIFT_BITS: Final = 48
@@ -58,10 +60,11 @@ async def migrate_all(
     storage: Storage | None = None,
     on_migrated: Callable[[str, list[str]], object] | None = None,
 ) -> dict[str, dict[str, Any]]:
-    """Migrate one database after the other, and return `applied` and `node` for each.
+    """Migrate one database after the other, and return `applied`, `node` and `received` for each.
 
-    The first error ends the migration. New members get their numbers last, because a database that
-    hasn't responded yet may have any number. Raises Conflict if two have the same.
+    The first error ends the migration. New members then receive the fleet's controls. They get
+    their numbers last, because a database that hasn't responded yet may have any number.
+    Raises Conflict if two have the same.
     """
     applied: dict[str, list[str]] = {}
     numbers: dict[str, int | None] = {}
@@ -76,8 +79,40 @@ async def migrate_all(
             raise
         if on_migrated is not None:
             on_migrated(name, applied[name])
+    if (error := duplicate(numbers)) is not None:
+        raise error
+    received = await controls.hand_over(databases)
     await _join(databases, numbers)
-    return {name: {"applied": applied[name], "node": numbers[name]} for name in databases}
+    await _mark(databases, list(databases), removed=False)
+    return {
+        name: {"applied": applied[name], "node": numbers[name], "received": received[name]}
+        for name in databases
+    }
+
+
+async def remove(databases: Databases, name: str) -> bool:
+    """Record that a member has left the fleet. Returns whether its jobs could be checked, which
+    needs it to be listed. Raises Conflict if some haven't ended, and NotFound.
+    """
+    recorded = (await gather(databases, lambda _, conn: members(conn))).check_all().results
+    if not any(name in own.values() for own in recorded.values()):
+        raise NotFound(f"the fleet has no database {name}")
+    if name in databases:
+        async with responsive(databases[name]) as conn:
+            jobs = await run.value(conn, "fleet/open_jobs")
+        if jobs:
+            raise Conflict(
+                f"the database {name} still has {quantity(jobs, 'open job')}",
+                hint="take it off the producers' list, and wait for its jobs or cancel them",
+            )
+    await _mark(databases, [name], removed=True)
+    return name in databases
+
+
+async def _mark(databases: Databases, names: list[str], *, removed: bool) -> None:
+    params = {"names": names, "removed": removed}
+    marked = await gather(databases, lambda _, conn: run.count(conn, "fleet/mark_removed", params))
+    marked.check_all()
 
 
 async def _join(databases: Databases, numbers: dict[str, int | None]) -> None:

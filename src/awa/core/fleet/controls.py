@@ -1,0 +1,102 @@
+"""Keep the controls of a fleet alike: rules, pauses, limits, holds and the approval policy.
+
+Each database stores its own. One that joins gets those of the members before it takes a job.
+"""
+
+from collections.abc import Container, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.fleet.gather import Databases, gather, named_errors, responsive
+
+_COPIES: Final = {name: f"fleet/copy_{name}" for name in ("rule", "schedule", "hold", "policy")}
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """The controls of one database by kind and key, and what it knows about its fleet."""
+
+    controls: Mapping[tuple[str, str], Row]
+    is_member: bool
+    is_used: bool
+    members: list[str]
+
+    def has(self, key: tuple[str, str]) -> bool:
+        """Return whether a control is in force. An unpaused schedule has the value false."""
+        return key in self.controls and self.controls[key]["value"] is not False
+
+
+Standings = Mapping[str, Standing]
+
+
+async def read(conn: Connection) -> Standing:
+    """Return the controls and the membership of a database."""
+    (membership,) = await run.rows(conn, "fleet/membership")
+    rows = await run.rows(conn, "fleet/controls")
+    return Standing({(row["kind"], row["key"]): row for row in rows}, **membership)
+
+
+def lacking(found: Standings, name: str) -> list[Row]:
+    """Return the controls that a database needs before it joins.
+
+    These are the rules that were made for the whole fleet, and whatever all members agree on.
+    Before any database has joined, those that are in use count as the members.
+    """
+    members = {n: one for n, one in found.items() if one.is_member} or {
+        n: one for n, one in found.items() if one.is_used or one.controls
+    }
+    if name in members:
+        return []
+    wanted = {
+        key: control
+        for one in members.values()
+        for key, control in one.controls.items()
+        if one.has(key) and not found[name].has(key)
+        if control["is_for_all"] or _all_have(members, key, control["value"])
+    }
+    return sorted(wanted.values(), key=lambda control: control["kind"] == "policy")
+
+
+def _all_have(found: Standings, key: tuple[str, str], value: object) -> bool:
+    return all(one.has(key) and one.controls[key]["value"] == value for one in found.values())
+
+
+async def hand_over(databases: Databases) -> dict[str, list[str]]:
+    """Copy the fleet's controls to each database that is about to join. Returns their labels."""
+    found = (await gather(databases, lambda _, conn: read(conn))).check_all().results
+    needed = {name: lacking(found, name) for name in databases}
+    for name in filter(needed.get, needed):
+        with named_errors(name):
+            async with responsive(databases[name]) as conn, conn.transaction():
+                for control in needed[name]:
+                    statement = _COPIES.get(control["kind"], "fleet/copy_queue")
+                    await run.count(conn, statement, control | {"databases": list(databases)})
+    return {name: [control["label"] for control in rows] for name, rows in needed.items()}
+
+
+def differences(found: Standings) -> Iterator[str]:
+    """Describe each control on which the databases differ, without a full stop."""
+    for key in dict.fromkeys(key for one in found.values() for key in one.controls):
+        having = {name: one.controls[key] for name, one in found.items() if one.has(key)}
+        # A schedule may be declared for only one database.
+        without = [
+            name
+            for name, one in found.items()
+            if name not in having and (key[0] != "schedule" or key in one.controls)
+        ]
+        if not having:
+            continue
+        first, *others = having.values()
+        label = first["label"][0].upper() + first["label"][1:]
+        if without:
+            yield f"{label} applies in {', '.join(having)}, but not in {', '.join(without)}"
+        elif any(other["value"] != first["value"] for other in others):
+            yield f"{label} differs between {', '.join(having)}"
+
+
+def dropped(found: Standings, listed: Container[str]) -> list[str]:
+    """Return the members that are no longer listed, although nobody has removed them."""
+    recorded = dict.fromkeys(name for one in found.values() for name in one.members)
+    return [name for name in recorded if name not in listed]
