@@ -8,6 +8,7 @@ from awa.dead_letters import service as dead_letters
 from tests.core.query.test_causes import fail
 from tests.fixtures.engine import World
 from tests.fixtures.pages import Visitor
+from tests.fixtures.plans import unbounded
 from tests.fixtures.reading import Page
 
 NEW = "/operations/new"
@@ -64,6 +65,7 @@ async def test_spread_beyond_the_year_9999_is_refused(world: World, op_kind: str
         await preview(world.conn, op_kind, {}, spec)
 
 
+@unbounded
 async def test_growth_up_to_twice_the_preview_can_be_accepted(
     console: Visitor, world: World
 ) -> None:

@@ -83,7 +83,7 @@ BEGIN
         RAISE EXCEPTION 'max_rows_per_second must be at least 1, got %', p_rate
             USING ERRCODE = '22023';
     END IF;
-    PERFORM awa.json_predicate(p_filter ->> 'args_match');
+    PERFORM awa.check_predicate(p_filter ->> 'args_match', false);
     SELECT k INTO unknown FROM jsonb_object_keys(p_filter) k WHERE k <> ALL (fields) LIMIT 1;
     IF unknown IS NOT NULL THEN
         RAISE EXCEPTION 'unknown field % in the filter', quote_literal(unknown)

@@ -53,6 +53,7 @@ SAMPLE_ROWS: Final = 10
 BREAKDOWN_MAX_VALUES: Final = 100
 INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
+_RUN_AGAIN: Final = frozenset({"retry", "retry_from_dlq", "rerun"})
 _CANCELLED: Final = "57014"
 _ANY_TIME: Final = sql.SQL("NULL::timestamptz")
 
@@ -147,7 +148,7 @@ async def preview(
         {"field": name, "cost": one.cost, "note": one.note}
         for name, one in predicate.conditions.items()
     ]
-    order = await _order_warnings(conn, found)
+    order = await _order_warnings(conn, found) + await _rule_warnings(conn, found)
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
     family = await relatives.warnings(conn, operation.spec.name, count)
     found["warnings"] = [text for text in found["warnings"] if text not in unknown]
@@ -170,6 +171,17 @@ async def _order_warnings(conn: Connection, found: Preview) -> list[str]:
         )
         return [warning]
     return []
+
+
+async def _rule_warnings(conn: Connection, found: Preview) -> list[str]:
+    if found["op_kind"] not in _RUN_AGAIN:
+        return []
+    by, queue = found["breakdown"], found["spec"].get("queue")
+    params = {"queues": [queue] if queue else list(by["queue"]), "kinds": list(by["kind"])}
+    return [
+        f"The rule {row['id']} is in force, and will {row['action']} the jobs that match it."
+        for row in await run.rows(conn, "batch/stopping_rules", params)
+    ]
 
 
 def candidates(operation: ParsedOperation, predicate: Predicate) -> Candidates:

@@ -204,6 +204,20 @@ UPDATE awa.batch_operation_holds
 RETURNING held_at, held_by, reason, released_at, released_by, released_reason
 
 
+-- name: stopping_rules
+-- Returns the active rules that may cancel or hold jobs of these queues and kinds.
+-- index: the partial index of rules
+-- params: queues, kinds
+SELECT r.id, r.action
+  FROM awa.active_rules r CROSS JOIN LATERAL awa.rule_filter(r.filter) f
+ WHERE r.action IN ('cancel', 'hold') AND r.guards_up_to IS NULL
+   AND (r.queues && %(queues)s::text[]) IS NOT FALSE
+   AND EXISTS (SELECT FROM unnest(%(kinds)s::text[]) k
+                WHERE (k = f.kind AND k = ANY (f.kinds) AND starts_with(k, f.kind_prefix))
+                      IS NOT FALSE)
+ ORDER BY r.created_at
+
+
 -- name: submit
 -- Stores an operation and its first event.
 -- index: batch_operations (idempotency_key)

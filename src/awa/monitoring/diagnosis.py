@@ -17,6 +17,7 @@ from awa.monitoring import queue_findings, schedule_findings
 from awa.monitoring.celery_findings import about_celery, about_chords
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.monitoring.operation_findings import about_operations
+from awa.monitoring.rule_findings import about_rules
 from awa.monitoring.workflow_findings import about_workflows
 
 # Thresholds of all findings. Two more are shared with other pages: `statistics.STALE_S` for
@@ -84,6 +85,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "limits": Query("monitoring/rate_limits", {}, _by_queue),
         "hold": Query("batch/present_hold", {}, first),
         "rules": rules.active_query(),
+        "troubled_rules": rules.troubled_query(),
         "notice": Query("batch/failed_notice", {}, first),
         "gates": Query("batch/at_gates", {}, list),
         "throttled": Query("runner/throttled", {}, list),
@@ -130,6 +132,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *queue_findings.about_unknown_kinds(facts["unknown_kinds"], facts["now"]),
             *_failures(facts["recent"]),
             *about_operations(facts),
+            *about_rules(facts["troubled_rules"]),
             *about_workflows(facts["workflows"], facts["leader"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),

@@ -27,19 +27,28 @@ LANGUAGE sql STABLE BEGIN ATOMIC
         is_workflow boolean);
 END;
 
--- Returns whether arguments match, or null if that can't be decided: they are too large to parse,
--- jsonb can't hold them, or the predicate fails for them.
+-- Returns whether arguments match, or null if that can't be decided: they are too large to parse
+-- or exceed awa.predicate_limits, jsonb can't hold them, or the predicate fails for them.
+-- No error may escape, because it would end every claim that meets the job.
+DROP FUNCTION IF EXISTS awa.args_verdict(json, jsonb, jsonpath, boolean);
 CREATE OR REPLACE FUNCTION awa.args_verdict(p_args json, p_contained jsonb, p_predicate jsonpath,
-                                            p_large boolean) RETURNS boolean
+                                            p_large boolean, p_max_bytes bigint, p_max_values int)
+RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     parsed jsonb;
 BEGIN
     IF NOT (p_large OR awa.args_are_small(p_args)) THEN RETURN NULL; END IF;
     parsed := p_args::jsonb;
-    RETURN (p_contained IS NULL OR parsed @> p_contained)
-       AND (p_predicate IS NULL OR jsonb_path_match_tz(parsed, p_predicate, silent => true));
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    IF NOT parsed @> p_contained THEN
+        RETURN false;
+    ELSIF parsed IS NULL OR p_max_bytes IS NOT NULL AND octet_length(p_args::text) > p_max_bytes
+       OR p_max_values IS NOT NULL
+          AND length(p_args::text) - length(replace(p_args::text, ',', '')) > p_max_values THEN
+        RETURN NULL;
+    END IF;
+    RETURN p_predicate IS NULL OR jsonb_path_match_tz(parsed, p_predicate, silent => true);
+EXCEPTION WHEN OTHERS THEN
     RETURN NULL;
 END $$;
 
@@ -67,8 +76,9 @@ END $$;
 -- params: a lane and positions in it; ids of deferred jobs. `wins` marks what applies to a job now:
 --         cancel, else hold, else the oldest change, else all limits. Only a hold wins without
 --         being sure.
--- A rule that has changed a job, or would leave it as it is, isn't returned, but it still overrules
--- newer rules of its action. The hold of an operation that has reached the job doesn't match.
+-- A rule that has moved a job since it was last scheduled, or would leave it as it is, isn't
+-- returned, but it still overrules newer rules of its action. The hold of an operation that has
+-- reached the job doesn't match.
 CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[])
 RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot smallint,
                is_sure boolean, wins boolean)
@@ -118,6 +128,7 @@ BEGIN
          CROSS JOIN LATERAL awa.rule_filter(r.filter) f
          CROSS JOIN LATERAL (SELECT CASE WHEN f.workflow_id IS NOT NULL
                                     THEN awa.descendants(f.workflow_id) END AS ids OFFSET 0) family
+         CROSS JOIN LATERAL awa.predicate_limits(r.filter ->> 'args_match') most
          -- Lateral, so that each filter is parsed once. Cheap conditions come first.
          CROSS JOIN LATERAL (
                SELECT j.job_id, j.lane_seq, j.slot,
@@ -127,16 +138,19 @@ BEGIN
                                              f.failed_at_gte, f.failed_at_lt))
                       AND (num_nonnulls(f.args_contains, f.args_match) = 0
                            OR awa.args_verdict(j.args, f.args_contains, f.args_match,
-                                               f.large_args IS NOT NULL))
+                                               f.large_args IS NOT NULL, most.max_bytes,
+                                               most.max_values))
                       -- Only the hold of an operation has a list.
                       AND (NOT r.filter ?| '{args_in,ids_in}'
                            OR awa.lists_verdict(r.filter, j.job_id, j.args)) AS verdict,
-                      r.action NOT IN ('hold', 'limit')
-                      AND ((r.action = 'cancel' OR j.queue <> r.spec ->> 'queue'
+                      r.action IN ('move_queue', 'set_priority')
+                      AND ((j.queue <> r.spec ->> 'queue'
                             OR j.priority <> (r.spec ->> 'priority')::smallint) IS NOT TRUE
                            OR EXISTS (SELECT FROM awa.rule_jobs c
                                        WHERE c.rule_id = r.id AND c.job_id = j.job_id
-                                         AND c.outcome = 'changed' OFFSET 0)) AS is_done
+                                         AND c.outcome = 'changed'
+                                         AND (c.run_at <> j.run_at) IS NOT TRUE
+                                      OFFSET 0)) AS is_done
                  FROM jobs j
                 WHERE CASE WHEN j.kind <> f.kind OR f.tag <> ALL (j.tags) AND f.tag IS NOT NULL
                                 OR j.kind <> ALL (f.kinds) OR j.queue <> ALL (r.queues)

@@ -68,6 +68,31 @@ BEGIN
     END IF;
 END $$;
 
+-- Returns whether core/query/filter.py accepts the value of a field, if it has the right JSON type.
+CREATE OR REPLACE FUNCTION awa.is_filter_value(p_filter jsonb, p_field text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    given constant jsonb := p_filter -> p_field;
+    words constant text := p_filter ->> p_field;
+    below constant text := CASE WHEN p_field ~ '_gte$'
+                                THEN p_filter ->> replace(p_field, '_gte', '_lt') END;
+BEGIN
+    RETURN (CASE
+        WHEN p_field = 'args_contains' THEN jsonb_typeof(given) IN ('object', 'array')
+                                            AND octet_length(words) <= 65536
+        WHEN p_field = 'large_args' THEN words = 'include'
+        WHEN p_field = 'priority' THEN awa.is_number(given, 1, 4, true)
+        WHEN p_field = 'workflow_id' THEN awa.is_number(given, 1, 9223372036854775807, true)
+        WHEN p_field ~ '^attempt_' THEN awa.is_number(given, 0, 32767, true)
+                                        AND (words::int < below::int) IS NOT FALSE
+        WHEN p_field ~ '_at_' THEN words ~* '\d:\d\d(\.\d+)? ?(Z|UTC|[-+][\d:]+)$'
+                                   AND (words::timestamptz < below::timestamptz) IS NOT FALSE
+        WHEN jsonb_typeof(given) = 'array' THEN jsonb_array_length(given) <= 1000 AND (
+            SELECT bool_and(jsonb_typeof(e) = 'string' AND e #>> '{}' ~ '\S')
+              FROM jsonb_array_elements(given) e)
+        ELSE words ~ '\S' AND length(words) <= 1000 END) IS TRUE;
+END $$;
+
 -- Checks a rule, however it is written: one that a claim can't read would stop its queues.
 CREATE OR REPLACE FUNCTION awa.check_rule() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
@@ -85,9 +110,13 @@ BEGIN
     ELSIF jsonb_typeof(new.filter) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'expected a JSON object' USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
-    PERFORM awa.json_predicate(new.filter ->> 'args_match');
+    PERFORM awa.check_predicate(new.filter ->> 'args_match', true);
+    IF new.filter ? 'anywhere' THEN
+        RAISE EXCEPTION 'a rule or hold_jobs can''t select jobs by ''anywhere'''
+            USING ERRCODE = '22023', COLUMN = 'filter';
+    END IF;
     BEGIN
-        SELECT to_jsonb(f) || '{"queue": 0, "queues": 0}' INTO fields
+        SELECT to_jsonb(f) || '{"queue": "", "queues": []}' INTO fields
           FROM awa.rule_filter(new.filter) f;
         SELECT CASE WHEN q.queue IS NULL THEN q.queues
                     WHEN q.queues IS NULL OR q.queue = ANY (q.queues) THEN ARRAY[q.queue]
@@ -99,8 +128,8 @@ BEGIN
     IF new.guards_up_to IS NOT NULL THEN RETURN new; END IF;
     SELECT f.key INTO wrong FROM jsonb_each(new.filter) f
      WHERE NOT fields - '{states,failed_at_gte,failed_at_lt}'::text[] ? f.key
-        OR f.value IN ('null', '""') OR f.key <> 'args_contains'
-           AND (f.value = '[]' OR f.value @> '[null]' OR jsonb_typeof(f.value) = 'object') LIMIT 1;
+        OR jsonb_typeof(f.value) <> jsonb_typeof(fields -> f.key)
+        OR NOT awa.is_filter_value(new.filter, f.key) LIMIT 1;
     IF wrong IS NOT NULL THEN
         RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(wrong)
             USING ERRCODE = '22023', COLUMN = 'filter';

@@ -3,16 +3,21 @@
 from datetime import datetime
 from functools import partial
 from typing import Final
+from uuid import UUID
 
 from awa.core.db import run
+from awa.core.db.reading import run_query
 from awa.core.db.run import Connection
 from awa.core.engine.leases import Duty
 from awa.core.logs import Log
 from awa.core.settings import Settings
+from awa.rules.read import troubled_query
 
 # The jobs of one step stay locked for less than a tenth of a second.
 STEP_MAX_JOBS: Final = 2_000
 DELETE_MAX_ROWS: Final = 5_000
+# A rule lists this many of its latest jobs even if they have completed.
+SHOWN_JOBS: Final = 1_000
 # Closing copies all changes of a rule in one statement.
 CLOSE_MAX_MS: Final = 120_000
 
@@ -25,6 +30,7 @@ def duties(settings: Settings) -> list[Duty]:
     return [
         Duty("rules", 0.5, STEP_MAX_JOBS, serve),
         Duty("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
+        Duty("rule-records", 2.0, 1, Records(keep_s).review),
     ]
 
 
@@ -35,6 +41,35 @@ async def serve(conn: Connection, now: datetime | None = None) -> int:
     released = await run.value(conn, "awa.release_held", {"limit": STEP_MAX_JOBS})
     swept = await run.value(conn, "awa.sweep_rules", {"limit": STEP_MAX_JOBS})
     return int(max(released, swept))
+
+
+class Records:
+    """Goes through the records of the active rules, a page of each at a time."""
+
+    def __init__(self, keep_s: float) -> None:
+        self._keep_s = keep_s
+        self._after: dict[UUID, int] = {}
+        self._logged: set[UUID] = set()
+
+    async def review(self, conn: Connection, now: datetime | None = None) -> int:
+        """Log the rules that can't be evaluated, and delete the records that a rule no longer
+        needs. Returns 1 if there are many.
+        """
+        active = await run.value(conn, "rules/active_ids")
+        self._after = {rule: self._after.get(rule, 0) for rule in active}
+        troubled = await run_query(conn, troubled_query()) if active else []
+        for row in troubled:
+            if row["id"] not in self._logged:
+                log.warning("%s. %s", row["title"], row["detail"])
+        self._logged = {row["id"] for row in troubled}
+        limits = {"limit": DELETE_MAX_ROWS, "keep_s": self._keep_s, "keep_jobs": SHOWN_JOBS}
+        has_more = False
+        for rule, after in self._after.items():
+            params = {"rule": rule, "after": after, **limits}
+            (page,) = await run.rows(conn, "awa.prune_rule_jobs", params)
+            self._after[rule] = page["last_id"] or 0
+            has_more |= page["deleted"] > DELETE_MAX_ROWS // 10
+        return int(has_more)
 
 
 async def retain(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:

@@ -1,3 +1,9 @@
+-- name: active_ids
+-- Returns the ids of the active rules, without the holds of operations.
+-- index: the partial index of rules
+SELECT ARRAY(SELECT r.id FROM awa.active_rules r WHERE r.guards_up_to IS NULL) AS ids
+
+
 -- name: change
 -- Changes the spec or the expiry of an active rule.
 -- params: id, spec (null: unchanged), set_expiry, expires_at and lifetime (both null: never), actor
@@ -140,7 +146,9 @@ SELECT c.job_id, c.at,
 SELECT r.id, r.action, r.spec, r.filter, r.state, r.reason, r.created_by, r.created_at,
        r.expires_at, r.swept_at,
        coalesce(r.ended_at, CASE r.state WHEN 'expired' THEN r.expires_at END) AS ended_at,
-       r.ended_by, r.ended_reason, c.affected, h.held, c.unevaluated, c.conflicts,
+       r.ended_by, r.ended_reason, c.affected + coalesce(t.affected, 0) AS affected, h.held,
+       c.unevaluated + coalesce(t.unevaluated, 0) AS unevaluated,
+       c.conflicts + coalesce(t.conflicts, 0) AS conflicts,
        CASE WHEN h.held > 0
             THEN r.release_at + make_interval(secs => r.release_gap_s * (h.held - 1)) END
            AS released_by,
@@ -161,6 +169,7 @@ SELECT r.id, r.action, r.spec, r.filter, r.state, r.reason, r.created_by, r.crea
                             count(*) FILTER (WHERE k.problem = 'unique_conflict') AS conflicts
                        FROM awa.rule_jobs k WHERE k.rule_id = r.id) c
  CROSS JOIN LATERAL (SELECT count(*) AS held FROM awa.deferred_jobs d WHERE d.held_by = r.id) h
+  LEFT JOIN awa.rule_totals t ON t.rule_id = r.id
  ORDER BY r.created_at DESC, r.id DESC
 
 
@@ -205,6 +214,26 @@ SELECT clock_timestamp() AS now,
        ARRAY(SELECT r.id FROM awa.active_rules r
               WHERE r.action = %(action)s AND r.filter = %(filter)s AND r.guards_up_to IS NULL
                 AND r.id IS DISTINCT FROM %(id)s::uuid) AS twins
+
+
+-- name: troubled
+-- Returns the active rules whose predicate is invalid, or couldn't be evaluated for recent jobs.
+-- index: the partial index of rules, rule_jobs_unevaluated
+-- bound: the active rules, and counted_max jobs of each
+-- params: recent_s, counted_max
+-- The jobs that a hold couldn't evaluate count for as long as it is active, because they still wait.
+SELECT r.id, r.action, r.guards_up_to IS NOT NULL AS is_operation, p.problem, c.jobs
+  FROM awa.active_rules r
+ CROSS JOIN LATERAL awa.rule_predicate_problem(r.filter ->> 'args_match') p(problem)
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS jobs
+         FROM (SELECT FROM awa.rule_jobs k
+                WHERE k.rule_id = r.id AND k.problem = 'unevaluated'
+                  AND k.at > CASE r.action WHEN 'hold' THEN '-infinity'
+                                  ELSE now() - make_interval(secs => %(recent_s)s) END
+                LIMIT %(counted_max)s) u) c
+ WHERE p.problem IS NOT NULL OR c.jobs > 0
+ ORDER BY r.created_at, r.id
 
 
 -- name: unclosed

@@ -7,6 +7,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
+from awa.core.formatting import quantity
 from awa.core.metrics import Gauge
 from awa.core.query.secrets import mask_filters
 from awa.core.rows import Result
@@ -14,6 +15,8 @@ from awa.rules.actions import ACTIONS, describe
 
 # Pages that refresh themselves stop counting here.
 COUNTED_MAX_JOBS: Final = 100_000
+UNEVALUATED_MAX_JOBS: Final = 1_000
+UNEVALUATED_RECENT_S: Final = 3_600
 
 _active = Gauge("awa_rules_active", "Active rules", ["action"], across="database")
 _held = Gauge("awa_rules_held_jobs", "Jobs that rules hold, up to 100,000", across="database")
@@ -95,6 +98,29 @@ async def in_force(
 ) -> list[ActiveRule]:
     """Return the active rules that may apply to a queue or a kind, oldest first."""
     return await run_query(conn, active_query(queue, kind))
+
+
+def troubled_query() -> Query[list[Row]]:
+    """Return the query for the rules that can't be evaluated, with a `title` and a `detail`."""
+    params = {"recent_s": UNEVALUATED_RECENT_S, "counted_max": UNEVALUATED_MAX_JOBS}
+    return Query("rules/troubled", params, lambda rows: [row | _trouble(row) for row in rows])
+
+
+def _trouble(rule: Row) -> Row:
+    name = f"The {'hold of the operation' if rule['is_operation'] else 'rule'} {rule['id']}"
+    effect = "holds these jobs" if rule["action"] == "hold" else "doesn't apply to these jobs"
+    if rule["problem"] is not None:
+        return {
+            "title": f"{name} has an invalid filter",
+            "detail": f"args_match: {rule['problem']}. It can't be evaluated for some or all jobs, "
+            f"and {effect}.",
+        }
+    at_least = "at least " if rule["jobs"] == UNEVALUATED_MAX_JOBS else ""
+    return {
+        "title": f"{name} can't be evaluated for {at_least}{quantity(rule['jobs'])}",
+        "detail": "Their arguments are too large for its filter, or have other types than it "
+        f"compares. It {effect}.",
+    }
 
 
 async def holding(conn: Connection, job_id: int) -> Row | None:
