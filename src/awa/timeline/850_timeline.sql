@@ -12,8 +12,7 @@ LANGUAGE sql VOLATILE AS $$
         SELECT o.id FROM awa.events o WHERE o.at < now() - interval '366 days'
          ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
     INSERT INTO awa.events (actor, action, subject, queues, reason, details)
-    VALUES (coalesce(p_actor, nullif(current_setting('awa.actor', true), ''), session_user),
-            p_action, p_subject, p_queues,
+    VALUES (coalesce(p_actor, awa.actor()), p_action, p_subject, p_queues,
             coalesce(p_reason, nullif(current_setting('awa.reason', true), '')),
             coalesce(p_details, '{}'));
 $$;

@@ -47,6 +47,7 @@ ACTIONS: Final = {
     "schedule.triggered": "Triggered the schedule {}",
     "schedule.retired": "Retired the schedule {}",
     "schedule.restored": "Restored the schedule {}",
+    "schedule.removed": "Removed the schedule {}",
     "job.cancelled": "Cancelled the job {}",
     "job.retried": "Retried the job {}",
     "job.moved": "Moved the job {}",
@@ -54,6 +55,7 @@ ACTIONS: Final = {
     "job.rescheduled": "Rescheduled the job {}",
     "job.signalled": "Sent a signal to the job {}",
     "job.edited": "Edited the arguments of the job {}",
+    "task.revoked": "Revoked Celery tasks that had no waiting job, or by their stamps",
 }
 TYPES: Final = tuple(dict.fromkeys(action.partition(".")[0] for action in ACTIONS))
 SHORT_ID_CHARS: Final = 8
@@ -62,6 +64,7 @@ CONDITIONS: Final = {
     "args_in": "a list of values",
     "args_": "arguments",
     "large_args": "arguments",
+    "anywhere": "a value",
     "ids": "id",
     "tag": "tag",
     "text": "a search text",

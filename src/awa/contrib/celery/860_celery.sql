@@ -233,6 +233,15 @@ BEGIN
     IF p_terminate AND ids <> '{}' THEN
         stopped := ARRAY(SELECT c.job_id FROM awa.cancel_running(ids, 'terminated') c);
     END IF;
+    PERFORM awa.record_change(id, 'cancelled with revoke()', NULL)
+       FROM unnest(cancelled || stopped) id;
+    -- Workers discard the other tasks later, so their jobs can't name who has revoked them.
+    PERFORM awa.add_event('task.revoked', 'celery', NULL, jsonb_build_object('keys', count(*)),
+                          NULL, NULL)
+       FROM (SELECT unnest(p_keys) COLLATE "C"
+             EXCEPT SELECT j.task_id FROM awa.celery_jobs j
+                     WHERE j.job_id = ANY (cancelled || stopped)) k
+     HAVING count(*) > 0;
     PERFORM awa.enqueue('celery.report_end', json_build_object('job_id', f.job_id), f.queue, 1)
        FROM awa.finished_jobs f
       WHERE f.job_id = ANY (ids) AND f.state = 'cancelled'  -- also by an operator

@@ -5,6 +5,11 @@ CREATE OR REPLACE FUNCTION awa.is_owner() RETURNS boolean
 LANGUAGE sql STABLE
     RETURN pg_has_role((SELECT n.nspowner FROM pg_namespace n WHERE n.nspname = 'awa'), 'USAGE');
 
+-- Returns who acts in this transaction: the token that the server has set, or the database user.
+CREATE OR REPLACE FUNCTION awa.actor() RETURNS text
+LANGUAGE sql STABLE
+    RETURN coalesce(nullif(current_setting('awa.actor', true), ''), session_user);
+
 -- Returns the time before which entries may be deleted.
 CREATE OR REPLACE FUNCTION awa.audit_horizon() RETURNS timestamptz
 LANGUAGE sql STABLE RETURN now() - interval '90 days';
@@ -110,7 +115,7 @@ CREATE OR REPLACE FUNCTION awa.note_deleted_items() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, reason)
-    SELECT o.id, session_user, o.state, o.state, 'deleted items' FROM awa.batch_operations o
+    SELECT o.id, awa.actor(), o.state, o.state, 'deleted items' FROM awa.batch_operations o
      WHERE o.id IN (SELECT operation_id FROM deleted)
        AND coalesce(o.finalized_at, now()) >= awa.audit_horizon()
        AND NOT EXISTS (SELECT FROM awa.batch_operation_events e
@@ -133,17 +138,22 @@ BEGIN
      WHERE (e.at < awa.audit_horizon() OR (e.operation_id = old.id AND awa.is_owner()))
        AND NOT EXISTS (SELECT FROM awa.batch_operations o WHERE o.id = e.operation_id);
     INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, changes)
-    SELECT old.id, session_user, old.state, 'purged',
+    SELECT old.id, awa.actor(), old.state, 'purged',
            jsonb_build_object('op_kind', old.op_kind, 'filter', old.filter, 'spec', old.spec,
                               'processed', old.processed)
      WHERE EXISTS (SELECT FROM awa.batch_operation_events e WHERE e.operation_id = old.id);
+    -- Otherwise, the timeline learns of an early purge from that event.
+    IF NOT FOUND AND old.retention_until > now() THEN
+        PERFORM awa.add_selection_event('operation.purged', old.id, old.filter, old.spec,
+                                        jsonb_build_object('op_kind', old.op_kind), NULL, NULL);
+    END IF;
     RETURN NULL;
 END $$;
 
 CREATE OR REPLACE TRIGGER purge_events AFTER DELETE ON awa.batch_operations
     FOR EACH ROW EXECUTE FUNCTION awa.purge_events();
 
--- Records who changed a job (null: the database user), and deletes some old entries.
+-- Records who changed a job (null: awa.actor), and deletes some old entries.
 -- index: job_changes (at) and primary key
 CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text)
 RETURNS void
@@ -152,5 +162,5 @@ LANGUAGE sql VOLATILE AS $$
         SELECT o.job_id, o.at FROM awa.job_changes o WHERE o.at < awa.audit_horizon()
          ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
     INSERT INTO awa.job_changes (job_id, change, actor)
-    VALUES (p_job_id, p_change, coalesce(p_actor, session_user));
+    VALUES (p_job_id, p_change, coalesce(p_actor, awa.actor()));
 $$;
