@@ -45,7 +45,8 @@ BEGIN
                                    options, next_fire_at)
         VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,
                 p_options, p_next)
-        ON CONFLICT (name) DO NOTHING;
+        -- Locks the row, so that it isn't removed before the next statement.
+        ON CONFLICT (name) DO UPDATE SET name = excluded.name WHERE false;
         SELECT * INTO schedule FROM awa.cron_jobs c WHERE c.name = candidate FOR UPDATE;
         CONTINUE WHEN EXISTS (
             SELECT FROM (SELECT schedule.app, schedule.cron_expr, schedule.every_s,
@@ -113,5 +114,27 @@ BEGIN
     -- A second statement, because the trigger forget_version has just cleared these columns.
     UPDATE awa.cron_jobs c SET version = chosen.version, every_s = chosen.every_s
      WHERE c.name = p_name;
+    RETURN true;
+END $$;
+
+-- Deletes a retired schedule with its declarations. Returns false if there is none of this name.
+-- index: cron_jobs and cron_declarations primary keys
+-- params: name; actor and reason (null: those of the transaction)
+CREATE OR REPLACE FUNCTION awa.remove_schedule(p_name text, p_actor text, p_reason text)
+RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    queue text;
+BEGIN
+    PERFORM awa.require_read_committed();
+    -- A worker that is starting has the lock until its declaration is stored.
+    PERFORM FROM awa.cron_jobs c WHERE c.name = p_name FOR UPDATE;
+    DELETE FROM awa.cron_jobs c
+     WHERE c.name = p_name AND c.retired_at IS NOT NULL
+       AND NOT EXISTS (SELECT FROM awa.live_schedules() l WHERE l.name = p_name)
+    RETURNING coalesce(c.options ->> 'queue', 'default') INTO queue;
+    IF NOT FOUND THEN RETURN false; END IF;
+    DELETE FROM awa.cron_declarations d WHERE d.name = p_name;
+    PERFORM awa.add_event('schedule.removed', p_name, ARRAY[queue], NULL, p_actor, p_reason);
     RETURN true;
 END $$;

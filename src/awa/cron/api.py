@@ -121,6 +121,14 @@ async def trigger_schedule(
     return {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
 
 
+@router.delete("/{name:name}", summary="Remove", **like(_SCHEDULE, 404, 409))
+@needs(Right.ADMIN)
+async def remove_schedule(request: Request, name: ScheduleName) -> CronJob:
+    """Delete a retired schedule with its arguments. Its jobs stay."""
+    async with changing(request) as conn:
+        return _masked(request, await service.remove(conn, name))
+
+
 def _masked(request: Request, row: CronJob) -> CronJob:
     """Hide secrets in a schedule's arguments."""
     return mask_of(request).row(row)[0]

@@ -1,4 +1,4 @@
-"""`awa cron …`: list, show, pause, resume and trigger schedules."""
+"""`awa cron …`: list, show, pause, resume, trigger and remove schedules."""
 
 from typing import Annotated, Any, Final
 
@@ -97,6 +97,14 @@ async def resume(session: Session[CronMethods], name: ScheduleName, reason: Reas
     """Resume a paused schedule. Missed runs are skipped."""
     row = await session.client.resume_cron_job(name, reason=reason)
     session.out.result(row, f"The schedule {name} is not paused.")
+
+
+@app.command("remove")
+@in_session(CronMethods)
+async def remove(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
+    """Delete a retired schedule with its arguments. Its jobs stay."""
+    row = await session.client.remove_cron_job(name, reason=reason)
+    session.out.result(row, f"Removed the schedule {name}.")
 
 
 def _line(row: CronJob) -> dict[str, Any]:

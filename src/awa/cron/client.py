@@ -121,6 +121,12 @@ class CronMethods(ClientBase):
         async with self.connection() as conn, because(conn, reason):
             return await service.resume(conn, await self._stored_name(conn, name))
 
+    @in_each_database(merge.row)
+    async def remove_cron_job(self, name: str, *, reason: str | None = None) -> CronJob:
+        """Delete a retired schedule with its arguments. Raises NotFound, Conflict."""
+        async with self.connection() as conn, because(conn, reason):
+            return await service.remove(conn, await self._stored_name(conn, name))
+
     @in_each_database(merge.first)
     async def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]:
         """Enqueue a schedule's job now, even while it is paused.

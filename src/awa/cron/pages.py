@@ -67,6 +67,16 @@ async def pause(request: Request) -> Response:
     return go(request, "/cron", notice=f"The schedule {name} is paused.")
 
 
+@router.post("/cron/remove")
+@needs(Right.ADMIN)
+async def remove(request: Request) -> Response:
+    """Delete it, if it is retired."""
+    name = (await read_form(request)).one("name")
+    async with changing(request) as conn:
+        await service.remove(conn, name)
+    return go(request, "/cron", notice=f"The schedule {name} was removed.")
+
+
 @router.post("/cron/resume")
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:

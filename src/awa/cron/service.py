@@ -16,7 +16,7 @@ from awa.core.db import run
 from awa.core.db.errors import Failure, classify
 from awa.core.db.run import Connection, Row
 from awa.core.engine.change import get_job
-from awa.core.errors import AwaError, NotFound, UniqueConflict, ValidationError
+from awa.core.errors import AwaError, Conflict, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.metrics import Counter
@@ -199,6 +199,19 @@ async def resume(conn: Connection, name: str) -> CronJob:
     following = next_tick(row["cron_expr"], row["timezone"], row["now"])
     await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": following})
     return await get(conn, name)
+
+
+async def remove(conn: Connection, name: str) -> CronJob:
+    """Delete a retired schedule, and return it. Raises NotFound, Conflict."""
+    row = await get(conn, name)
+    if not await run.value(
+        conn, "awa.remove_schedule", {"name": name, "actor": None, "reason": None}
+    ):
+        raise Conflict(
+            f"the schedule {name!r} isn't retired, so a program would declare it again",
+            hint="delete its declaration from your code; it retires when no worker declares it",
+        )
+    return row
 
 
 async def trigger(conn: Connection, name: str) -> Job[Any]:
