@@ -24,6 +24,7 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.erase_unmatched(p_ids || p_running || p_completed);
+    PERFORM awa.note_erased_tasks(p_operation, p_ids || p_running || p_completed);
     -- A response locks its callback and then waits for the job, so this must not wait in turn.
     busy := ARRAY(SELECT c.job_id FROM awa.callbacks c
                    WHERE c.job_id = ANY (p_ids) AND c.callback_id NOT IN (

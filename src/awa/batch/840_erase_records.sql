@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION awa.erased_values(p_doc jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
     SELECT coalesce(jsonb_object_agg(f.key, CASE
-               WHEN f.key IN ('tag', 'tag_prefix', 'text', 'error_contains', 'reason')
+               WHEN f.key IN ('tag', 'tag_prefix', 'text', 'error_contains', 'anywhere', 'reason')
                    THEN '"(erased)"'
                WHEN f.key IN ('tags', 'tags_any', 'tags_all', 'tags_none') THEN '["(erased)"]'
                WHEN f.key = 'args_match' THEN to_jsonb('$.value == "(erased)"'::text)
@@ -131,11 +131,7 @@ DECLARE
     -- Up to this many values are also found inside of words, if they aren't too short.
     parts_max constant int := 100;
     part_min_chars constant int := 4;
-    own constant jsonb := awa.erasure_filter(p_operation) - 'tags_none';
-    wanted constant text[] := ARRAY(
-        SELECT awa.erasable_values(own)
-        UNION SELECT v.value COLLATE "default" FROM awa.list_values v
-               WHERE v.list = own #>> '{args_in,list}');
+    wanted constant text[] := awa.erasure_values(p_operation);
     parts constant text[] := ARRAY(SELECT lower(w) FROM unnest(wanted) w
                                     WHERE length(w) >= part_min_chars
                                       AND cardinality(wanted) <= parts_max);

@@ -152,6 +152,7 @@ NO_MASK: Final = Mask.of(OFF)
 # Filters are compiled and operations are read in many places, so the masks are not passed down.
 hidden_in_output: Final = ContextVar("awa_hidden_in_output", default=NO_MASK)
 hidden_from_filters: Final = ContextVar("awa_hidden_from_filters", default=NO_MASK)
+may_search_anywhere: Final = ContextVar("awa_may_search_anywhere", default=True)
 
 
 @contextmanager
@@ -162,8 +163,10 @@ def masking(mask: Mask, *, searchable: bool) -> Iterator[None]:
     """
     output = hidden_in_output.set(mask)
     filters = hidden_from_filters.set(NO_MASK if searchable else mask)
+    anywhere = may_search_anywhere.set(searchable)
     try:
         yield
     finally:
+        may_search_anywhere.reset(anywhere)
         hidden_from_filters.reset(filters)
         hidden_in_output.reset(output)

@@ -36,8 +36,8 @@ class Erase(Kind):
             "keep them until they end."
         )
         kept = (
-            "The reason is kept, so write no personal data into it. Backups, logs and schedules "
-            "don't change."
+            "The reason is kept, so write no personal data into it. Retired schedules that match "
+            "are removed. Backups, logs and other schedules don't change."
         )
         return [*super().warnings(), records, kept]
 

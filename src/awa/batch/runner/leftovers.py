@@ -13,7 +13,7 @@ from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 
-ARGS_FIELDS: Final = frozenset({"args_contains", "args_match", "args_in"})
+ARGS_FIELDS: Final = frozenset({"args_contains", "args_match", "args_in", "anywhere"})
 
 Cursor = dict[str, Any]
 

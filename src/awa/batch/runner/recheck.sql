@@ -11,7 +11,7 @@ SELECT f.job_id AS id, f.queue, f.state, f.priority
 -- index: finished_jobs primary key
 SELECT f.job_id, f.kind, f.queue, f.state, f.priority, f.attempt, f.created_at,
        coalesce(f.run_at, f.created_at), f.args, coalesce(f.tags, ARRAY[]::text[]),
-       coalesce(f.errors, jsonb_build_array()), f.finalized_at
+       coalesce(f.errors, jsonb_build_array()), f.finalized_at, f.metadata
   FROM (SELECT k.* FROM awa.finished_jobs k
          WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[]) OFFSET 0) f
 
@@ -35,7 +35,8 @@ SELECT r.job_id AS id, r.kind, l.queue, 'available'::text AS state, l.priority, 
        r.created_at,
        coalesce(r.run_at, r.created_at) AS run_at, r.args,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
-       coalesce(r.errors, jsonb_build_array()) AS errors, NULL::timestamptz AS finalized_at
+       coalesce(r.errors, jsonb_build_array()) AS errors, NULL::timestamptz AS finalized_at,
+       r.metadata
   FROM (SELECT g.*, k.queue, k.priority
           FROM picked p, awa.ranges_of(p.lanes, p.seqs, p.slots) g JOIN awa.lanes k USING (lane_id)
         OFFSET 0) l
@@ -46,5 +47,5 @@ SELECT r.job_id AS id, r.kind, l.queue, 'available'::text AS state, l.priority, 
 UNION ALL
 SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at, d.run_at, d.args,
        coalesce(d.tags, ARRAY[]::text[]), coalesce(d.errors, jsonb_build_array()),
-       NULL::timestamptz
+       NULL::timestamptz, d.metadata
   FROM deferred d

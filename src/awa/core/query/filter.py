@@ -149,6 +149,7 @@ class JobFilter(BaseModel):
     dlq_at_lt: Moment | None = None
     workflow_id: JobId | None = None
     is_workflow: bool | None = None
+    anywhere: Needle | None = None
 
     @model_validator(mode="after")
     def _bounds_in_order(self) -> Self:
@@ -201,6 +202,11 @@ class JobFilter(BaseModel):
     @property
     def reads_args(self) -> bool:
         """True if the arguments of each job have to be parsed, which is slow."""
+        return self.compares_args or self.anywhere is not None
+
+    @property
+    def compares_args(self) -> bool:
+        """True if the filter has a condition that can't be evaluated for some arguments."""
         return (self.args_contains, self.args_match, self.args_in) != (None, None, None)
 
     @property
@@ -215,7 +221,7 @@ class JobFilter(BaseModel):
 
     def warnings(self) -> list[str]:
         """Return what a preview or a submission should point out about this filter."""
-        if self.large_args or not self.reads_args:
+        if self.large_args or not self.compares_args:
             return []
         empty = "args_contains is empty, so it doesn't narrow the selection."
         return [

@@ -4,13 +4,26 @@ from typing import Any
 
 from awa.core.db.run import Row
 from awa.core.errors import FieldProblem, Forbidden, ValidationError
-from awa.core.masking import MASKED, Mask, hidden_from_filters, hidden_in_output
+from awa.core.masking import (
+    MASKED,
+    Mask,
+    hidden_from_filters,
+    hidden_in_output,
+    may_search_anywhere,
+)
 from awa.core.query.filter import JobFilter
 from awa.core.query.json_path import keys_named
 
 
 def refuse_hidden_fields(given: JobFilter) -> None:
     """Raise Forbidden if a filter tests a hidden value, because that would confirm a guess."""
+    if given.anywhere is not None and not may_search_anywhere.get():
+        raise Forbidden(
+            "only admins can use the filter anywhere, because it also finds hidden values",
+            hint="filter by an argument or by the error, or use a token with the role admin",
+            fields=[FieldProblem("anywhere", "requires the role admin")],
+            details={"reason": "role"},
+        )
     mask = hidden_from_filters.get()
     if not mask.names:
         return
@@ -43,6 +56,8 @@ def mask_filters(operations: list[Row]) -> list[Row]:
             continue
         if "args_contains" in shown:
             shown["args_contains"] = mask.value(shown["args_contains"])[0]
+        if "anywhere" in shown and not may_search_anywhere.get():
+            shown["anywhere"] = MASKED
         if _names_hidden_key(mask, shown.get("args_match")):
             shown["args_match"] = f'"{MASKED}"'
         if _is_hidden_path(mask, shown.get("args_in")):

@@ -140,6 +140,12 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "dlq_at_lt": _dead_letter("dlq_at", "< %(f_dlq_at_lt)s"),
     "workflow_id": Condition("j.id <@ (SELECT awa.descendants(%(f_workflow_id)s::bigint))"),
     "is_workflow": Condition("((j.metadata ? '_awa_workflow') IS TRUE) = %(f_is_workflow)s"),
+    "anywhere": Condition(
+        "(awa.row_mentions(j.args, j.errors, j.metadata, ARRAY[%(f_anywhere)s::text])"
+        " OR awa.records_mention(j.id, ARRAY[%(f_anywhere)s::text]))",
+        "scan",
+        "reads the arguments, result and errors of each row that the other fields leave",
+    ),
 }
 
 # A deferred job that became due since the scan is available now, and still selected.
@@ -156,6 +162,7 @@ _STORED: Final = {
     "%(f_args_in)s::jsonb": "jsonb_object(awa.list_keys(o.filter -> 'args_in' -> 'values'),"
     " awa.list_keys(o.filter -> 'args_in' -> 'values'))",
     "%(f_error_contains)s": "o.filter ->> 'error_contains'",
+    "%(f_anywhere)s": "o.filter ->> 'anywhere'",
 }
 
 

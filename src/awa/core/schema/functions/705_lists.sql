@@ -19,8 +19,8 @@ DECLARE
 BEGIN
     part := p_args #> string_to_array(p_path, '.');
     RETURN awa.list_key(part);
-EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
-    RETURN NULL;
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN awa.list_key(awa.readable_args(p_args) #> string_to_array(p_path, '.'));
 END $$;
 
 -- Returns the distinct keys of a JSON array, in order.

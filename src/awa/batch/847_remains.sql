@@ -1,0 +1,105 @@
+-- Where the values of an erasure still occur when it ends.
+
+-- Returns the values by which an erasure in progress selects its jobs.
+CREATE OR REPLACE FUNCTION awa.erasure_values(p_operation uuid) RETURNS text[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    own constant jsonb := awa.erasure_filter(p_operation) - 'tags_none';
+BEGIN
+    RETURN ARRAY(SELECT awa.erasable_values(own)
+                 UNION SELECT v.value COLLATE "default" FROM awa.list_values v
+                        WHERE v.list = own #>> '{args_in,list}');
+END $$;
+
+-- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
+-- value for an undo.
+-- index: that of awa.job_places; each table's index on job_id or workflow_id
+-- bound: the range
+CREATE OR REPLACE FUNCTION awa.remains_in_jobs(p_values text[], p_from bigint, p_below bigint)
+RETURNS TABLE (place text, name text)
+LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+    SELECT 'job', j.id::text FROM awa.job_places j
+     WHERE j.id >= p_from AND j.id < p_below
+       AND (awa.row_mentions(j.args, j.errors, j.metadata, p_values)
+            OR j.tags <> '{}' AND awa.text_mentions(array_to_string(j.tags, ' '), p_values)
+            OR (j.metadata <> '{}' OR j.progress IS NOT NULL) AND awa.json_mentions(
+                   json_build_array(
+                       j.metadata - '{celery,_awa_parent,_awa_workflow,_awa_awaits}'::text[],
+                       j.metadata #> '{celery,stamps}', j.progress - 'percent'), p_values))
+    UNION
+    SELECT 'job', r.job_id::text FROM awa.job_records r
+     WHERE r.job_id >= p_from AND r.job_id < p_below
+       AND (awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values))
+    UNION
+    SELECT 'job', v.workflow_id::text FROM awa.workflow_values v
+     WHERE v.job_id >= p_from AND v.job_id < p_below
+       AND awa.json_mentions(json_build_array(v.value, v.error -> 'error'), p_values)
+    UNION
+    SELECT 'operation', o.id::text FROM awa.batch_operations o
+     WHERE 'edit_args' IN (o.op_kind, o.spec ->> 'op_kind') AND EXISTS (
+           SELECT FROM awa.batch_operation_items i
+            WHERE i.operation_id = o.id AND i.job_id >= p_from AND i.job_id < p_below
+              AND awa.json_mentions((i.before ->> 'args')::json, p_values) OFFSET 0);
+$$;
+
+-- Returns the texts that people and programs have stored outside of jobs, except for the filter of
+-- one operation. Each is a JSON value.
+-- bound: the rules, operations, schedules, queues, revocations and events
+CREATE OR REPLACE FUNCTION awa.stored_texts(p_except uuid)
+RETURNS TABLE (place text, name text, doc jsonb)
+LANGUAGE sql STABLE AS $$
+    SELECT 'rule', r.id::text, jsonb_build_array(
+               r.reason, r.ended_reason, ARRAY(SELECT awa.erasable_values(r.filter)),
+               ARRAY(SELECT awa.erasable_values(r.spec)))
+      FROM awa.rules r WHERE r.id <> p_except
+    UNION ALL
+    SELECT 'operation', o.id::text, jsonb_build_array(
+               o.reason, o.paused_reason, o.idempotency_key,
+               ARRAY(SELECT awa.erasable_values(o.filter) WHERE o.id <> p_except),
+               ARRAY(SELECT awa.erasable_values(o.spec)))
+      FROM awa.batch_operations o
+    UNION ALL
+    SELECT 'schedule', s.name, jsonb_build_array(
+               s.name, awa.readable_args(s.args),
+               awa.only_keys(s.options, '{tags,metadata,ordering_key,concurrency_key}'))
+      FROM (SELECT c.name, c.args, c.options FROM awa.cron_jobs c
+            UNION ALL SELECT d.name, d.args, d.options FROM awa.cron_declarations d) s
+    UNION ALL
+    SELECT 'queue', q.queue, jsonb_build_array(q.queue, q.paused_reason) FROM awa.queue_meta q
+    UNION ALL
+    SELECT 'queue', l.queue, to_jsonb(l.queue) FROM awa.lanes l
+    UNION ALL
+    SELECT 'revocation', NULL, to_jsonb(r.key) FROM awa.celery_revoked r WHERE r.key LIKE '[%'
+    UNION ALL
+    SELECT 'event', e.id::text,
+           jsonb_build_array(e.reason, CASE WHEN e.action LIKE 'schedule.%' THEN e.subject END)
+      FROM awa.events e WHERE e.reason IS NOT NULL OR e.action LIKE 'schedule.%';
+$$;
+
+-- Returns the records outside of jobs that have a value of an erasure. A name that has such a value
+-- itself is replaced, because the erasure keeps the names.
+-- bound: that of awa.stored_texts; a probe for each value and each list in use
+CREATE OR REPLACE FUNCTION awa.remains_in_records(p_operation uuid)
+RETURNS TABLE (place text, name text)
+LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit = off AS $$
+    WITH wanted AS MATERIALIZED (
+        -- Only texts with the last word of a value are compared with it.
+        SELECT v AS value, (regexp_match(lower(v), '([[:alnum:]]+)[^[:alnum:]]*$'))[1] AS word
+          FROM unnest(awa.erasure_values(p_operation)) v
+    ), texts AS MATERIALIZED (
+        SELECT s.place, s.name, (v #>> '{}') COLLATE "default" AS text
+          FROM awa.stored_texts(p_operation) s, jsonb_path_query(s.doc, 'strict $.**') v
+         WHERE jsonb_typeof(v) IN ('string', 'number')
+    )
+    SELECT t.place, CASE WHEN t.place IN ('schedule', 'queue')
+                          AND bool_or(awa.text_mentions(t.name, ARRAY[w.value]))
+                         THEN '(erased)' ELSE t.name END
+      FROM texts t CROSS JOIN LATERAL regexp_split_to_table(lower(t.text), '[^[:alnum:]]+') k(word)
+      JOIN wanted w ON w.word = k.word AND awa.text_mentions(t.text, ARRAY[w.value])
+     GROUP BY t.place, t.name
+    UNION ALL
+    SELECT 'operation', o.id::text FROM awa.batch_operations o
+     WHERE o.id <> p_operation AND o.filter #> '{args_in,list}' IS NOT NULL AND EXISTS (
+           SELECT FROM wanted w JOIN awa.list_values v ON v.value = w.value COLLATE "C"
+            WHERE v.list = o.filter #>> '{args_in,list}');
+$$;

@@ -1,0 +1,85 @@
+"""The last phase of an erasure: retired schedules go, and the report names what stays."""
+
+import json
+
+import pytest
+from psycopg.types.json import Jsonb
+
+from awa.batch import wording
+from awa.batch.runner import remains
+from awa.core.errors import Conflict, NotFound
+from awa.cron import service as schedules
+from tests.batch.kit import operate, rows, value
+
+ADA = "ada@example.org"
+HERS = {"args_contains": {"customer": ADA}}
+
+
+async def schedule(conn, name, args, *, retired):
+    await conn.execute(
+        "SELECT awa.declare_schedule(%s, NULL, 'shop', 'v1', '0 9 * * *', NULL, 'UTC', 'coalesce',"
+        " %s::json, '{\"kind\": \"report\"}', now() + interval '1 day')",
+        [name, json.dumps(args)],
+    )
+    if retired:
+        await conn.execute("UPDATE awa.cron_jobs SET retired_at = now() WHERE name = %s", [name])
+
+
+async def names(conn, table):
+    return [row["name"] for row in await rows(conn, f"SELECT name FROM awa.{table} ORDER BY 1")]
+
+
+async def test_an_erasure_names_the_places_that_keep_its_value(conn, runner, world, monkeypatch):
+    monkeypatch.setattr(remains, "PAGE_ROWS", 2)
+    others = [
+        *await world.enqueue(args_json=json.dumps({"cc": ADA})),
+        *await world.enqueue(tags=[f"by:{ADA}"]),
+        *await world.enqueue(metadata={"by": ADA}),
+    ]
+    await world.enqueue(args_json=json.dumps({"customer": "n" + ADA}))
+    await world.enqueue(args_json=json.dumps({"customer": ADA}))
+    await schedule(conn, "active", {"customer": ADA}, retired=False)
+    await schedule(conn, f"for {ADA}", {}, retired=False)
+    await schedule(conn, "retired", {"customer": ADA}, retired=True)
+    await schedule(conn, "retired of another", {"customer": "bob"}, retired=True)
+    rule = await value(conn, "SELECT awa.create_rule('hold', '{}', %s)", Jsonb(HERS))
+    done = await operate(conn, runner, "erase", {}, HERS, reason=f"asked by {ADA}")
+    found = {place: sorted(one["names"]) for place, one in done["remains"].items()}
+    assert found.pop("event")
+    assert found == {
+        "job": sorted(map(str, others)),
+        "rule": [str(rule)],
+        "schedule": ["(erased)", "active"],
+        "operation": [str(done["id"])],
+    }
+    assert any(f"1 rule: {rule}" in sentence for sentence in wording.left_out(done))
+    kept = ["active", f"for {ADA}", "retired of another"]
+    assert await names(conn, "cron_jobs") == await names(conn, "cron_declarations") == kept
+    removals = "SELECT array_agg(actor) FROM awa.events WHERE action = 'schedule.removed'"
+    assert await value(conn, removals) == ["operator"]
+
+
+async def test_only_an_erasure_by_a_value_has_a_report(conn, runner):
+    await schedule(conn, "retired", {"customer": ADA}, retired=True)
+    assert (await operate(conn, runner, "erase", {}, {"kind": "report"}))["remains"] is None
+    assert (await operate(conn, runner, "erase", {}, {"tag": "bob"}))["remains"] == {}
+    some = await operate(conn, runner, "erase", {}, HERS | {"state": "completed"})
+    assert some["remains"] == {"schedule": {"count": 1, "names": ["retired"]}}
+
+
+async def test_a_long_list_is_looked_up_in_the_records_only(conn, runner):
+    await schedule(conn, "active", {"customer": 1815}, retired=False)
+    where = {"args_in": {"path": "customer", "values": list(range(1700, 1900))}}
+    done = await operate(conn, runner, "erase", {}, where)
+    assert done["remains"].keys() == {"schedule", "unsearched"}
+
+
+async def test_only_a_retired_schedule_can_be_removed(conn):
+    await schedule(conn, "active", {}, retired=False)
+    await schedule(conn, "retired", {}, retired=True)
+    with pytest.raises(Conflict):
+        await schedules.remove(conn, "active")
+    await schedules.remove(conn, "retired")
+    with pytest.raises(NotFound):
+        await schedules.remove(conn, "retired")
+    assert await names(conn, "cron_jobs") == await names(conn, "cron_declarations") == ["active"]

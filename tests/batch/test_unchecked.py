@@ -1,0 +1,43 @@
+"""A filter evaluates all arguments that it can, and previews and results count the other jobs."""
+
+import pytest
+
+from awa.batch import wording
+from awa.batch.preview import preview
+from tests.batch.kit import operate, value
+
+READABLE = [
+    '{"customer": 17}',
+    r'{"customer": 17, "text": "page\u0000break \\u0000"}',
+    r'{"customer": 17, "text": "\ud83d alone, \udc00 too, \ud83d\ude00 both"}',
+]
+UNREADABLE = ['{"secret_body":"gASVAA=="}', '{"customer": 17, "text": "%s"}' % ("x" * 1_100_000)]
+FILTERS = [
+    {"args_contains": {"customer": 17}},
+    {"args_match": "$.customer == 17"},
+    {"args_in": {"path": "customer", "values": [17]}},
+]
+
+
+@pytest.mark.parametrize("kind", ["cancel", "erase"])
+@pytest.mark.parametrize("where", FILTERS, ids=lambda where: next(iter(where)))
+async def test_jobs_are_matched_or_counted(conn, runner, world, kind, where):
+    for args in [*READABLE, *UNREADABLE, '{"customer": 18}']:
+        await world.enqueue(queue="mail", args_json=args)
+    await world.enqueue(queue="other", args_json=UNREADABLE[0])
+    where = where | {"queue": "mail"}
+    seen = await preview(conn, kind, where, {})
+    done = await operate(conn, runner, kind, {}, where)
+    assert (seen["total_matched"], seen["unchecked"]) == (done["processed"], done["unchecked"])
+    assert (done["processed"], done["unchecked"]) == (3, 2)
+    assert wording.left_out(done)[0] in seen["warnings"]
+    assert await value(conn, "SELECT count(*) FROM awa.unchecked_jobs") == 0
+
+
+async def test_huge_numbers_and_values_of_another_type_are_counted(conn, world):
+    for args in ('{"amount": 250}', '{"amount": "250"}', '{"amount": 250, "n": 1e999999}', "{}"):
+        await world.enqueue(args_json=args)
+    compared = await preview(conn, "cancel", {"args_match": "$.amount > 100"}, {})
+    contained = await preview(conn, "cancel", {"args_contains": {"amount": 250}}, {})
+    assert (compared["total_matched"], compared["unchecked"]) == (1, 2)
+    assert (contained["total_matched"], contained["unchecked"]) == (1, 1)
