@@ -119,15 +119,26 @@ async def test_drain_of_a_large_queue_needs_the_typed_number(
     assert (await queues.stats(world.conn, "email"))[0]["available"] == 0
 
 
-async def test_drain_needs_another_confirmation_if_jobs_were_added(
+async def test_drain_leaves_out_jobs_that_were_added(
     console: Visitor, world: World
 ) -> None:
     await world.enqueue(5, queue="email")
     page = await console.get("/queue/drain", name="email")
     await world.enqueue(500, queue="email")
+    await console.send(page, "/queue/drain")
+    assert (await queues.stats(world.conn, "email"))[0]["available"] == 500
+
+
+async def test_drain_needs_another_confirmation_if_older_jobs_have_joined(
+    console: Visitor, world: World
+) -> None:
+    await world.enqueue(5, queue="email")
+    await world.enqueue(500, queue="sms", run_at=await world.now(later_s=3600))
+    page = await console.get("/queue/drain", name="email")
+    await world.conn.execute("UPDATE awa.deferred_jobs SET queue = 'email'")
     again = await console.send(page, "/queue/drain", status=409)
     assert re.findall(r"\d+", again.one(class_="notice").text) == ["505", "5"]
-    assert (await queues.stats(world.conn, "email"))[0]["available"] == 505
+    assert (await queues.stats(world.conn, "email"))[0]["available"] == 5
 
 
 async def test_empty_queue_cannot_be_drained(console: Visitor, world: World) -> None:

@@ -1,5 +1,6 @@
 """The HTTP API of queues."""
 
+from datetime import datetime
 from typing import Any
 
 from fastapi import Request, Response
@@ -85,10 +86,12 @@ class QueueState(fields_of(service.QueueState)):  # type: ignore[misc]
 DRAIN_MAX_S = 20.0
 
 
-async def drain(request: Request, queue: str, reason: str | None) -> batch.Result:
+async def drain(
+    request: Request, queue: str, reason: str | None, before: datetime | None = None
+) -> batch.Result:
     """Cancel the waiting jobs of a queue, and wait for up to `DRAIN_MAX_S` seconds."""
     async with changing_in_steps(request) as caller:
-        return await service.drain(batch.Bulk(*caller, DRAIN_MAX_S), queue, reason)
+        return await service.drain(batch.Bulk(*caller, DRAIN_MAX_S), queue, reason, before)
 
 
 router = api_router("/api/queues", "queues")

@@ -9,9 +9,13 @@ from fastapi import APIRouter, Request, Response
 from awa import batch, rules, timeline
 from awa.core import formatting
 from awa.core.checks import check_queue
+from awa.core.db.reading import clock
 from awa.core.errors import NotFound, ValidationError
 from awa.core.formatting import Count, limit_words, rate_words, total
+from awa.core.options import check_run_at
+from awa.core.query import count as query
 from awa.core.query import remarks
+from awa.core.query.filter import JobFilter
 from awa.core.rates import read_rate
 from awa.core.states import WAITING_STATES
 from awa.queues import fleet, read, service
@@ -72,13 +76,17 @@ async def resume(request: Request) -> Response:
 @router.post("/queue/drain")
 @needs(Right.CHANGE)
 async def drain(request: Request) -> Response:
-    """Cancel its waiting jobs, if their number hasn't grown much and the confirmation is
+    """Cancel the jobs that were shown, if older ones haven't joined them and the confirmation is
     right.
     """
     form = await read_form(request)
     name = check_queue(form.one("queue"))
     seen = int(form.one("seen")) if form.one("seen").isdecimal() else 0
-    now = _waiting(await _detail(request, name)).jobs
+    before = check_run_at(form.get("before"), field="before") if form.get("before") else None
+    shown: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
+    shown |= {"created_at_lt": before} if before else {}
+    async with reading(request) as conn:
+        now = (await query.count(conn, JobFilter.parse(shown))).jobs
     if now - seen > max(DRIFT_LEAST_JOBS, DRIFT_SHARE * seen):
         changed = (
             f"The queue now has {formatting.quantity(now)} instead of {seen:,}. Nothing was "
@@ -87,12 +95,13 @@ async def drain(request: Request) -> Response:
         return await _drain_page(request, name, status=409, refusal=changed)
     if not is_confirmed(form, seen):
         return await _drain_page(request, name, status=422, problem=f"Type {seen:,} to continue")
-    done = await drain_queue(request, name, form.get("reason").strip() or None)
+    done = await drain_queue(request, name, form.get("reason").strip() or None, before)
     if done.more:
         return go_to(request, operation_url(request, done.operation["id"]))
     were = "was" if done.changed == 1 else "were"
     jobs = f"{formatting.quantity(done.changed)} of the queue {name} {were}"
-    return _back(request, name, f"{jobs} cancelled. You can undo this under Operations.")
+    newer = " Jobs that arrived after the question are left out." if before else ""
+    return _back(request, name, f"{jobs} cancelled.{newer} You can undo this under Operations.")
 
 
 @router.get("/queue")  # for a name that can't be part of a path
@@ -135,10 +144,12 @@ async def _drain_page(
     problem: str | None = None,
     refusal: str | None = None,
 ) -> Response:
-    queue = await _detail(request, name)
+    async with reading(request) as conn:
+        before, queue = await clock(conn), await read.detail(conn, name)
     return render(
         request,
         "queues/queue_drain.html",
+        before=before.isoformat(),
         status=status,
         queue=queue,
         depth=queue["depth"],

@@ -192,10 +192,16 @@ async def stats_of(conn: Connection, queue: str) -> QueueStats:
     return (await existing(conn, queue, await stats(conn, check_queue(queue))))[0]
 
 
-async def drain(bulk: batch.Bulk, queue: str, reason: str | None = None) -> batch.Result:
-    """Cancel all waiting jobs of a queue. Running jobs, and those that await a callback, finish."""
+async def drain(
+    bulk: batch.Bulk, queue: str, reason: str | None = None, before: datetime | None = None
+) -> batch.Result:
+    """Cancel all waiting jobs of a queue, or those enqueued `before` a confirmation was asked for.
+
+    Running jobs, and those that await a callback, finish.
+    """
     reason = check_reason(reason) or "the queue was drained"
-    waiting = {"queue": check_queue(queue), "states": sorted(WAITING_STATES)}
+    waiting: Row = {"queue": check_queue(queue), "states": sorted(WAITING_STATES)}
+    waiting |= {} if before is None else {"created_at_lt": before}
     by = "" if bulk.actor is None else f" (cancelled by {bulk.actor})"
     spec = {"reason": reason[: REASON_MAX_CHARS - len(by)] + by}
     return await bulk.run("cancel", waiting, spec, reason)

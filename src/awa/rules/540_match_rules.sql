@@ -39,7 +39,7 @@ DECLARE
     parsed jsonb;
 BEGIN
     IF NOT (p_large OR awa.args_are_small(p_args)) THEN RETURN NULL; END IF;
-    parsed := p_args::jsonb;
+    parsed := awa.readable_args(p_args);
     IF NOT parsed @> p_contained THEN
         RETURN false;
     ELSIF parsed IS NULL OR p_max_bytes IS NOT NULL AND octet_length(p_args::text) > p_max_bytes

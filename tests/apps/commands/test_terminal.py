@@ -147,7 +147,7 @@ def test_confirmed_operation_is_submitted(terminal: Callable[..., Terminal], row
     assert rows("SELECT op_kind, state FROM awa.batch_operations") == [("move_queue", "pending")]
 
 
-def test_changed_numbers_need_another_confirmation(
+def test_job_that_arrives_during_the_question_is_left_out(
     terminal: Callable[..., Terminal], awa: Awa, rows: Rows
 ) -> None:
     program = terminal(*SUBMIT)
@@ -155,16 +155,9 @@ def test_changed_numbers_need_another_confirmation(
     awa("enqueue", "--kind", "send", "--tag", "slow")
     program.type("y\r")
     code, screen = program.end()
-    assert code == 4
-    assert "AWA_PLAN_DRIFT_JOBS" in screen
-    assert rows("SELECT FROM awa.batch_operations") == []
-
-    again = terminal(*SUBMIT)
-    again.wait_for("3 jobs")
-    again.wait_for(QUESTION)
-    again.type("y\r")
-    assert again.end()[0] == 0
-    assert rows("SELECT state FROM awa.batch_operations") == [("pending",)]
+    assert code == 0
+    assert "1 job arrived after the preview" in screen
+    assert rows("SELECT confirmed, arrived_later FROM awa.batch_operations") == [(2, 1)]
 
 
 def test_progress_bar_shows_rate_and_remaining_time(
