@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from awa.batch import approval, lists, plan, relatives
+from awa.batch import approval, lists, plan, relatives, unchecked
 from awa.batch.arguments import shown_sample
 from awa.batch.kinds.base import Read
 from awa.batch.plan import Bound, Count, PlanSubject
@@ -130,6 +130,11 @@ async def preview(
     unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
     unknown += await causes.merged_errors(conn, operation.filter)
     jobs, report = candidates(operation, predicate), None
+    skipped = 0
+    if operation.filter.compares_args:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            skipped = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
+        unknown += [] if is_part else unchecked.warnings(skipped)
     if operation.filter.has_list:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
@@ -155,6 +160,7 @@ async def preview(
     if report is not None:
         found["unmatched"] = report
     return found | {
+        "unchecked": skipped,
         "cost": predicate.cost,
         "costs": costs,
         "requires_allow_all": operation.filter.is_empty(),
@@ -249,6 +255,7 @@ async def preview_candidates(
         "total_matched": count.jobs,
         "noop": count.noop,
         "descendants": descendants,
+        "unchecked": 0,
         "sample": shown_sample(sample, found.renames),
         "breakdown": {
             dimension: dict(list(values.items())[:BREAKDOWN_MAX_VALUES])

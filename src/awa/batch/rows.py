@@ -30,6 +30,12 @@ class OperationSummary(Result):
         int | None, "the jobs that a plan token or an approval covers; no others are changed"
     ]
     arrived_later: Annotated[int, "matching jobs that are left out, because they aren't confirmed"]
+    unchecked: Annotated[
+        int | None, "jobs that are left out, because the filter can't evaluate their arguments"
+    ]
+    remains: Annotated[
+        _Object | None, "after an erasure by values: where they still occur, with counts and names"
+    ]
     last_error: str | None
     runner_instance: UUID | None
     retention_until: datetime | None
@@ -122,6 +128,9 @@ class PreviewSummary(TypedDict):
 
     total_matched: Annotated[int, "jobs that match the filter and can be changed"]
     noop: Annotated[int, "matched jobs that already have the requested values"]
+    unchecked: Annotated[
+        int, "jobs that are left out, because the filter can't evaluate their arguments"
+    ]
     descendants: Annotated[
         int | None, "under an approval policy: other jobs that change with their workflows"
     ]

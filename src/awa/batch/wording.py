@@ -10,7 +10,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.batch import kinds
+from awa.batch import kinds, remains
 from awa.batch.kinds.base import KINDS, Kind, number_of_jobs
 from awa.batch.operation import FINAL_OPERATION_STATES, changes_in_words
 from awa.core.errors import ValidationError
@@ -180,12 +180,12 @@ def _unparsed(op_kind: str, spec: Any) -> str:
 
 
 def left_out(row: Mapping[str, Any]) -> list[str]:
-    """Return a sentence about the matching jobs that an operation leaves out, if there are any."""
+    """Return sentences about the jobs and values that an operation leaves, if there are any."""
     if not (jobs := row.get("arrived_later")):
-        return []
+        return remains.sentences(row)
     verb, them = ("is", "it") if jobs == 1 else ("are", "them")
     fact = f"{number_of_jobs(jobs)} arrived after the preview and {verb} left out."
-    return [f"{fact} To change {them} too, submit the operation again."]
+    return [f"{fact} To change {them} too, submit the operation again.", *remains.sentences(row)]
 
 
 TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {

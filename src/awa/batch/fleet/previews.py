@@ -9,7 +9,7 @@ from itertools import zip_longest
 from typing import Any, Final, TypeVar, cast
 from uuid import UUID
 
-from awa.batch import lists, undo
+from awa.batch import lists, unchecked, undo
 from awa.batch import preview as single
 from awa.batch.fleet.operations import get
 from awa.batch.fleet.totals import total
@@ -40,6 +40,7 @@ async def preview(
         )
     )
     unknown = await remarks.about(databases, filter, seen["spec"], without=seen["unreachable"])
+    unknown += unchecked.warnings(seen["unchecked"])
     if "unmatched" in seen:
         parts = [part.pop("unmatched") for part in seen["databases"].values()]
         seen["unmatched"] = lists.merged(parts, is_complete=not seen["unreachable"])
@@ -101,6 +102,7 @@ def _added_up(found: Gathered[Any]) -> Preview:
     totals = {
         "total_matched": total(rows, "total_matched"),
         "noop": total(rows, "noop"),
+        "unchecked": total(rows, "unchecked"),
         "descendants": total(rows, "descendants"),
         "sample": sorted(in_turns[: single.SAMPLE_ROWS], key=lambda job: job["id"]),
         "breakdown": {

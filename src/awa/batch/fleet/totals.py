@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, cast
 
-from awa.batch import trial
+from awa.batch import remains, trial
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.rows import Operation
 from awa.core.db.run import Row
@@ -16,7 +16,7 @@ STATE_ORDER: Final = (
 )
 _COUNTS: Final = (
     *("total_matched", "pending", "processed", "skipped", "errored", "totals"),
-    *("confirmed", "arrived_later"),
+    *("confirmed", "arrived_later", "unchecked"),
 )
 
 
@@ -54,6 +54,7 @@ def operation_of(
         "last_error": "; ".join(errors) or None,
         "trial": trial.combined(trials) if (trials := values(rows, "trial")) else None,
         "approval": _approval(values(rows, "approval")),
+        "remains": remains.merged(values(rows, "remains")),
         "throttle": next(iter(values(rows, "throttle")), None),
         "max_jobs": (notes[0] if notes else whole)["max_jobs"],
         "databases": dict(parts),

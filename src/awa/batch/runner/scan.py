@@ -25,6 +25,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
+from awa.batch import unchecked
 from awa.batch.operation import BatchOperation
 from awa.batch.runner import leftovers, unmatched
 from awa.batch.runner.chunk import ParsedOperation
@@ -91,7 +92,8 @@ class Scan:
         self._later_in_page = 0
         self.later = 0
         """The matching jobs that were left out, because they aren't confirmed."""
-        self._phases, self._predicate = _search(operation, parsed)
+        self._phases, predicate = _search(operation, parsed)
+        self._predicate = unchecked.noting(predicate, self._given, self._spec.states)
 
     @property
     def left(self) -> int | None:
@@ -111,6 +113,8 @@ class Scan:
         self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
         self._listed += walked.listed
         following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
+        if following is None:
+            await unchecked.store_total(self._conn, self._operation.id, self._given)
         following = following or await unmatched.begin(self._conn, self._operation, self._given)
         return Walked(walked.rows, walked.listed, following)
 

@@ -20,6 +20,7 @@ from awa.batch import read as batch
 from awa.batch.kinds import KINDS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.preview import candidates
+from awa.batch.runner import remains
 from awa.batch.runner.chunk import ChunkDone, ParsedOperation, first_pending, give_up_on, run_chunk
 from awa.batch.runner.pace import Pace
 from awa.batch.runner.scan import Scan
@@ -233,6 +234,7 @@ async def _end_if_due(conn: Connection, operation: BatchOperation, context: Step
         why = f"too many errors: {operation.errored} of {accounted} items errored"
         await context.fail(conn, operation, f"{why}; the last: {operation.last_error}")
         return True
-    if not operation.pending:
-        await context.move(conn, operation, OperationState.COMPLETED)
-    return not operation.pending
+    if operation.pending or not await remains.is_done(conn, operation):
+        return False
+    await context.move(conn, operation, OperationState.COMPLETED)
+    return True
