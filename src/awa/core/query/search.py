@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from awa.core.errors import FieldProblem, ValidationError, nearest
 from awa.core.query.filter import TIMES, JobFilter
+from awa.core.query.listed import doubt_about
 from awa.core.query.search_reader import Problem, SearchTerm, Value, words_of
 from awa.core.query.search_text import phrases, write
 from awa.core.query.search_words import NO_IDS, TEXTS, Word
@@ -166,7 +167,7 @@ class _Meaning:
         if fields != _fields_of(term, self.now + timedelta(days=1)):  # it depends on the time
             frozen = write(fields)
         text = ", ".join(phrases(JobFilter.model_construct(**fields)))
-        if frozen != term.text and duration(_only(term)) is not None:
+        if frozen != term.text and term.word.name != "run" and duration(_only(term)) is not None:
             side = "more" if term.operator.startswith(">") else "less"
             text = f"{side} than {_only(term)} ago ({text})"
         return Chip(term.start, term.end, term.text, term.word.name, text, frozen)
@@ -244,6 +245,8 @@ def _prefix(term: SearchTerm) -> str:
 def _ids(term: SearchTerm) -> list[int]:
     if term.values == (Value(NO_IDS),):
         return []
+    if any(re.fullmatch(r"0\d\d", value.text) for value in term.values[1:]):
+        raise _Wrong("id: commas separate ids, so write 17000 for 17,000")
     return [_whole(term, value.text) for value in term.values if value.text]
 
 
@@ -252,6 +255,9 @@ def _values(term: SearchTerm) -> dict[str, Any]:
     if not equals or any(value.starred for value in term.values):
         raise _Wrong(f"in: expected an argument and whole values, such as {term.word.example}")
     values = [first, *(value.text for value in term.values[1:])]
+    typed = (text for text, value in zip(values, term.values, strict=True) if not value.quoted)
+    if doubt := next(filter(None, map(doubt_about, typed)), None):
+        raise _Wrong(f"in: {doubt}")
     return {"args_in": {"path": path, "values": [value for value in values if value]}}
 
 
@@ -287,6 +293,8 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
     is_past = term.word.name != "run"
     if is_past and duration(value) is not None:
         return _age(term, now)
+    if not is_past and (length := duration(value.removeprefix("-"))) is not None:
+        return _bound(name, term.operator, now - length if value[0] == "-" else now + length)
     try:
         moment = time_of_day(value, now, past=is_past) or read_time(value)
     except InvalidTime as error:

@@ -8,7 +8,9 @@ from typing import Any, Final
 
 from awa.core.errors import nearest, shortened
 from awa.core.json import STRICT, Unfaithful
-from awa.core.query.search_words import BY_NAME, NEARBY, WORDS, Word, quoted
+from awa.core.query import search_operators as operators
+from awa.core.query.search_words import BY_NAME, NEARBY, WORDS, Word, is_term, quoted
+from awa.core.times import duration
 
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _BLANK: Final = re.compile(r"\s+")
@@ -16,6 +18,12 @@ _VALUE: Final = re.compile(r"\S+")
 _ITEM: Final = re.compile(r"[^\s,]+")
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
+_NEGATED_TAG: Final = re.compile(
+    rf"(?:(?:{'|'.join(operators.NEGATIONS)})\s+|[!~\-\u2010-\u2015\u2212]\s*)(tag:[\w:.,-]+)(?!\S)",
+    re.IGNORECASE,
+)
+_FIELD_INSIDE: Final = re.compile(rf"(?:^|\W)(?:{'|'.join(BY_NAME)})(?:[.\[].*)?:", re.IGNORECASE)
+_AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 
 
@@ -62,15 +70,26 @@ class Unreadable(Exception):
 
 def words_of(text: str) -> Iterator[SearchTerm | Problem]:
     """Yield the terms of a search, in order."""
-    at = _end_of(_BLANK, text, 0)
+    at, before = _end_of(_BLANK, text, 0), None
     while at < len(text):
         try:
-            found: SearchTerm | Problem = _word(text, at)
+            found: SearchTerm | Problem = _apart_from(before, _word(text, at))
         except Unreadable as problem:
             written = text[at : problem.end]
             found = Problem(at, problem.end, written, problem.message, problem.instead)
         yield found
-        at = _end_of(_BLANK, text, found.end)
+        at, before = _end_of(_BLANK, text, found.end), found
+
+
+def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> SearchTerm:
+    """Refuse free text that may be the rest of the term before it: `-tag:a, b` or `age:>1h 30m`."""
+    if not isinstance(before, SearchTerm) or _NAME.match(word := term.text):
+        return term
+    is_time = before.word.compared and (word.lower() in _AFTER_TIMES or duration(word))
+    if is_time or before.text.endswith(","):
+        both = f"{shortened(word, 60)!r} can belong to {before.word.name}: or be free text"
+        raise Unreadable(term.end, f"{both}; write the value without spaces, or with text:")
+    return term
 
 
 def _word(text: str, start: int) -> SearchTerm:
@@ -81,8 +100,7 @@ def _word(text: str, start: int) -> SearchTerm:
         if written.startswith("$.") and (rest := _PATH_REST.match(text, end)):
             meant = f"match:{quoted(text[start : rest.end()])}"
             raise Unreadable(rest.end(), f"to compare arguments, write {meant[:100]}", meant)
-        if written.isdecimal() or written.startswith("-") or _NOT_FREE_TEXT.search(written):
-            raise _without_name(written, end)
+        _check_free_text(text, start, end)
         return SearchTerm(start, end, written, BY_NAME["text"], values=(Value(written),))
     if written == f"{named[1].lstrip('-')}:*" and named[1].lower() not in BY_NAME:
         prefix = Value(named[0], starred=True)
@@ -104,7 +122,40 @@ def _word(text: str, start: int) -> SearchTerm:
             f"match: put a predicate with spaces in quotation marks, such as {word.example}",
             f"match:{quoted(text[at : rest.end()])}",
         )
+    _check_values(word, values, end)
     return SearchTerm(start, end, text[start:end], word, operator[0] if operator else "", values)
+
+
+def _check_free_text(text: str, start: int, end: int) -> None:
+    written, shown = text[start:end], shortened(text[start:end], 60)
+    if negated := _NEGATED_TAG.match(text, start):
+        meant = f"-{negated[1]}"
+        raise Unreadable(negated.end(), f"to exclude a tag, write {meant[:100]}", meant)
+    if written.isdecimal() or re.match(r'-\w|["$]', written):
+        raise _without_name(written, end)
+    if advice := operators.advice_for_word(written):
+        literal = f"To search for the text itself, write text:{quoted(shown)}"
+        raise Unreadable(end, f"{shown!r} is no operator of a search; {advice}. {literal}")
+    if _NOT_FREE_TEXT.search(written) or _FIELD_INSIDE.search(written[:200]):
+        raise _without_name(written, end)
+
+
+def _check_values(word: Word, values: tuple[Value, ...], end: int) -> None:
+    """Refuse unquoted values with an operator of another language, such as `tag:!vip`."""
+    for at, value in enumerate(values):
+        if value.quoted or word.takes not in {"names", "values", "text"} or word.name == "match":
+            continue
+        is_pair = word.takes == "values" and at == 0
+        check = operators.advice_for_name if word.listed else operators.advice_for_error
+        advice = next(filter(None, map(check, value.text.split("=", is_pair))), None)
+        if at and is_term(value.text):
+            advice = "separate terms by spaces, and values by commas: tag:a,b kind:c"
+        if advice:
+            shown = shortened(value.text, 60)
+            literal = f"If this is the value itself, write {json.dumps(shown, ensure_ascii=False)}"
+            raise Unreadable(
+                end, f"{word.name}: {shown!r} looks like an operator; {advice}. {literal}"
+            )
 
 
 def _known(name: str, text: str, start: int, at: int) -> Word:

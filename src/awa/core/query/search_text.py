@@ -8,7 +8,7 @@ from typing import Any, Final
 from awa.core.errors import shortened
 from awa.core.formatting import plural
 from awa.core.query.filter import TIMES, JobFilter
-from awa.core.query.listed import key_of, length_of
+from awa.core.query.listed import doubt_about, key_of, length_of
 from awa.core.query.search_words import NO_IDS, TEXTS, instant, quoted, word
 
 SHOWN_MAX_VALUES: Final = 10
@@ -25,6 +25,7 @@ _PHRASES: Final = {
     "tag_prefix": "with a tag that starts with {}",
     "priority": "of priority {}",
     "text": "with “{}” in their kind, queue or tags",
+    "anywhere": "that mention “{}” anywhere",
     "error_contains": "with an error that contains “{}”",
     "error_fingerprint": "whose last error has the cause {}",
     "args_match": "whose arguments satisfy {}",
@@ -181,7 +182,14 @@ def _list_word(name: str, value: Any) -> str:
     if "list" in value:
         return word("list", f"{value['path']}={value['list']}")
     first, *rest = value.listed or [""]
-    return "in:" + ",".join(map(quoted, [f"{value['path']}={first}", *rest]))
+    return "in:" + ",".join([_item(value["path"], first), *map(_item, rest)])
+
+
+def _item(*parts: str) -> str:
+    """Return a value of `in:`, or a path and a value, in quotes if one of them needs them."""
+    is_plain = all(quoted(part) == part and not doubt_about(part) for part in parts if part)
+    text = "=".join(parts)
+    return quoted(text) if is_plain else json.dumps(text, ensure_ascii=False)
 
 
 def _listed(values: list[str]) -> str:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, Literal
 
+from awa.core.query.search_operators import advice_for_error, advice_for_name
+
 _Compared = Literal["count", "moment", "age"]
 Takes = (
     _Compared
@@ -47,7 +49,9 @@ WORDS: Final = (
     Word("priority", "priority", "priority:2", "with this priority, from 1 (first) to 4"),
     Word("age", "age", "age:>1h", "created longer ago than this; age:<2d: more recently"),
     Word("created", "moment", "created:>2026-01-01T00:00Z", "created after this time"),
-    Word("run", "moment", "run:<2026-01-01T00:00Z", "due before this time"),
+    Word(
+        "run", "moment", "run:<2026-01-01T00:00Z", "due before this time; run:<2h: within two hours"
+    ),
     Word("ended", "moment", "ended:>02:10", "ended after this time of day (UTC), or after a date"),
     Word(
         "failed", "moment", "failed:>1h", "failed longer ago than this; failed:<1h: more recently"
@@ -73,6 +77,12 @@ WORDS: Final = (
     ),
     Word("is", "workflow", "is:workflow", "that are workflows"),
     Word("-is", "workflow", "-is:workflow", "that aren't workflows"),
+    Word(
+        "anywhere",
+        "text",
+        "anywhere:ada@example.org",
+        "with this whole word in any argument, result or error; only for admins",
+    ),
     Word("text", "text", "acme", "with this word anywhere in the kind, the queue or a tag"),
 )
 # The filter fields of the terms that take a text.
@@ -82,6 +92,7 @@ TEXTS: Final = {
     "large": "large_args",
     "cause": "error_fingerprint",
     "dlq": "dlq_reason",
+    "anywhere": "anywhere",
     "text": "text",
 }
 
@@ -122,9 +133,15 @@ def word(name: str, value: object) -> str:
 
 def quoted(value: str) -> str:
     """Return a value, as a JSON string if it is ambiguous."""
-    if _PLAIN.fullmatch(value) and value.isprintable():
+    is_operator = advice_for_name(value) or advice_for_error(value) or is_term(value)
+    if _PLAIN.fullmatch(value) and value.isprintable() and not is_operator:
         return value
     return json.dumps(value, ensure_ascii=False)
+
+
+def is_term(value: str) -> bool:
+    """Return whether a value begins like a term of its own, such as `kind:send`."""
+    return ":" in value and value.partition(":")[0].lower() in BY_NAME
 
 
 def instant(moment: datetime) -> str:

@@ -98,7 +98,7 @@ on(form, "submit", (event) => {
 on(search, "paste", (event) => {
   const text = event.clipboardData.getData("text").trim();
   const isList = text.length > SEARCH_PASTE_MAX_CHARS || text.includes("\n");
-  const values = text.replace(/^id:/, "");
+  const values = text.startsWith("id:") ? text.slice(3).replaceAll(",", "\n") : text;
   if (!isList || /(^|\s)-?[a-z]+:\S/.test(values)) return;
   event.preventDefault();
   $("#by-list").open = true;

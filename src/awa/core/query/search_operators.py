@@ -1,0 +1,62 @@
+"""Recognise the operators of other query languages.
+
+A search would take them for text, and `NOT tag:vip` would select the jobs that it should spare.
+"""
+
+import re
+from typing import Final
+
+_EXCLUDE: Final = "to exclude a tag, write -tag:vip; other fields can't be excluded"
+_EITHER: Final = "to match either value, write tag:a,b or kind:a,b"
+_BOTH: Final = "leave it out, because a job must match all terms"
+_PATTERN: Final = "the only pattern is a * at the end of a kind or tag, as in kind:send_*"
+_PLAIN: Final = "write each term as field:value, without brackets, and use double quotes"
+
+NEGATIONS: Final = ("not", "no", "except", "without", "exclude", "excluding", "minus", "unless")
+_WORDS: Final = {
+    **dict.fromkeys((*NEGATIONS, "but", "nor", "neither", "andnot", "isnt", "ne"), _EXCLUDE),
+    **dict.fromkeys(("or", "xor", "either", "in"), _EITHER),
+    **dict.fromkeys(("and", "where", "with"), _BOTH),
+    **dict.fromkeys(("like", "ilike"), _PATTERN),
+    **dict.fromkeys(("is", "between", "null", "to"), _PLAIN),
+}
+_DASHES: Final = r"\-\u2010-\u2015\u2212"
+_QUOTES: Final = r"'`\u2018-\u201f\u00ab\u00bb"
+_IN_ERRORS: Final = (
+    (re.compile(r"^[!¬]"), _EXCLUDE),
+    (re.compile(r"\|"), _EITHER),
+    (re.compile(r"^[~*%^]|\*$"), _PATTERN),
+)
+_IN_NAMES: Final = (
+    (re.compile(rf"^[!¬]|!=|!$|^[{_DASHES}](?!\d)|^(?:NOT$|not[:(])"), _EXCLUDE),
+    (re.compile(r"[|;]|^OR$"), _EITHER),
+    (re.compile(r"&&|^[&+](?!\d)|^AND$"), _BOTH),
+    (re.compile(r"^[~%^]|[%?$]$|^/.*/$"), _PATTERN),
+    (re.compile(rf"^[(\[{{={_QUOTES}]|[<=]$|^[^(\[{{<]*[)\]}}>]$"), _PLAIN),
+)
+_IN_FREE_TEXT: Final = (
+    (re.compile(rf"!|^[{_DASHES}~^]|^(?i:not)\W"), _EXCLUDE),
+    *_IN_NAMES,
+    (re.compile(r","), _EITHER),
+    (re.compile(r"&"), _BOTH),
+    (re.compile(rf"^[^\w@#/.]|[(){{}}\[\]\\~\uff1a{_QUOTES}]"), _PLAIN),
+)
+
+
+def advice_for_word(word: str) -> str | None:
+    """Return what to write instead, if a word without a field looks like an operator."""
+    return _WORDS.get(word.lower()) or _advice(_IN_FREE_TEXT, word)
+
+
+def advice_for_name(value: str) -> str | None:
+    """As `advice_for_word`, for an unquoted queue, kind, tag or value of an argument."""
+    return _advice(_IN_NAMES, value)
+
+
+def advice_for_error(value: str) -> str | None:
+    """As `advice_for_word`, for an unquoted part of an error, which often has punctuation."""
+    return _advice(_IN_ERRORS, value)
+
+
+def _advice(signs: tuple[tuple[re.Pattern[str], str], ...], text: str) -> str | None:
+    return next((advice for pattern, advice in signs if pattern.search(text)), None)
