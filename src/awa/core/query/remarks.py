@@ -18,6 +18,7 @@ from awa.core.errors import NotFound, TooSlow, nearest
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.masking import hidden_from_filters
+from awa.core.query import exclusions
 from awa.core.query.filter import JobFilter
 
 KNOWN_MAX_ROWS: Final = 5_000
@@ -51,6 +52,7 @@ class _Findings:
     kinds: _Unknown
     ids: _Unknown
     arguments: _Unknown
+    idle: exclusions.Idle
     of_target: list[str]
 
 
@@ -71,7 +73,7 @@ async def about(
     queues = [name for name in (given.queue, *(given.queues or ())) if name]
     kinds = [name for name in (given.kind, *(given.kinds or ())) if name]
     path = given.args_in["path"] if given.args_in else None
-    if not (queues or kinds or given.ids or queue or path):
+    if not (queues or kinds or given.ids or queue or path or exclusions.has_any(given)):
         return given.warnings()
 
     async def find(_: str, conn: Connection) -> _Findings:
@@ -80,6 +82,7 @@ async def about(
             await _unknown_names(conn, "kind", kinds),
             await _unknown_ids(conn, given.ids or []),
             await _unknown_argument(conn, path) if path else _Unknown(),
+            await exclusions.find(conn, given),
             await about_target(conn, queue) if queue else [],
         )
 
@@ -94,6 +97,7 @@ async def about(
         *_name_remarks("kind", _nowhere([part.kinds for part in parts])),
         *_id_remarks(_nowhere([part.ids for part in parts]), len(set(given.ids or ()))),
         *(f"No job has the argument {one!r}.{arguments.hint(one)}" for one in arguments.values),
+        *exclusions.remarks([part.idle for part in parts]),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
     return [*of_target, *(where + remark for remark in of_filter), *given.warnings()]

@@ -105,3 +105,27 @@ SELECT coalesce(m.paused, false) AS paused, m.paused_by,
            AND (r.heartbeat_at > now() - interval '1 minute'
                 OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))) AS served
   FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s
+
+
+-- name: unused_tags
+-- Returns those of the tags that no matching job has.
+-- bound: the whole store for each such tag; the caller sets a time limit
+-- params: tags
+SELECT t.tag FROM unnest(%(tags)s::text[]) t(tag)
+ WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE j.tags @> ARRAY[t.tag] AND {filter} OFFSET 0)
+
+
+-- name: some_tags
+-- Returns the tags of a few matching jobs.
+-- bound: the whole store; the caller sets a time limit
+-- params: sample
+SELECT DISTINCT unnest(s.tags) AS tag
+  FROM (SELECT j.tags FROM awa.jobs j
+         WHERE cardinality(j.tags) > 0 AND {filter} LIMIT %(sample)s) s
+ LIMIT %(sample)s
+
+
+-- name: any_job
+-- Returns a row if a job matches.
+-- bound: the whole store; the caller sets a time limit
+SELECT j.id FROM awa.jobs j WHERE {filter} LIMIT 1

@@ -154,7 +154,7 @@ def list_jobs(
     async def work(session: Session[JobMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
-            warnings = [] if jobs else await remarks.about(conn, wanted)
+            warnings = [] if jobs and not wanted.tags_none else await remarks.about(conn, wanted)
             waits = await workflows.waits(conn, [job.id for job in jobs])
         if session.out.as_json:
             warnings += list_read(context).values()
