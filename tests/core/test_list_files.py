@@ -53,8 +53,10 @@ def refusal(content: str | bytes, path: str | None = "order_id", **options: str)
         "| order_id | n |\n| --- | --- |\n| 17 | 1 |\n| 007 | 2 |\n| A-9 | 3 |\n",
         "n|order_id\n1|17\n2|007\n3|A-9\n(3 rows)\n",
         '[17, "007", "A-9", null]',
-        '{"args": {"order_id": 17}}\n{"args": {}}\n{"args": {"order_id": "007"}}'
-        '{"args": {"order_id": "A-9"}}',
+        (
+            '{"args": {"order_id": 17}}\n{"args": {}}\n{"args": {"order_id": "007"}}'
+            '{"args": {"order_id": "A-9"}}'
+        ),
         '[{"id": 1, "orderId": 17}, {"id": 2, "orderId": "007"}, {"orderId": "A-9"}]',
         "order_id\tn\r\n17\t1\r\n007\t2\r\nA-9\t3\r\n".encode("utf-16"),
         gzip.compress(b"17\n007\nA-9\n"),
@@ -117,7 +119,7 @@ def test_ids_are_read_from_lists_and_reports(content: str) -> None:
         ("a,b\n1,2\n", None, {"column": "2"}, ["2"]),
         ("name,id\nAda,17\nTotal,1\n", "id", {"totals": "skip"}, ["17"]),
         ("name,id\nAda,17\nTotal Oil,1\n", "id", {"totals": "keep"}, ["17", "1"]),
-        ("name,id\nAda,1017\nBo,1018\nИтого,2035\n", "id", {"totals": "skip"}, ["1017", "1018"]),
+        ("name,id\nAda,1017\nBo,1018\nRazem,2035\n", "id", {"totals": "skip"}, ["1017", "1018"]),
         ("name,id\nAda,17\nBo,18\n,2\n", "id", {"totals": "skip"}, ["17", "18"]),
     ],
 )
@@ -133,19 +135,25 @@ def test_a_file_with_two_readings_names_the_option_that_chooses(
     [
         (
             "Customers;\nid;customer_id\n1;501\n2;\n3;501\nid;customer_id\n4;502\n(4 rows)\n",
-            "Read 2 values from column 2, `customer_id`; skipped the table's frame in line 8; "
-            "skipped the title in line 1; skipped empty cells in line 4; "
-            "skipped repeated values in line 5; skipped a repeated header in line 6.",
+            (
+                "Read 2 values from column 2, `customer_id`; skipped the table's frame in line 8; "
+                "skipped the title in line 1; skipped empty cells in line 4; "
+                "skipped repeated values in line 5; skipped a repeated header in line 6."
+            ),
         ),
         (
             "Client\n501\n",
-            "Read 2 values from column 1, without a header. The first line counts as a value. "
-            "If it is a header, choose its name as the column.",
+            (
+                "Read 2 values from column 1, without a header. The first line counts as a value. "
+                "If it is a header, choose its name as the column."
+            ),
         ),
         (
             '{"customer": {"id": 1}}\n' + '{"n": 1}\n' * 7,
-            "Read 1 value from the key `customer.id`; "
-            "skipped empty cells in lines 2, 3, 4, 5, 6 and 2 more.",
+            (
+                "Read 1 value from the key `customer.id`; "
+                "skipped empty cells in lines 2, 3, 4, 5, 6 and 2 more."
+            ),
         ),
     ],
 )

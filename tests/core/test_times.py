@@ -13,7 +13,7 @@ from awa.core.query import search
 from awa.core.query.filter import JobFilter
 from awa.core.rates import read_rate
 from awa.core.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, time_of_day
-from awa.toolkit.cli.values import aware_time, time_or_date
+from awa.toolkit.cli.values import past_time, start_time
 
 NOW = datetime(2037, 1, 5, 12, tzinfo=UTC)
 
@@ -23,7 +23,7 @@ def utc(text):
 
 
 READERS = {
-    "option": lambda text: aware_time(text, "--not-before"),
+    "option": lambda text: start_time(text, "--not-before"),
     "job": check_run_at,
     "filter": lambda text: JobFilter.parse({"run_at_lt": text}).run_at_lt,
     "search": lambda text: search.parse(f'run:<"{text}"', now=NOW).filter.run_at_lt,
@@ -108,7 +108,7 @@ def test_no_hint_suggests_a_form_that_is_refused(tail):
 
 
 def test_date_with_an_offset_is_its_midnight_where_dates_are_allowed():
-    assert time_or_date("2037-01-05+02:00", "--before") == utc("2037-01-04T22:00")
+    assert past_time("2037-01-05+02:00", "--before") == utc("2037-01-04T22:00")
 
 
 def test_fraction_of_a_minute_is_not_a_time_of_day():

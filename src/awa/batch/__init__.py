@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from awa.batch.operation import throttle_in_words
     from awa.batch.runner.trial import FLEET
     from awa.batch.service import plain_preview as preview_operation
+    from awa.batch.short_ids import complete as complete_id
     from awa.batch.trial import in_words as trial_in_words
     from awa.batch.wording import headline, reason_in_words, result, why_not
 else:
@@ -27,6 +28,7 @@ else:
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.runner.trial": ["FLEET"],
             "awa.batch.service": ["plain_preview as preview_operation"],
+            "awa.batch.short_ids": ["complete as complete_id"],
             "awa.batch.trial": ["in_words as trial_in_words"],
             "awa.batch.wording": ["headline", "reason_in_words", "result", "why_not"],
         },
@@ -39,6 +41,7 @@ __all__ = [
     "Kind",
     "Result",
     "approval_in_words",
+    "complete_id",
     "headline",
     "preview_operation",
     "read_repeated",

@@ -10,6 +10,7 @@ from awa.batch import lists, service
 from awa.batch.client import BatchMethods
 from awa.core.files import written
 from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.raw_output import safe_to_print
 from awa.toolkit.cli.session import Scope, Session, in_session
 from awa.toolkit.cli.values import wrong
 
@@ -24,7 +25,7 @@ async def unmatched(
     if session.out.as_json:
         session.out.json(report)
     else:
-        sys.stdout.write(lists.as_csv(report).decode())
+        sys.stdout.write(safe_to_print(lists.as_csv(report)).decode())
         for warning in report.get("warnings", ()):
             typer.echo(warning, err=True)
 

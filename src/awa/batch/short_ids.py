@@ -1,4 +1,4 @@
-"""Short ids of operations: the first characters of the UUID, which are random."""
+"""Short ids of operations and rules: the first characters of the UUID, which are random."""
 
 import re
 from collections.abc import Awaitable, Callable
@@ -7,7 +7,7 @@ from uuid import UUID
 
 from awa.batch.read import as_uuid, no_such_operation
 from awa.core.db import run
-from awa.core.errors import ValidationError
+from awa.core.errors import NotFound, ValidationError
 from awa.core.fleet.gather import gather
 from awa.toolkit.fleet import Target
 
@@ -29,15 +29,26 @@ async def resolve(target: Target, given: UUID | str) -> UUID:
 
     Raises `NotFound`, and `ValidationError` with the candidates if there are several.
     """
+    found = await complete(target, given, "batch/in_range", "operation")
+    if found is None:
+        raise no_such_operation(given)
+    return found
+
+
+async def complete(target: Target, given: UUID | str, statement: str, noun: str) -> UUID | None:
+    """As `resolve`, among the rows of a statement like `batch/in_range`. None if there is none."""
     prefix = given.replace("-", "") if isinstance(given, str) else ""
     if not PREFIX.fullmatch(prefix):
-        return as_uuid(given)
+        try:
+            return as_uuid(given)
+        except NotFound:
+            return None
     params = {
         "low": UUID(prefix.ljust(32, "0")),
         "high": UUID(prefix.ljust(32, "f")),
         "limit": CANDIDATES_MAX_COUNT,
     }
-    found = await gather(target, lambda _, conn: run.rows(conn, "batch/in_range", params))
+    found = await gather(target, lambda _, conn: run.rows(conn, statement, params))
     rows = {row["id"]: row for rows in found.check().results.values() for row in rows}
     if len(rows) > 1:
         candidates = "; ".join(
@@ -45,15 +56,13 @@ async def resolve(target: Target, given: UUID | str) -> UUID:
             for row in rows.values()
         )
         raise ValidationError(
-            f"several operations begin with {given}: {candidates}",
+            f"several {noun}s begin with {given}: {candidates}",
             hint="give more characters of the id",
             details={"candidates": [str(one) for one in rows]},
         )
     if not rows:
-        found.check_all(f"operation {given} may be there; try again later")
-        raise no_such_operation(given)
-    (operation_id,) = rows
-    return as_uuid(operation_id)
+        found.check_all(f"{noun} {given} may be there; try again later")
+    return next(map(as_uuid, rows), None)
 
 
 def by_short_id(

@@ -8,7 +8,7 @@ from awa.callbacks import service
 from awa.callbacks.client import CallbackMethods
 from awa.core.callback import Action, check_callback_id
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.cli.values import json_value
+from awa.toolkit.cli.values import json_value, seconds
 from awa.toolkit.fleet import holder_of
 
 app = typer.Typer(help="Respond to callbacks.", no_args_is_help=True)
@@ -57,13 +57,14 @@ def heartbeat(
     callback_id: CallbackId,
     *,
     timeout: Annotated[
-        float | None,
-        typer.Option(help="The new timeout in seconds from now. The previous timeout by default."),
+        str | None,
+        typer.Option(metavar="DURATION", help="The new timeout, such as 10m. Default: as before."),
     ] = None,
     by: By = None,
 ) -> None:
     """Extend the timeout, because the response will take longer."""
-    _respond(context, callback_id, Action.HEARTBEAT, by=by, timeout_seconds=timeout)
+    timeout_s = None if timeout is None else seconds(timeout, "--timeout")
+    _respond(context, callback_id, Action.HEARTBEAT, by=by, timeout_seconds=timeout_s)
 
 
 @app.command("show")

@@ -2,7 +2,10 @@
 
 import csv
 import io
+import json
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -13,6 +16,7 @@ from awa.core.json import with_long_integers
 
 # Spreadsheets interpret cells that begin with these characters as formulas.
 FORMULA_STARTS: Final = frozenset("=+-@\t\r")
+_FRACTION: Final = re.compile(rb'(?:"\s*:|[,\[])\s*-?\d+[.eE]')
 _PLAIN: Final = frozenset({int, type(None)})
 
 Rows = Sequence[Mapping[str, Any]]
@@ -26,6 +30,21 @@ class Format:
     media_type: str
     head: Callable[[Sequence[str]], bytes]
     rows: Callable[[Rows, Sequence[str]], bytes]
+
+
+def with_stored_digits(text: bytes, parsed: Any) -> Any:
+    """Return a parsed JSON document with its fractions as written, because a float rounds them."""
+    if not _FRACTION.search(text):
+        return parsed
+    with suppress(ValueError, RecursionError, orjson.JSONEncodeError):  # `parsed` is repaired
+        exact = json.loads(text, parse_float=orjson.Fragment, parse_int=_integer)
+        orjson.dumps(exact)
+        return exact
+    return parsed
+
+
+def _integer(digits: str) -> int | orjson.Fragment:
+    return int(digits) if len(digits) < len(str(2**63)) else orjson.Fragment(digits)
 
 
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
@@ -54,7 +73,7 @@ def _csv(lines: Iterable[Iterable[object]]) -> bytes:
 def _cell(value: object) -> object:
     if isinstance(value, str):
         return f"'{value}" if value[:1] in FORMULA_STARTS else value
-    if isinstance(value, (dict, list)):
+    if isinstance(value, (dict, list, orjson.Fragment)):
         return _json(value).decode()
     return value.isoformat() if isinstance(value, datetime) else value
 

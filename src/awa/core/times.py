@@ -182,9 +182,12 @@ _PART: Final = re.compile(
 
 
 def typed_seconds(text: str) -> float | None:
-    """Read a duration or a number of seconds, which may be negative. None if it is neither."""
+    """Read a duration or a number of seconds, which may be negative. None if it is neither.
+
+    Only a number by itself means seconds: `1h30` would be meant as minutes.
+    """
     size = text.strip().removeprefix("-")
-    length = duration(size) if size[-1:].isalpha() else duration(f"{size}s")
+    length = duration(f"{size}s" if re.fullmatch(r"[\d.]+", size) else size)
     if length is None:
         return None
     return -length.total_seconds() if size != text.strip() else length.total_seconds()

@@ -20,7 +20,7 @@ from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session, in_session, run
-from awa.toolkit.cli.values import aware_time, time_or_date, wrong
+from awa.toolkit.cli.values import past_time, start_time, wrong
 
 app = typer.Typer(help="List, retry and purge dead letters.", no_args_is_help=True)
 
@@ -44,14 +44,14 @@ class Selection:
     before: Annotated[
         str | None,
         typer.Option(
-            metavar="DATE", help="Only jobs that became dead letters before this date or time."
+            metavar="DATE", help="Only dead letters from before this date, time or age (30d)."
         ),
     ] = None
 
     def filter(self, context: typer.Context) -> DeadLetterFilter:
         """Return the filter. Raises ValidationError."""
         refuse_repeated(context, "--queue", "--kind", "--fingerprint", "--reason", "--before")
-        before = None if self.before is None else time_or_date(self.before, "--before")
+        before = None if self.before is None else past_time(self.before, "--before")
         return DeadLetterFilter(self.queue, self.kind, self.fingerprint, self.reason, before)
 
 
@@ -160,13 +160,13 @@ def retry(
     to_queue: Annotated[str | None, typer.Option(help="Move the jobs to this queue.")] = None,
     priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
     run_at: Annotated[
-        str | None, typer.Option(help="The earliest time to run, such as 2026-06-01T12:00:00Z.")
+        str | None, typer.Option(help="The earliest time to run, such as 2h or 2026-06-01T12:00Z.")
     ] = None,
     yes: Yes = False,
 ) -> None:
     """Retry one dead letter, or all that match, with all their attempts."""
     way: dict[str, Any] = {"queue": to_queue, "priority": priority}
-    way["run_at"] = aware_time(run_at, "--run-at")
+    way["run_at"] = start_time(run_at, "--run-at")
     chosen = flags.filter(context)
     if job_id is not None and (everything or chosen != DeadLetterFilter()):
         raise wrong(

@@ -22,12 +22,14 @@ NEVER: Final = "never"
 DEFAULT_LIFETIME: Final = timedelta(hours=24)
 LIFETIME_MAX: Final = timedelta(days=365_250)
 LIMIT_MAX_JOBS: Final = 1_000_000
+# Each claim compares its jobs with them. `awa.check_rule` has the same number.
+LIST_MAX_COUNT: Final = 100
 
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
 _WHEN_DUE: Final = "has no meaning in a rule, which applies to each job when it is about to start"
 _REFUSED_FIELDS: Final = {
     **dict.fromkeys(("ids", "ids_in"), _ONLY_EXISTING),
-    "args_in": "selects by a list, which only an operation can do",
+    "anywhere": "reads every value of a job, which would slow down each claim",
     **dict.fromkeys(("state", "states", "failed_at_gte", "failed_at_lt"), _WHEN_DUE),
     **dict.fromkeys(
         ("finalized_at_gte", "finalized_at_lt", "dlq_reason", "dlq_at_gte", "dlq_at_lt"),
@@ -119,6 +121,13 @@ class Rule:
             for name in given.given()
             if name in _REFUSED_FIELDS
         ]
+        if given.args_in and (
+            "list" in given.args_in or not 0 < len(given.args_in["values"]) <= LIST_MAX_COUNT
+        ):
+            problem = (
+                f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
+            )
+            refused.append(FieldProblem("args_in", problem))
         if refused:
             raise invalid_fields("filter", refused)
         return cls(checked, given)

@@ -1,6 +1,5 @@
 """`awa rule …`: create, list, show, change and end rules."""
 
-import shlex
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
@@ -16,7 +15,6 @@ from awa.core.formatting import quantity, with_login
 from awa.core.json import to_text
 from awa.core.query import search
 from awa.core.rates import read_rate
-from awa.core.times import DURATION_EXAMPLES, duration
 from awa.rules import service
 from awa.rules.actions import Rule, read_expiry
 from awa.rules.read import StoredRule
@@ -25,7 +23,8 @@ from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 from awa.toolkit.cli.session import Scope, Session, in_session, run
-from awa.toolkit.cli.values import wrong
+from awa.toolkit.cli.suggestions import command
+from awa.toolkit.cli.values import seconds, wrong
 from awa.toolkit.client import ClientBase
 
 app = typer.Typer(
@@ -36,7 +35,9 @@ app = typer.Typer(
 Search = Annotated[
     str, typer.Argument(metavar="SEARCH", help="The jobs, such as 'kind:send_invoice tag:acme'.")
 ]
-RuleId = Annotated[str, typer.Argument(metavar="ID", help="The rule's id.")]
+RuleId = Annotated[
+    str, typer.Argument(metavar="ID", help="The rule's id, or its first characters.")
+]
 Reason = Annotated[
     str | None, typer.Option(metavar="TEXT", help="The reason, stored with the rule.")
 ]
@@ -218,9 +219,7 @@ def end(
     yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,
 ) -> None:
     """End a rule. The jobs that it holds run again, and those that it has changed stay changed."""
-    period = None if spread is None else duration(spread)
-    if spread is not None and period is None:
-        raise wrong("--spread", f"--spread is {spread!r}", f"write it like {DURATION_EXAMPLES}")
+    period = None if spread is None else seconds(spread, "--spread")
 
     async def work(session: Session[ClientBase]) -> None:
         session.if_interrupted = "Interrupted. The rule may still be in force."
@@ -250,9 +249,8 @@ def _create(
     async def work(session: Session[ClientBase]) -> None:
         session.if_interrupted = "Interrupted. No rule was created."
         if flags.only_preview or not flags.yes:
-            _show_preview(
-                session.out, await service.preview(_of(session), action, spec, rule.filter)
-            )
+            seen = await service.preview(_of(session), action, spec, rule.filter)
+            _show_preview(context, session.out, seen)
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
@@ -275,7 +273,7 @@ def _limits(max_running: int | None, rate: str | None) -> dict[str, Any]:
     return spec
 
 
-def _show_preview(out: Output, seen: service.RulePreview) -> None:
+def _show_preview(context: typer.Context, out: Output, seen: service.RulePreview) -> None:
     if out.as_json:
         out.json(seen)
         return
@@ -286,7 +284,7 @@ def _show_preview(out: Output, seen: service.RulePreview) -> None:
         out.say(f"Running jobs continue: {seen['running']:,}. To cancel them afterwards:")
         running = to_text(seen["filter"] | {"state": "running"})
         words = ["submit", "--op-kind", "cancel", "--spec", '{"running":true}', "--filter", running]
-        out.literally(f"  awa batch-ops {shlex.join(words)}")
+        out.literally(f"  {command(context, 'batch-ops', *words)}")
     out.warn(seen["warnings"])
 
 

@@ -70,6 +70,8 @@ async def preview(
 ) -> RulePreview:
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
+    check = {"text": rule.filter.args_match, "in_rule": True}
+    await _each(databases, lambda conn: run.value(conn, "awa.check_predicate", check))
     moves = action in ("move_queue", "set_priority")
     # Every kind that changes the waiting jobs counts them alike.
     kind, like = (action, rule.spec.to_json()) if moves else ("set_priority", {"priority": 1})
@@ -143,7 +145,7 @@ async def create(
 
 async def get(databases: Databases, rule_id: UUID | str) -> StoredRule:
     """Return a rule with the numbers of its jobs and its `events`. Raises NotFound."""
-    wanted = as_uuid(rule_id)
+    wanted = await _resolve(databases, rule_id)
 
     async def one(conn: Connection) -> list[Row]:
         found = await read.rules(conn, rule_id=wanted)
@@ -182,7 +184,7 @@ async def jobs_page(
 ) -> tuple[list[RuleJob], str | None]:
     """Return the jobs that a rule has affected or couldn't evaluate, by id. Raises NotFound."""
     after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
-    params = {"id": as_uuid(rule_id), "after": after, "limit": rows}
+    params = {"id": await _resolve(databases, rule_id), "after": after, "limit": rows}
     found = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
     jobs = cast("list[RuleJob]", merge.labelled(found.results))
     if not jobs:
@@ -241,7 +243,7 @@ async def end(
     Ending it again changes only the spread. Raises NotFound and ValidationError.
     """
     params = {
-        "id": as_uuid(rule_id),
+        "id": await _resolve(databases, rule_id),
         "spread_s": _spread_s(spread_seconds),
         "actor": None if actor is None else check_actor(actor),
         "reason": check_reason(reason),
@@ -262,12 +264,12 @@ async def end(
     return remarks.added(row, gaps)
 
 
-def as_uuid(rule_id: UUID | str) -> UUID:
-    """Return the id as a UUID, or raise NotFound if it isn't one."""
-    try:
-        return rule_id if isinstance(rule_id, UUID) else UUID(rule_id)
-    except (ValueError, AttributeError, TypeError):
-        raise _no_rule(rule_id) from None
+async def _resolve(databases: Databases, rule_id: UUID | str) -> UUID:
+    """Return the whole id for its first characters. Raises NotFound and ValidationError."""
+    found = await batch.complete_id(databases, rule_id, "rules/in_range", "rule")
+    if found is None:
+        raise _no_rule(rule_id)
+    return found
 
 
 def _no_rule(rule_id: object) -> NotFound:

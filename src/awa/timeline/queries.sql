@@ -15,7 +15,8 @@ SELECT e.id, e.at, e.actor, e.login, e.action, e.subject, e.queues, e.reason, e.
         OR e.details #>> '{spec,queue}' = %(queue)s OR (%(with_any_queue)s AND e.queues IS NULL))
    AND (%(action)s::text IS NULL OR %(action)s IN (e.action, split_part(e.action, '.', 1)))
    AND (%(subject)s::text IS NULL OR e.subject = %(subject)s
-        OR (starts_with(e.action, 'operation.') AND starts_with(e.subject, %(subject)s)))
+        OR (split_part(e.action, '.', 1) IN ('operation', 'rule')
+            AND starts_with(e.subject, %(subject)s)))
    AND (%(with_jobs)s OR NOT starts_with(e.action, 'job.'))
  ORDER BY e.at DESC, e.id DESC
  LIMIT %(max_rows)s

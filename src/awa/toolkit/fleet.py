@@ -9,7 +9,17 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Final,
+    ParamSpec,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    cast,
+)
 
 from awa.core import lazy
 from awa.core.errors import NotFound
@@ -29,6 +39,13 @@ Target: TypeAlias = Connection | Databases
 """Databases by name, or a connection that the caller holds, which is a set of one."""
 Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 """Returns the name of the database that holds an object."""
+
+# A search in quotes is left as it is. The id of a rule is the same in the whole fleet.
+_COMMAND: Final = re.compile(
+    r"((?<!\w)'[^'\n]*')|\bawa "
+    r"(?=(?:batch-ops|bulk|callback|cron|dlq|events|job|queue|storage|workflow) "
+    r"|rule (?!end|change))"
+)
 
 
 class Members(Protocol):
@@ -134,5 +151,4 @@ def for_database(text: str, name: str | None) -> str:
         return text
     variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
     text = text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
-    command = r"\bawa (?=(batch-ops|cron|dlq|job|queue|storage) )"
-    return re.sub(command, f"awa --database {name} ", text, count=1)
+    return _COMMAND.sub(lambda found: found[1] or f"awa --database {name} ", text)

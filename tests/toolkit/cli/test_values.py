@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from awa.core.errors import ValidationError
-from awa.toolkit.cli.values import aware_time, json_object, memory_bytes, queue_spec, time_or_date
+from awa.toolkit.cli.values import json_object, memory_bytes, past_time, queue_spec, start_time
 
 
 def test_json_value_can_be_read_from_a_file(tmp_path: Path) -> None:
@@ -41,17 +41,17 @@ def test_hint_uses_the_option_that_was_typed(tmp_path: Path) -> None:
 
 def test_time_without_a_zone_is_rejected_with_a_hint() -> None:
     with pytest.raises(ValidationError, match="--run-at") as caught:
-        aware_time("2026-06-01T12:00:00", "--run-at")
+        start_time("2026-06-01T12:00:00", "--run-at")
     assert "2026-06-01T12:00:00Z" in str(caught.value.hint)
 
 
 def test_date_means_midnight_utc() -> None:
-    assert time_or_date("2026-03-01", "--before") == datetime(2026, 3, 1, tzinfo=UTC)
+    assert past_time("2026-03-01", "--before") == datetime(2026, 3, 1, tzinfo=UTC)
 
 
 def test_invalid_time_is_rejected() -> None:
     with pytest.raises(ValidationError, match="yesterday"):
-        time_or_date("yesterday", "--before")
+        past_time("yesterday", "--before")
 
 
 def test_queue_option_accepts_a_concurrency() -> None:

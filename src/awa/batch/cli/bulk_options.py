@@ -1,6 +1,8 @@
 """Derive an option of `awa bulk` from each field of a spec."""
 
 import inspect
+import json
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -11,10 +13,11 @@ import typer
 
 from awa.batch.kinds import Kind
 from awa.core.errors import invalid_field
-from awa.core.times import DURATION_EXAMPLES, typed_seconds
+from awa.core.json import loads_strictly
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.values import future_time, wrong
+from awa.toolkit.cli.values import future_time, seconds, wrong
 
+_MORE_PAIRS: Final = re.compile(r"[,\n]\s*[^\s=,]+\s*=")
 _OTHER_NAMES: Final = {"queue": "--to", "run_at": "--at", "tags": "--tag"}
 # For each form of value: its type in Python, its name in the help, and how to write it. All
 # are lists, so that a second value is noticed.
@@ -79,19 +82,23 @@ class SpecOption:
             given = given[0]
         match self.form:
             case "duration":
-                if (seconds := typed_seconds(given)) is None:
-                    hint = f"write {DURATION_EXAMPLES}"
-                    raise wrong(name, f"{name}: {given[:40]!r} is not a duration", hint)
-                return seconds
+                return seconds(given, name)
             case "time":
                 return future_time(given, name, now)
+            case "object" if any(_MORE_PAIRS.search(_text_of(one) or "") for one in given):
+                problem = f"{name} can set one argument to a text with a comma, or several"
+                hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
+                raise wrong(name, problem, hint)
             case "array" | "names" | "object":
                 return read_repeated(self.kind, self.field, given)
         return given
 
 
 def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
-    """Return the list or object of a repeated option. Each text is read as in the kind's form."""
+    """Return the list or object of a repeated option. Each text is read as in the kind's form,
+    except that all of `--set NAME=VALUE` after the name is one value.
+    """
+    texts = map(_quoted, texts) if field == "set" else texts
     parts = [kind.parse_form({field: text}).to_json()[field] for text in texts]
     if all(isinstance(part, list) for part in parts):
         return [one for part in parts for one in part]
@@ -99,6 +106,23 @@ def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
     if twice := [name for name, times in names.items() if times > 1]:
         raise invalid_field(field, f"names {twice[0]} twice")
     return {name: value for part in parts for name, value in part.items()}
+
+
+def _text_of(pair: str) -> str | None:
+    """Return the value of NAME=VALUE, unless it is JSON or begins like it."""
+    name, equals, value = pair.partition("=")
+    if not equals or name.lstrip().startswith("{") or value.lstrip().startswith(('"', "{", "[")):
+        return None
+    try:
+        loads_strictly(value)
+    except ValueError:
+        return value.strip() if name.endswith(" ") else value
+    return None
+
+
+def _quoted(pair: str) -> str:
+    text = _text_of(pair)
+    return pair if text is None else f"{pair.partition('=')[0]}={json.dumps(text)}"
 
 
 def options_of_kind(kind: type[Kind]) -> list[SpecOption]:

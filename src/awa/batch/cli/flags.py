@@ -9,7 +9,7 @@ from awa.batch.operation import SubmitOptions
 from awa.batch.trial import SAMPLE_MAX_JOBS, read_trial
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
 from awa.toolkit.cli.flags import Yes
-from awa.toolkit.cli.values import aware_time, wrong
+from awa.toolkit.cli.values import start_time, wrong
 
 Follow = Annotated[
     bool, typer.Option("--watch", help="Show the progress until the operation ends.")
@@ -48,7 +48,7 @@ class Flags:
         ),
     ] = None
     not_before: Annotated[
-        str | None, typer.Option(metavar="TIME", help="The earliest start time.")
+        str | None, typer.Option(metavar="TIME", help="The earliest start: a time, or such as 2h.")
     ] = None
     max_jobs: Annotated[
         int | None, typer.Option(min=1, metavar="N", help="Maximum number of jobs.")
@@ -61,7 +61,7 @@ class Flags:
             "reason": check_reason(self.reason),
             "priority": self.priority,
             "max_rows_per_second": self.max_rows_per_second,
-            "not_before": aware_time(self.not_before, "--not-before"),
+            "not_before": start_time(self.not_before, "--not-before"),
             "max_jobs": self.max_jobs,
         }
 

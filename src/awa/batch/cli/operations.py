@@ -21,7 +21,7 @@ from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
 from awa.toolkit.cli.session import Scope, Session, in_session, run
-from awa.toolkit.cli.values import time_or_date
+from awa.toolkit.cli.values import past_time
 
 
 @with_flags
@@ -149,13 +149,13 @@ def purge(
         str,
         typer.Option(
             metavar="DATE",
-            help="Delete operations that ended before this date (midnight UTC) or time.",
+            help="Delete operations that ended before this date (midnight UTC), time or age (30d).",
         ),
     ],
     yes: Yes = False,
 ) -> None:
     """Delete the records of operations that ended before a date."""
-    moment = time_or_date(before, "--before")
+    moment = past_time(before, "--before")
 
     async def work(session: Session[BatchMethods]) -> None:
         if not yes:

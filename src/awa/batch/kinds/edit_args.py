@@ -28,6 +28,7 @@ VALUES_MAX_BYTES: Final = 65_536
 
 _NAME: Final = re.compile(r"\s*([^=,\n]+?)\s*=[ \t]*")
 _NEXT_PAIR: Final = re.compile(r"\s*(?:[,\n]\s*(?=[^\s=,]+\s*=)|\Z)")
+_COMMA: Final = "the comma can be part of the value, or end it; quote the value, or add a space"
 
 
 def _check_path(path: str) -> str:
@@ -90,6 +91,8 @@ def _value_at(text: str, start: int, *, is_json: bool) -> tuple[Any, int]:
         raise PydanticCustomError("awa", "a value that begins with a quote or bracket must be JSON")
     end = _NEXT_PAIR.search(text, start)
     assert end is not None, "the pattern matches the end of the text"
+    if is_json and end[0].endswith(","):
+        raise PydanticCustomError("awa", _COMMA)
     return text[start : end.start()], end.end()
 
 

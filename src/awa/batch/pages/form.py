@@ -189,6 +189,9 @@ def _expand(name: str, text: str, now: datetime) -> str:
 def _read_spec(form: OperationForm, kind: type[Kind], now: datetime) -> None:
     prefix = f"{kind.name}."
     given = {name.removeprefix(prefix): text for name, text in form.spec_texts.items()}
+    if (length := times.duration(given.get("run_at", ""))) is not None:
+        # The form keeps the time, so that the submission has that of the preview.
+        form.texts[f"{prefix}run_at"] = given["run_at"] = (now + length).isoformat("T", "seconds")
     if kind.name == "reschedule" and given.keys() == {"spread_seconds"}:
         given["shift_seconds"] = "0"
     try:

@@ -1,6 +1,6 @@
 """`awa job causes`: why jobs fail."""
 
-import shlex
+from collections.abc import Iterator
 from typing import Annotated, Any
 
 import typer
@@ -14,6 +14,7 @@ from awa.core.query.search_words import word
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
 from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.suggestions import command
 from awa.toolkit.client import ClientBase
 
 OnlyKind = Annotated[
@@ -46,7 +47,7 @@ def list_causes(
             out.json(remarks.added({"items": every[:limit]}, warnings))
             return
         for cause in every[:limit]:
-            _show(out, cause, terms)
+            _show(context, out, cause, terms)
         if every[limit:]:
             out.say(f"There are {len(every):,} causes. To see more, raise --limit.", style="dim")
         elif not every:
@@ -56,7 +57,7 @@ def list_causes(
     run(context, work, ClientBase)
 
 
-def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
+def _show(context: typer.Context, out: Output, cause: Row, terms: dict[str, Any]) -> None:
     error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
     out.say(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
     states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
@@ -64,14 +65,25 @@ def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
     if cause["last_at"]:
         out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
     search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
-    retry = "awa bulk " + ("retry-from-dlq" if list(cause["states"]) == ["dead"] else "retry")
     if cause["variants"]:
         out.say("  These errors differ, and may need different treatment:", style="yellow")
     for variant in cause["variants"]:
         out.say(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
         if variant["contains"]:
             narrowed = f"{search} {word('error', variant['contains'])}"
-            out.literally(f"    {retry} {shlex.quote(narrowed)}", style="dim")
+            for words in _retries(cause, narrowed):
+                out.literally(f"    {command(context, 'bulk', *words)}", style="dim")
     if not cause["variants"]:
-        out.literally(f"  {retry} {shlex.quote(search)}", style="dim")
+        for words in _retries(cause, search):
+            out.literally(f"  {command(context, 'bulk', *words)}", style="dim")
     out.say("")
+
+
+def _retries(cause: Row, search: str) -> Iterator[list[str]]:
+    """Yield the commands that retry the counted jobs, but none that was cancelled on purpose."""
+    if "available" in cause["states"]:
+        yield ["retry", f"{search} state:failed,retryable,available", "--available"]
+    elif cause["states"].keys() - {"dead"}:
+        yield ["retry", f"{search} state:failed,retryable"]
+    if "dead" in cause["states"]:
+        yield ["retry-from-dlq", search]

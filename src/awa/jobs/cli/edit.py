@@ -1,6 +1,5 @@
 """`awa job edit-args`: change the arguments of a single job."""
 
-import json
 from typing import Annotated, Any
 
 import typer
@@ -21,15 +20,7 @@ Rename = Annotated[
 def read_edits(**options: Texts) -> dict[str, Any]:
     """Return the spec of the options, each of which may be repeated. Raises ValidationError."""
     return {
-        field: batch.read_repeated(batch.KINDS["edit_args"], field, [_one(field, t) for t in texts])
+        field: batch.read_repeated(batch.KINDS["edit_args"], field, texts)
         for field, texts in options.items()
         if texts
     }
-
-
-def _one(field: str, text: str) -> str:
-    """Quote a text value, so that a comma in it doesn't begin another pair."""
-    path, equals, value = text.partition("=")
-    if field != "set" or not equals or value.lstrip().startswith(('"', "{", "[")):
-        return text
-    return f"{path}={json.dumps(value)}" if "," in value or "\n" in value else text

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import partial
 from itertools import chain, repeat
 from typing import Annotated, Any, Final, cast, get_args, get_origin
@@ -23,6 +23,7 @@ from awa.core.formatting import duration, quantity, rate
 from awa.core.options import JOB_OPTIONS, JobOptions, Option, UniqueOpts, check_options
 from awa.core.prepare import NewJob
 from awa.core.query import remarks
+from awa.core.times import duration as typed_duration
 from awa.jobs.cli.job_files import CheckedJobs, chunks, jobs_of, one_job
 from awa.jobs.cli.stored_jobs import StoredJobs
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
@@ -71,6 +72,8 @@ def _parameter(name: str, hint: Any, option: Option) -> inspect.Parameter:
 
 def _parsed(name: str, value: Any) -> Any:
     """Return the value of an option, whose type is an object if it is given as JSON."""
+    if name == "run_at" and (length := typed_duration(value)) is not None:
+        return datetime.now(UTC) + length
     is_json = get_origin(get_args(JOB_OPTIONS[name][0])[0]) is Mapping
     return json_object(value, _flag(name)) if is_json else value
 

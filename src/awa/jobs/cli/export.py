@@ -14,6 +14,7 @@ from awa.jobs.export import Export, format_named
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.progress import progress
+from awa.toolkit.cli.raw_output import safe_to_print
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import wrong
@@ -52,7 +53,7 @@ def export(
         if output == STDIN:
             session.if_interrupted = "Interrupted. The export is incomplete."
             async for block in jobs.blocks():
-                sys.stdout.buffer.write(block)
+                sys.stdout.buffer.write(safe_to_print(block))
             sys.stdout.buffer.flush()
         else:
             session.if_interrupted = f"Interrupted. {output} was not written."
@@ -63,9 +64,8 @@ def export(
                 async for block in jobs.blocks():
                     file.write(block)
                     bar.at(jobs.jobs)
-        warnings = (
-            [] if jobs.jobs and not given.reads_args else await remarks.about(databases, given)
-        )
+        is_plain = jobs.jobs and not (given.reads_args or given.tags_none)
+        warnings = [] if is_plain else await remarks.about(databases, given)
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:
             result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)

@@ -11,9 +11,14 @@ from awa.core.list_files import ListReader
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.suggestions import same_database
 from awa.toolkit.cli.values import wrong
 
 _READ: Final = "list_read"
+_LIMITS: Final = (
+    *("max_jobs", "trial", "min_success", "hold_jobs"),
+    *("max_rows_per_second", "not_before", "reason"),
+)
 
 UnmatchedFile = Annotated[
     str | None,
@@ -62,12 +67,18 @@ class ListFlags:
 
 
 def filter_words(context: typer.Context, given: JobFilter) -> list[str]:
-    """Return the options that select the same jobs again. A list stays in its file."""
+    """Return the options that select the same jobs again, in the same database and with the same
+    limits. A list stays in its file.
+    """
     fields, words = given.to_json(), []
     for name in ListFlags.__slots__:
         if (value := context.params.get(name)) is not None:
             words += [f"--{name.replace('_', '-')}", value]
             fields.pop({"ids_from": "ids", "values_from": "args_in"}.get(name, ""), None)
+    for name in _LIMITS:
+        if value := context.params.get(name):
+            words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
+    words += same_database(context)
     text = context.params.get("filter_", "")
     return ["--filter", text if text.startswith("@") else orjson.dumps(fields).decode(), *words]
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Collection
-from datetime import datetime
+from datetime import UTC, datetime
 from os.path import isfile
 from typing import Any, Final, TypeVar
 
@@ -10,7 +10,14 @@ from awa.core import json
 from awa.core.checks import ARGS_MAX_BYTES
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.files import STDIN, File, with_known_names
-from awa.core.times import InvalidTime, duration, read_time, typed_time
+from awa.core.times import (
+    DURATION_EXAMPLES,
+    InvalidTime,
+    duration,
+    read_time,
+    typed_seconds,
+    typed_time,
+)
 
 T = TypeVar("T")
 
@@ -18,6 +25,7 @@ T = TypeVar("T")
 FILE_MAX_CHARS: Final = 8 * 1024 * 1024
 # A column of ids, an array of them, or a report whose first column has them.
 _IDS: Final = re.compile(r'\s*(\[\s*)?"?(\d+"?\s*([\s,;\]]|$)|(job[_ ]?)?ids?\b)', re.IGNORECASE)
+_DATED: Final = re.compile(r"\s*\d{4}(?:[-/.]?W?\d\d)")
 _IDS_HINT: Final = 'to select jobs by their ids, write {"ids": [1, 2]}'
 
 
@@ -83,9 +91,21 @@ def _quoting(option: str) -> str:
 _EXAMPLES = {"--filter": '{"queue": "default"}', "--spec": '{"priority": 1}'}
 
 
-def aware_time(text: str | None, option: str) -> datetime | None:
-    """Return an ISO 8601 time, which must have a UTC offset."""
-    return None if text is None else time_or_date(text, option, dates=False)
+def start_time(text: str | None, option: str) -> datetime | None:
+    """Return a time to come: with its date and UTC offset, or such as `2h` or `tomorrow 09:00`."""
+    if text is None:
+        return None
+    if _DATED.match(text):
+        return _dated_time(text, option, dates=False)
+    return future_time(text, option, datetime.now(UTC))
+
+
+def seconds(text: str, option: str) -> float:
+    """Return the seconds of a duration such as `10m`, or of a number."""
+    if (length := typed_seconds(text)) is None:
+        hint = f"write {DURATION_EXAMPLES}"
+        raise wrong(option, f"{option}: {text[:40]!r} is not a duration", hint)
+    return length
 
 
 def future_time(text: str, option: str, now: datetime) -> datetime:
@@ -97,8 +117,14 @@ def future_time(text: str, option: str, now: datetime) -> datetime:
         raise wrong(option, f"{option}: {error.problem}", hint) from None
 
 
-def time_or_date(text: str, option: str, *, dates: bool = True) -> datetime:
-    """Return an ISO 8601 time with a UTC offset or, with `dates`, the start of a day in UTC."""
+def past_time(text: str, option: str) -> datetime:
+    """Return a time with its UTC offset, the start of a date in UTC, or an age such as `30d`."""
+    if (age := duration(text.removesuffix(" ago"))) is not None:
+        return datetime.now(UTC) - age
+    return _dated_time(text, option, dates=True)
+
+
+def _dated_time(text: str, option: str, *, dates: bool) -> datetime:
     try:
         return read_time(text, dates=dates)
     except InvalidTime as error:
