@@ -154,3 +154,12 @@ async def test_permanent_rule_keeps_only_the_records_that_it_needs(world, monkey
         assert (await get(world, rule))["affected"] == 21
     await end(world, rule)
     assert (await batch.check_sums(world.conn, rule))["processed"] == 2
+
+
+async def test_statement_that_has_run_for_long_skips_costly_arguments(world):
+    check = "awa.is_too_costly(repeat('x', {}), 8192, NULL)"
+    checks = ", ".join(check.format(size) for size in (100, 4000, 9000))
+    assert await world.fetch(f"SELECT {checks}") == (False, False, True)
+    # The timeout is never armed, because it ends with this statement. But it sets the budget.
+    late = "SELECT set_config('statement_timeout', '30ms', true), pg_sleep(0.02) OFFSET 0"
+    assert await world.fetch(f"SELECT {checks} FROM ({late}) k") == (False, True, True)

@@ -116,3 +116,22 @@ BEGIN
         max_values := 3000;
     END IF;
 END $$;
+
+-- Returns whether arguments exceed the limits of a predicate. Many jobs within the limits could
+-- still use up a claim's time, so a statement that has run for long skips all but the small ones.
+CREATE OR REPLACE FUNCTION awa.is_too_costly(p_args text, p_max_bytes bigint, p_max_values int)
+RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    bytes constant float8 := octet_length(p_args);
+    share float8 := bytes / greatest(p_max_bytes, 1);
+BEGIN
+    IF p_max_bytes IS NULL THEN share := 0; END IF;
+    IF p_max_values IS NOT NULL THEN
+        share := greatest(share,
+                          ((bytes - octet_length(replace(p_args, ',', ''))) / p_max_values) ^ 2);
+    END IF;
+    RETURN share > 1 OR share > 0.02 AND bytes > 1024
+           AND clock_timestamp() - statement_timestamp() > least(
+                   '2 s', nullif(current_setting('statement_timeout')::interval, '0') / 3);
+END $$;

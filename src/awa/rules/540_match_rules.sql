@@ -28,7 +28,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 
 -- Returns whether arguments match, or null if that can't be decided: they are too large to parse
--- or exceed awa.predicate_limits, jsonb can't hold them, or the predicate fails for them.
+-- or too costly to evaluate, jsonb can't hold them, or the predicate fails for them.
 -- No error may escape, because it would end every claim that meets the job.
 DROP FUNCTION IF EXISTS awa.args_verdict(json, jsonb, jsonpath, boolean);
 CREATE OR REPLACE FUNCTION awa.args_verdict(p_args json, p_contained jsonb, p_predicate jsonpath,
@@ -42,9 +42,8 @@ BEGIN
     parsed := awa.readable_args(p_args);
     IF NOT parsed @> p_contained THEN
         RETURN false;
-    ELSIF parsed IS NULL OR p_max_bytes IS NOT NULL AND octet_length(p_args::text) > p_max_bytes
-       OR p_max_values IS NOT NULL
-          AND length(p_args::text) - length(replace(p_args::text, ',', '')) > p_max_values THEN
+    ELSIF parsed IS NULL OR num_nonnulls(p_max_bytes, p_max_values) > 0
+                            AND awa.is_too_costly(p_args::text, p_max_bytes, p_max_values) THEN
         RETURN NULL;
     END IF;
     RETURN p_predicate IS NULL OR jsonb_path_match_tz(parsed, p_predicate, silent => true);
