@@ -5,10 +5,11 @@ from uuid import UUID
 
 from awa.batch import confirmed, metrics, read
 from awa.batch.approval import is_requested
+from awa.batch.candidates import Candidates, candidates, count_of
 from awa.batch.control import Author, checked_author
 from awa.batch.operation import BatchOperation
 from awa.batch.plan import PlanSubject
-from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
+from awa.batch.preview import PREVIEW_MAX_MS
 from awa.batch.rows import Operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.undo import UndoTarget
@@ -16,7 +17,6 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, Forbidden
 from awa.core.formatting import quantity
-from awa.core.query.sql import compile_filter
 from awa.core.settings import Settings
 
 
@@ -91,7 +91,7 @@ async def _check_role(conn: Connection) -> None:
 async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubject, Candidates]:
     if operation.undo_of is None:
         parsed = ParsedOperation.of(operation)
-        return parsed.subject, candidates(parsed, compile_filter(parsed.filter))
+        return parsed.subject, candidates(parsed.spec, parsed.filter)
     undos = await run.rows(conn, "batch/undos", {"id": operation.undo_of})
     target = UndoTarget(await read.get(conn, operation.undo_of), undos)
     return target.subject, target.candidates

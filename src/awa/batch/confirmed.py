@@ -8,9 +8,9 @@ its scan leaves out every other job, and counts it in `arrived_later`.
 from uuid import UUID
 
 from awa.batch import approval, relatives
+from awa.batch.candidates import Candidates, count_of
 from awa.batch.kinds.base import UNDO
 from awa.batch.plan import Bound, PlanSubject
-from awa.batch.preview import Candidates, count_of
 from awa.core.db.run import Connection, Row
 
 

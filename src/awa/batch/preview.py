@@ -5,25 +5,21 @@ locks nothing, so workers may take some of the jobs before the operation starts.
 exact, which is why a plan token can bind a submission to them.
 """
 
-from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
-from psycopg import sql
-
 from awa.batch import approval, lists, plan, relatives, unchecked
 from awa.batch.arguments import shown_sample
+from awa.batch.candidates import Candidates, Counts, candidates, count_of
 from awa.batch.kinds.base import Read
-from awa.batch.plan import Bound, Count, PlanSubject
+from awa.batch.plan import Bound, PlanSubject
 from awa.batch.rows import Estimate, Preview
 from awa.batch.runner.chunk import ParsedOperation
 from awa.core.db import run
-from awa.core.db.errors import Failure, classify, sqlstate
+from awa.core.db.errors import Failure, classify
 from awa.core.db.run import Connection, Row
-from awa.core.errors import AwaError, TooSlow
+from awa.core.errors import AwaError
 from awa.core.query import causes, remarks
 from awa.core.query.secrets import masked_spec
 from awa.core.query.sql import Predicate, compile_filter
@@ -54,58 +50,6 @@ BREAKDOWN_MAX_VALUES: Final = 100
 INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
 _RUN_AGAIN: Final = frozenset({"retry", "retry_from_dlq", "rerun"})
-_CANCELLED: Final = "57014"
-_ANY_TIME: Final = sql.SQL("NULL::timestamptz")
-
-Counts = dict[str, int]
-
-
-@dataclass(frozen=True, slots=True)
-class Candidates:
-    """The jobs that an operation would change now, as parts of the statements that read them."""
-
-    jobs: sql.Composable
-    where: sql.Composable
-    unchanged: sql.Composable
-    """True for jobs that have the target values already."""
-    params: Mapping[str, Any]
-    counts: str = "batch/preview_counts"
-    sample: str = "batch/sample"
-    renames: object = None
-    """Those of an edit, whose values may have to be hidden under both names."""
-    by_hash_join: bool = False
-    """True if the planner has to be kept from looking up each job on its own."""
-    if_slow: str = "narrow the filter by queue, state or priority"
-    since: sql.Composable | None = None
-    """The time at which a job began to match, if its state tells."""
-
-    async def read(self, conn: Connection, name: str, **params: Any) -> list[Row]:
-        """Run a statement about these jobs."""
-        statement = run.statement(name).format(
-            jobs=self.jobs,
-            filter=self.where,
-            unchanged=self.unchanged,
-            new_args=_new_args(),
-            since=self.since or _ANY_TIME,
-        )
-        return await run.rows_of(conn, statement, {**self.params, **params})
-
-    @asynccontextmanager
-    async def reading(self, conn: Connection, max_ms: int, outcome: str) -> AsyncIterator[None]:
-        """Open a transaction in which each statement may take `max_ms`. Raises `TooSlow`."""
-        try:
-            async with conn.transaction():
-                await run.row(conn, "batch/bounds", {"statement_ms": max_ms})
-                if self.by_hash_join:
-                    await run.row(conn, "batch/walk_once")
-                yield
-        except AwaError as error:
-            if sqlstate(error) != _CANCELLED:
-                raise
-            raise TooSlow(
-                f"counting these jobs would take longer than {max_ms / 1000:g} s; {outcome}",
-                hint=self.if_slow,
-            ) from error
 
 
 async def preview(
@@ -129,7 +73,7 @@ async def preview(
     predicate = compile_filter(operation.filter)
     unknown = [] if is_part else await remarks.about(conn, operation.filter, operation.subject.spec)
     unknown += await causes.merged_errors(conn, operation.filter)
-    jobs, report = candidates(operation, predicate), None
+    jobs, report = candidates(operation.spec, operation.filter), None
     skipped = 0
     if operation.filter.compares_args:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
@@ -138,7 +82,7 @@ async def preview(
     if operation.filter.has_list:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
-        jobs = candidates(ParsedOperation(operation.spec, given), compile_filter(given))
+        jobs = candidates(operation.spec, given)
         unknown += [] if is_part else lists.warnings(operation.filter, report)
     found = await preview_candidates(
         conn,
@@ -190,38 +134,6 @@ async def _rule_warnings(conn: Connection, found: Preview) -> list[str]:
     ]
 
 
-def candidates(operation: ParsedOperation, predicate: Predicate) -> Candidates:
-    """Return the eligible jobs that match the operation's filter."""
-    spec, source = operation.spec, operation.spec.jobs
-    return Candidates(
-        jobs=source.by_walk if operation.filter.ids is None else source.by_id,
-        where=predicate.sql,
-        unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
-        if spec.has_noops
-        else sql.SQL("false"),
-        params={**predicate.params, **spec.preview_params()},
-        sample="batch/sample_edited" if spec.changes_args else "batch/sample",
-        renames=getattr(spec, "rename", None),
-        since=_since(operation),
-    )
-
-
-def _since(operation: ParsedOperation) -> sql.Composable | None:
-    """Return when a job entered the selected states, unless it passes through them as it waits."""
-    given = operation.filter
-    states = set(operation.spec.states)
-    states &= {given.state} if given.state else states
-    states &= set(given.states or states)
-    if len(states) > 1 and states & {JobState.AVAILABLE, JobState.RUNNING}:
-        return None
-    keeps_failing = JobState.RETRYABLE in states
-    return run.statement("batch/since_failing" if keeps_failing else "batch/since_state")
-
-
-def _new_args() -> sql.SQL:
-    return run.statement("kinds/new_args")
-
-
 async def preview_candidates(
     conn: Connection,
     subject: PlanSubject,
@@ -270,18 +182,6 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": until,
     }
-
-
-def count_of(rows: Sequence[Row]) -> tuple[Count, dict[str, Counts]]:
-    """Return the total, and the number of jobs by dimension and value."""
-    by: dict[str, Counts] = defaultdict(dict, queue={}, kind={}, state={}, priority={})
-    jobs = noop = 0
-    for row in rows:
-        if row["dimension"] == "all":
-            jobs, noop = row["jobs"], row["noop"]
-        else:
-            by[row["dimension"]][row["value"]] = row["jobs"]
-    return Count(jobs, noop, by["queue"], by["state"]), dict(by)
 
 
 async def rows_if_quick(

@@ -13,10 +13,11 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from awa.batch import approval, confirmed, metrics, plan, read, relatives, wording
+from awa.batch.candidates import Candidates, candidates, count_of
 from awa.batch.drift import PlanDrifted, drift_between
 from awa.batch.operation import SubmitOptions
 from awa.batch.plan import PlanSubject
-from awa.batch.preview import PREVIEW_MAX_MS, Candidates, candidates, count_of
+from awa.batch.preview import PREVIEW_MAX_MS
 from awa.batch.rows import Operation
 from awa.batch.runner.chunk import ParsedOperation
 from awa.batch.trial import new_trial
@@ -38,7 +39,6 @@ from awa.core.options import check_run_at
 from awa.core.pydantic_errors import unknown_field
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target, each
 
@@ -90,7 +90,7 @@ async def submission_of(
         raise empty_filter(operation.filter)
     if operation.filter.args_match is not None:
         await run.value(conn, "awa.json_predicate", {"text": operation.filter.args_match})
-    jobs = candidates(operation, compile_filter(operation.filter))
+    jobs = candidates(operation.spec, operation.filter)
     return Submission(operation.subject, jobs, options, submit_params(operation.subject, options))
 
 

@@ -17,12 +17,13 @@ from uuid import UUID
 from psycopg import sql
 
 from awa.batch import read, relatives
+from awa.batch.candidates import Candidates, Counts
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.plan import PlanSubject
-from awa.batch.preview import PREVIEW_MAX_MS, Candidates, Counts, preview_candidates, rows_if_quick
+from awa.batch.preview import PREVIEW_MAX_MS, preview_candidates, rows_if_quick
 from awa.batch.read import as_uuid, hold, no_such_operation
 from awa.batch.rows import Operation, Preview
 from awa.batch.submit import Options, Submission, existing, submit_params

@@ -17,9 +17,9 @@ from psycopg.types.json import Jsonb
 
 from awa.batch import approval, confirmed, metrics, relatives
 from awa.batch import read as batch
+from awa.batch.candidates import candidates
 from awa.batch.kinds import KINDS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
-from awa.batch.preview import candidates
 from awa.batch.runner import remains
 from awa.batch.runner.chunk import ChunkDone, ParsedOperation, first_pending, give_up_on, run_chunk
 from awa.batch.runner.pace import Pace
@@ -28,7 +28,6 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Statement
 from awa.core.engine.leases import Guard
 from awa.core.errors import ValidationError
-from awa.core.query.sql import compile_filter
 
 COUNT_MAX_MS: Final = 60_000
 ERROR_BUDGET_ITEMS: Final = 50
@@ -123,7 +122,7 @@ async def _needs_approval_now(
     """Apply the approval policy to an operation that SQL has submitted, or whose workflows have
     started more children while it waited.
     """
-    jobs, subject = candidates(parsed, compile_filter(parsed.filter)), parsed.subject
+    jobs, subject = candidates(parsed.spec, parsed.filter), parsed.subject
     counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
     await run.row(conn, "batch/by_any_plan")
     await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})

@@ -79,8 +79,8 @@ async def migrate_all(
             raise
         if on_migrated is not None:
             on_migrated(name, applied[name])
-    if (error := duplicate(numbers)) is not None:
-        raise error
+    if (conflict := duplicate(numbers)) is not None:
+        raise conflict
     received = await controls.hand_over(databases)
     await _join(databases, numbers)
     await _mark(databases, list(databases), removed=False)
