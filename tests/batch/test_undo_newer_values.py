@@ -1,10 +1,13 @@
 """An undo never overwrites a value that was set after its operation, and its preview agrees."""
 
+from importlib.resources import files
+
 import pytest
 
 from tests.batch.kit import add_jobs, add_scheduled, operate, pictures
 from tests.batch.test_undo_stacked import SPECS, WORK, apply, undo
 
+MIGRATION = files("awa") / "core/schema/migrations/0031_stuck_places.sql"
 UNIQUE = {"unique_opts": {"key": "own", "on_conflict": "replace"}}
 
 
@@ -41,3 +44,20 @@ async def test_undo_of_a_retry_keeps_a_newer_maximum_of_attempts(world, runner):
     first = await apply(world.conn, runner, "retry")
     await apply(world.conn, runner, "set_max_attempts")
     await undo(world.conn, runner, first, changed_since=1)
+
+
+async def test_concurrency_key_goes_on_after_an_undo_for_jobs_that_have_become_due(world, runner):
+    jobs = await world.enqueue_keyed(2, kind="work")
+    first = await apply(world.conn, runner, "reschedule")
+    await world.promote(await world.now(later_s=3600))
+    await undo(world.conn, runner, first)
+    for job in jobs:
+        assert await world.finish(await world.claim()) == {job: "completed"}
+
+
+async def test_migration_frees_the_place_of_a_parked_job(world):
+    _, parked = await world.enqueue_keyed(2)
+    stuck = "INSERT INTO awa.concurrency_admissions (key, place, job_id) VALUES ('k', 2, %s)"
+    await world.conn.execute(stuck, [parked])
+    freed = await world.conn.execute(MIGRATION.read_text())
+    assert freed.rowcount == 1

@@ -249,10 +249,11 @@ BEGIN
            array_agg(DISTINCT n.new_queue) FILTER (WHERE n.position IS NOT NULL) AS queues,
            array_agg(DISTINCT n.concurrency_key) FILTER (WHERE n.new_state = 'available')
                AS wanted,
-           array_agg(n.job_id) FILTER (WHERE n.new_state <> 'available'
-                                         AND n.concurrency_key IS NOT NULL) AS leaving,
-           array_agg(n.concurrency_key) FILTER (WHERE n.new_state <> 'available'
-                                                  AND n.concurrency_key IS NOT NULL) AS left_keys
+           -- A job that stays available is parked, so it gives up its place too.
+           array_agg(n.job_id) FILTER (WHERE n.concurrency_key IS NOT NULL
+                                         AND (n.in_lane OR n.new_state <> 'available')) AS leaving,
+           array_agg(n.concurrency_key) FILTER (WHERE n.concurrency_key IS NOT NULL
+                                         AND (n.in_lane OR n.new_state <> 'available')) AS left_keys
       INTO result
       FROM new n
       -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
