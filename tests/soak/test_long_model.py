@@ -1,10 +1,12 @@
-"""Compare the engine with the model for 15 minutes, with new examples in each run."""
+"""Compare Awa with each model for 15 minutes, with new examples in each run."""
 
 import os
+from random import getrandbits
 from time import monotonic
 
 import pytest
 
+from tests.proofs.features.stage import open_stage
 from tests.proofs.test_model import compare
 
 SOAK_S = float(os.environ.get("AWA_SOAK_S", "900"))
@@ -16,3 +18,11 @@ def test_every_job_is_in_one_place_during_a_long_random_run(database_url: str) -
     until_s = monotonic() + SOAK_S
     while monotonic() < until_s:
         compare(database_url, examples=PORTION_EXAMPLES, derandomize=False)
+
+
+@pytest.mark.soak
+async def test_features_keep_their_promises_during_a_long_random_run(database_url, conn) -> None:
+    until_s = monotonic() + SOAK_S
+    async with open_stage(database_url, conn) as stage:
+        while monotonic() < until_s:
+            await stage.play(getrandbits(32))

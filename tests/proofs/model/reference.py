@@ -32,6 +32,7 @@ class Job:
     attempt: int = 0
     key: str | None = None
     times: int = 0  # how often its position has changed
+    replacements: int = 0
 
     def place(self) -> Place:
         """The job as the views must show it."""

@@ -67,7 +67,9 @@ class UniqueKeyRules(OperatorRules):
         new = await self._new(like, recipe, policy)
         key = recipe.key(like.queue)
         holder = self.keys.holder(key, producer)
-        if holder is not None and (policy == "reject" or not self._replaceable(holder, policy)):
+        is_replacing = holder is not None and policy == "replace"
+        metadata = (await self.operator.job(holder))["metadata"] if is_replacing else {}
+        if holder is not None and not self._accepts(holder, policy, metadata):
             try:
                 await enqueue_one(producer.world.conn, new)
             except UniqueConflict as conflict:
@@ -84,7 +86,7 @@ class UniqueKeyRules(OperatorRules):
                 "ignored" if policy == "ignore" else "replaced",
             )
             if policy == "replace":
-                self._replaced(holder, like)
+                self._replaced(holder, like, metadata.get("_awa_original_queue"))
 
     async def _new(self, like: Job, recipe: Unique, policy: str) -> NewJob:
         opts = {
@@ -102,8 +104,10 @@ class UniqueKeyRules(OperatorRules):
             unique_opts=opts,
         )
 
-    def _replaceable(self, holder: int, policy: str) -> bool:
-        return policy == "ignore" or self.model.jobs[holder].state in WAITING
+    def _accepts(self, holder: int, policy: str, metadata: dict[str, object]) -> bool:
+        if policy != "replace":
+            return policy == "ignore"
+        return self.model.jobs[holder].state in WAITING and "_awa_callback" not in metadata
 
     def _came_in(self, producer: Session, job_id: int, like: Job, recipe: Unique) -> None:
         self.keys.recipes[job_id] = recipe
@@ -113,10 +117,13 @@ class UniqueKeyRules(OperatorRules):
         if producer.is_open:
             producer.pending.append(job_id)
 
-    def _replaced(self, holder: int, like: Job) -> None:
+    def _replaced(self, holder: int, like: Job, original_queue: str | None) -> None:
         job = self.model.jobs[holder]
         before = job.state
-        job.priority = like.priority
+        job.priority, job.replacements = like.priority, job.replacements + 1
+        job.max_attempts = max(like.max_attempts, job.attempt + 1)
+        if like.queue != original_queue:
+            job.queue = like.queue
         if like.state == "available":
             job.state = "available"
         elif before == "available":

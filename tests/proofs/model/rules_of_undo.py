@@ -54,6 +54,7 @@ class Left:
     attempt: int
     position: int | None
     times: int
+    replacements: int
     before: tuple[str | None, int | None]
 
 
@@ -116,7 +117,9 @@ class UndoRules(UniqueKeyRules):
                     had[1] if had[1] != now[1] else None,
                 )
                 assert (before.get("queue"), before.get("priority")) == old
-                self.left[job_id] = Left(*now, job.attempt, position, job.times, old)
+                self.left[job_id] = Left(
+                    *now, job.attempt, position, job.times, job.replacements, old
+                )
         assert {result[0] for result in results} == found
 
     @precondition(lambda self: self.left)
@@ -154,6 +157,8 @@ class UndoRules(UniqueKeyRules):
             return job.state
         if _place(job) != (left.queue, left.priority):
             return "moved_away"
+        if job.replacements != left.replacements:
+            return "changed_since"
         if left.position is None:
             return None if job.attempt == left.attempt else "changed_since"
         return None if job.times == left.times else "changed_since"
