@@ -1,7 +1,6 @@
 """Show arguments in previews and items, with hidden secrets."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
@@ -12,19 +11,9 @@ from awa.core.masking import DEPTH_MAX, Mask, hidden_in_output
 CHANGES_MAX_COUNT: Final = 20
 
 
-@dataclass(frozen=True, slots=True)
-class _WiderMask(Mask):
-    """A mask that also hides the fields with exactly these names."""
-
-    fields: frozenset[str]
-
-    def hides(self, name: str) -> bool:
-        return name.rpartition(".")[2] in self.fields or Mask.hides(self, name)
-
-
 def shown_sample(jobs: list[Row], renames: object) -> list[Row]:
     """Return the jobs of a preview. Those with `new_args` also get the list of their `changes`."""
-    mask = _mask(renames)
+    mask = hidden_in_output.get().with_renames(renames)
     for job in jobs:
         if "new_args" in job:
             old, new = {"before": job["args"]}, {"after": job["new_args"]}
@@ -38,21 +27,12 @@ def shown_sample(jobs: list[Row], renames: object) -> list[Row]:
 
 def shown_items(items: list[Row]) -> list[Row]:
     """Return the items of an operation, with the old arguments of edited jobs as values."""
-    mask = _mask(items[0]["renames"] if items else None)
+    mask = hidden_in_output.get().with_renames(items[0]["renames"] if items else None)
     for item in items:
         del item["renames"]
         if isinstance(item["before"], dict) and isinstance(item["before"].get("args"), str):
             item["before"]["args"] = mask.value(_parsed(item["before"]["args"]))[0]
     return items
-
-
-def _mask(renames: object) -> Mask:
-    """Return the caller's mask. A renamed value is hidden under both names if one is hidden."""
-    mask = hidden_in_output.get()
-    pairs = renames.items() if isinstance(renames, Mapping) else ()
-    hidden = [pair for pair in pairs if any(mask.hides(str(path)) for path in pair)]
-    names = frozenset(str(path).rpartition(".")[2] for pair in hidden for path in pair)
-    return _WiderMask(mask.names, names)
 
 
 def _changes(mask: Mask, path: tuple[str, ...], sides: Row) -> Iterator[Row]:

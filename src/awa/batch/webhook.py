@@ -18,8 +18,8 @@ from awa.core.db.run import Row
 from awa.core.engine import metrics
 from awa.core.json import to_json
 from awa.core.logs import Log
-from awa.core.masking import Mask
-from awa.core.query.secrets import masked_spec
+from awa.core.masking import Mask, masking
+from awa.core.query.shown import shown
 from awa.core.settings import VERSION, Settings
 from awa.core.waiting import wait
 
@@ -65,7 +65,8 @@ async def send_next(pool: Pool, settings: Settings) -> bool:
         row = row or await run.row(conn, "batch/begin_notice", times)
     if row is None:
         return False
-    row["spec"] = masked_spec(row["spec"], Mask.of(settings.masked_keys))
+    with masking(Mask.of(settings.masked_keys), searchable=False):
+        row = shown(row)
     error = await asyncio.to_thread(_post, settings, _notice(row))
     if error:
         log.warning(

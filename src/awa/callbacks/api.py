@@ -12,13 +12,12 @@ from pydantic import BaseModel, Field
 from awa.callbacks import service
 from awa.core.callback import Action, check_action, check_callback_id
 from awa.core.errors import NotFound, ValidationError, invalid_field
-from awa.core.masking import CALLBACK_COLUMNS
 from awa.toolkit.fleet import holder_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
 from awa.toolkit.http.fleet import select_database
 from awa.toolkit.http.openapi import fields_of, problems, shown
-from awa.toolkit.http.route import api_router, mask_of
+from awa.toolkit.http.route import api_router
 
 router = api_router("/api/callbacks", "callbacks")
 # The only routes of a server that serves callbacks only.
@@ -115,7 +114,7 @@ async def show(request: Request, callback_id: CallbackId) -> Response:
     await _select(request, callback_id)
     async with reading(request) as conn:
         found = await service.get(conn, callback_id)
-    return with_etag(request, mask_of(request).row(found, CALLBACK_COLUMNS)[0])
+    return with_etag(request, found)
 
 
 @response_router.post(

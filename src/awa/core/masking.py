@@ -55,8 +55,13 @@ DEFAULT_MASKED_KEYS: Final = (
 )
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")
-MASKED_COLUMNS: Final = ("args", "metadata", "result")
-CALLBACK_COLUMNS: Final = ("payload", "error")
+MASKED_COLUMNS: Final = ("args", "metadata", "result", "progress")
+
+
+class MaskedObject(dict[str, Any]):
+    """A JSON object whose secrets are hidden already, so that it needn't be read again."""
+
+    has_secrets = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +69,8 @@ class Mask:
     """The names of fields whose values are hidden, in lower case and without separators."""
 
     names: frozenset[str]
+    renamed: frozenset[str] = frozenset()
+    """More fields, by their exact names."""
 
     @classmethod
     @cache
@@ -83,10 +90,19 @@ class Mask:
     def _of_names(cls, names: Iterable[str]) -> Self:
         return cls(frozenset(joined for name in names if (joined := "".join(_words(name)))))
 
+    def with_renames(self, renames: object) -> "Mask":
+        """Return a mask that hides a renamed value under both names if one of them is hidden."""
+        pairs = renames.items() if isinstance(renames, Mapping) else ()
+        hidden = [pair for pair in pairs if any(self.hides(str(path)) for path in pair)]
+        names = frozenset(str(path).rpartition(".")[2] for pair in hidden for path in pair)
+        return Mask(self.names, names)
+
     def hides(self, name: str) -> bool:
         """Return whether the value of this field is hidden."""
         if not self.names:
             return False
+        if name.rpartition(".")[2] in self.renamed:
+            return True
         words = _words(name)
         for first in range(len(words)):
             joined = ""
@@ -97,7 +113,9 @@ class Mask:
         return False
 
     def value(self, given: Any) -> tuple[Any, bool]:
-        """Return a copy of a JSON value with hidden secrets, and whether there were any."""
+        """Return a JSON value with hidden secrets, and whether there were any."""
+        if isinstance(given, MaskedObject) and not self.renamed:
+            return given, given.has_secrets
         if isinstance(given, str):
             # A document that is too deep to parse is given as text, and may contain anything.
             return (MASKED, True) if self.names and given[:1] in ("{", "[") else (given, False)
@@ -105,11 +123,11 @@ class Mask:
             return given, False
         return self._container(given)
 
-    def row(self, row: R, columns: Iterable[str] = MASKED_COLUMNS) -> tuple[R, bool]:
-        """Return a row with hidden secrets in these columns, and whether there were any."""
+    def row(self, row: R) -> tuple[R, bool]:
+        """Return a row with hidden secrets in its data, and whether there were any."""
         shown = dict(row)
         hidden = False
-        for column in columns:
+        for column in MASKED_COLUMNS:
             if column in shown:
                 shown[column], here = self.value(shown[column])
                 hidden = hidden or here
@@ -138,7 +156,11 @@ class Mask:
                     shown[name] = copy(one, depth + 1)
             return shown
 
-        return copy(given, 0), hidden
+        whole = copy(given, 0)
+        if self.names and isinstance(whole, dict):
+            whole = MaskedObject(whole)
+            whole.has_secrets = hidden
+        return whole, hidden
 
 
 def _words(name: str) -> list[str]:

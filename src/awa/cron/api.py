@@ -11,7 +11,7 @@ from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
 from awa.toolkit.http.openapi import JOB, NO_REASON, Reason, like, page_of
-from awa.toolkit.http.route import Limit, NameCursor, api_router, mask_of
+from awa.toolkit.http.route import Limit, NameCursor, api_router
 
 router = api_router("/api/cron", "schedules")
 
@@ -70,8 +70,7 @@ async def list_schedules(
     """List schedules by name, with their next runs and the state of their last job."""
     async with reading(request) as conn:
         items, next_cursor = await service.page(conn, retired=retired, limit=limit, cursor=cursor)
-    shown = [_masked(request, row) for row in items]
-    return with_etag(request, {"items": shown, "next_cursor": next_cursor})
+    return with_etag(request, {"items": items, "next_cursor": next_cursor})
 
 
 @router.get("/{name:name}", summary="Get", **like(_SCHEDULE, 404))
@@ -79,7 +78,7 @@ async def list_schedules(
 async def get_schedule(request: Request, name: ScheduleName) -> Response:
     """Return a schedule."""
     async with reading(request) as conn:
-        return with_etag(request, _masked(request, await service.get(conn, name)))
+        return with_etag(request, await service.get(conn, name))
 
 
 @router.post("/{name:name}/pause", summary="Pause", **like(_SCHEDULE, 404))
@@ -87,7 +86,7 @@ async def get_schedule(request: Request, name: ScheduleName) -> Response:
 async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO_REASON) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
     async with changing(request) as conn, because(conn, body.reason):
-        return _masked(request, await service.pause(conn, name, actor_of(request).name))
+        return await service.pause(conn, name, actor_of(request).name)
 
 
 @router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404))
@@ -97,7 +96,7 @@ async def resume_schedule(
 ) -> CronJob:
     """Resume a schedule with its next run. Missed runs are skipped."""
     async with changing(request) as conn, because(conn, body.reason):
-        return _masked(request, await service.resume(conn, name))
+        return await service.resume(conn, name)
 
 
 @router.post(
@@ -126,9 +125,4 @@ async def trigger_schedule(
 async def remove_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Delete a retired schedule with its arguments. Its jobs stay."""
     async with changing(request) as conn:
-        return _masked(request, await service.remove(conn, name))
-
-
-def _masked(request: Request, row: CronJob) -> CronJob:
-    """Hide secrets in a schedule's arguments."""
-    return mask_of(request).row(row)[0]
+        return await service.remove(conn, name)

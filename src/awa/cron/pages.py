@@ -9,7 +9,6 @@ from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading
 from awa.toolkit.http.forms import read_form
-from awa.toolkit.http.route import mask_of
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -38,8 +37,7 @@ async def schedule(request: Request, name: str) -> Response:
     """Show a schedule with its next runs and its last job."""
     async with reading(request) as conn:
         row = await service.get(conn, name)
-    shown = mask_of(request).row(row)[0]
-    return render(request, "cron/schedule.html", row=shown)
+    return render(request, "cron/schedule.html", row=row)
 
 
 @router.post("/cron/trigger")

@@ -29,9 +29,10 @@ from awa.core.errors import AwaError, invalid_field
 from awa.core.files import written
 from awa.core.fleet.gather import Databases, gather, named_errors
 from awa.core.json import with_long_integers
-from awa.core.masking import MASKED, NO_MASK, Mask
+from awa.core.masking import Mask, hidden_in_output
 from awa.core.query import search
 from awa.core.query.filter import JobFilter
+from awa.core.query.shown import shown
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.query.walk import EVERYWHERE, NARROW_HINT, PLACES
 from awa.core.tables import CSV, NDJSON, Format
@@ -89,7 +90,7 @@ class Export:
 
     @classmethod
     async def begin(
-        cls, databases: Databases, given: JobFilter, form: Format = NDJSON, mask: Mask = NO_MASK
+        cls, databases: Databases, given: JobFilter, form: Format = NDJSON, mask: Mask | None = None
     ) -> Self:
         """Check the filter, and that every database is there. Raises AwaError."""
 
@@ -102,7 +103,7 @@ class Export:
 
         found = await gather(databases, last_id)
         found.check_all("nothing was exported; try again, or export each database by itself")
-        return cls(databases, given, found.results, form, mask)
+        return cls(databases, given, found.results, form, mask or hidden_in_output.get())
 
     async def blocks(self) -> AsyncIterator[bytes]:
         """Yield the file in parts. Only the last one ends with a whole line."""
@@ -162,13 +163,13 @@ class Export:
     def _converted(self, lines: bytes, columns: Sequence[str]) -> bytes:
         texts = lines.split(b"\n")[:-1]
         jobs = [_parsed(text) for text in texts]
-        shown = [_masked(job, self.mask) for job in jobs] if self.mask.names else jobs
+        masked = shown(jobs, self.mask)
         if self.form is not NDJSON:
-            return self.form.rows(shown, columns)
+            return self.form.rows(masked, columns)
         # Jobs without secrets stay as they are stored, with all digits of their numbers.
         return b"".join(
-            (text if one is job else orjson.dumps(with_long_integers(one))) + b"\n"
-            for text, job, one in zip(texts, jobs, shown, strict=True)
+            (text if one == job else orjson.dumps(with_long_integers(one))) + b"\n"
+            for text, job, one in zip(texts, jobs, masked, strict=True)
         )
 
 
@@ -202,12 +203,3 @@ def _parsed(text: bytes) -> Row:
             hint="export it as JSON lines with the command line",
         )
     return job
-
-
-def _masked(job: Row, mask: Mask) -> Row:
-    """Return the job itself if it has no secret. Digests of secrets would confirm a guess."""
-    shown, _ = mask.row(job)
-    if shown == job:
-        return job
-    keys: dict[str, Any] = {name: job[name] and MASKED for name in ("ordering_key", "unique_opts")}
-    return shown | keys

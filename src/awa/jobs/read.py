@@ -14,9 +14,10 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.engine.change import check_job_id
 from awa.core.engine.limited import concurrency_of
-from awa.core.masking import CALLBACK_COLUMNS, DEFAULT_MASK, Mask
+from awa.core.masking import DEFAULT_MASK, Mask
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
+from awa.core.query.shown import shown
 from awa.core.query.walk import NARROW_HINT, Walk
 from awa.core.rows import StoredJob
 from awa.jobs import change, timeline
@@ -98,17 +99,18 @@ async def detail(conn: Connection, job_id: int, *, mask: Mask = DEFAULT_MASK) ->
         responses = await callbacks.of_job(conn, job_id)
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
-    events = timeline.events(job, stays, operations, responses, changes)
-    shown, masked = mask.row(job)
+    job, masked = mask.row(job)
+    related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
+    whole = shown(job | related, mask)
     return {
-        "job": shown,
+        "job": job,
         "masked": masked,
-        "events": events,
-        "operations": operations,
+        "events": timeline.events(job, stays, whole["operations"], whole["callbacks"], changes),
+        "operations": whole["operations"],
         "runtime": runtime,
-        "callbacks": [mask.row(one, CALLBACK_COLUMNS)[0] for one in responses],
+        "callbacks": whole["callbacks"],
         "unique": key,
-        "concurrency": concurrency,
+        "concurrency": whole["concurrency"],
         "actions": actions(job["state"]),
     }
 

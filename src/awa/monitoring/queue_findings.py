@@ -90,7 +90,8 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
 
 
 def _about_slow_job(job: Row) -> str:
-    holds = f" Other jobs wait for its concurrency key “{job['key']}”." if job["key"] else ""
+    # The key may be made of a secret. The job's page shows it if it isn't.
+    holds = " Other jobs wait for its concurrency key." if job["key"] else ""
     otherwise = "use a higher concurrency limit" if job["key"] else "add workers"
     return (
         f"Job {job['id']} of kind {job['kind']} has been running for {format_span(job['age_s'])}."

@@ -15,7 +15,7 @@ from awa.monitoring.findings import Severity
 from awa.toolkit.cli.fleet import DATABASE_COLUMN, check_all_done
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output
-from awa.toolkit.cli.session import Session, connections, run, whole_fleet
+from awa.toolkit.cli.session import Session, connections, hiding_secrets, run, whole_fleet
 from awa.toolkit.client import ClientBase
 
 _COLUMNS: Final = (
@@ -30,6 +30,7 @@ _COLUMNS: Final = (
 _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 
 
+@hiding_secrets()
 def status(context: typer.Context) -> None:
     """Show the jobs, workers and health of each database, and when backlogs will be gone."""
     options = options_of(context)

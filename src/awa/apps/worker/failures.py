@@ -20,6 +20,7 @@ from awa.core.db.pool import Pool, connection
 from awa.core.errors import AwaError
 from awa.core.formatting import attempts, format_span, plural
 from awa.core.logs import Log
+from awa.core.masking import MASKED
 from awa.workflows.errors import WaitFailed
 
 DETAILED_MAX_FAILURES: Final = 10
@@ -187,6 +188,10 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         result = f"and runs again in {format_span(wait_s)}"
         fields["run_at"] = step.run_at.isoformat()
     advice = f". To run it again: {command}" if command else ""
+    # The exception itself still has the secrets that were replaced in its stored form.
+    stored = (failure.ending.error or {}).get("traceback") or ""
+    if MASKED in stored:
+        raised, advice = None, f"{advice}\n{stored.rstrip()}"
     log.log(
         failure.level,
         "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempts)s "

@@ -15,6 +15,7 @@ from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.options import QueueOptions
 from awa.apps.worker.pacing import LimitWait, Rate, Retry
 from awa.apps.worker.runners import Runners
+from awa.apps.worker.secrets import without_secrets
 from awa.apps.worker.slots import SharedSlots, Slots
 from awa.apps.worker.status import QueueStatus
 from awa.apps.worker.unknown_kinds import UnknownKinds, is_missing
@@ -26,6 +27,7 @@ from awa.core.engine.claim import Claimed, claim
 from awa.core.engine.idle import Rhythm, Sleeper
 from awa.core.engine.locks import LockCheck
 from awa.core.errors import AwaError
+from awa.core.masking import Mask
 from awa.core.objects import create_all
 
 # Jobs that were claimed in advance are handed back if they haven't started after this time.
@@ -297,5 +299,7 @@ class QueueLoop:
             and attempt.why is StopReason.SHUTDOWN
         ):
             ending = RETURNED
+        elif ending.error is not None:
+            ending = without_secrets(attempt, ending, Mask.of(self._worker.settings.masked_keys))
         self.slots.free()
         self._worker.finisher.end(attempt, ending, busy_s)

@@ -46,23 +46,27 @@ def refuse_hidden_fields(given: JobFilter) -> None:
 def mask_filters(operations: list[Row]) -> list[Row]:
     """Hide secrets in the filter and the spec of each row, and return the rows."""
     mask = hidden_in_output.get()
-    for row in operations:
+    for row in operations if mask.names else ():
+        row["filter"] = masked_filter(row["filter"], mask)
         if "spec" in row:
             row["spec"] = masked_spec(row["spec"])
-    for row in operations if mask.names else ():
-        shown = row["filter"]
-        if not isinstance(shown, dict):  # submitted with SQL, and too deep to parse
-            row["filter"] = {"args_contains": MASKED}
-            continue
-        if "args_contains" in shown:
-            shown["args_contains"] = mask.value(shown["args_contains"])[0]
-        if "anywhere" in shown and not may_search_anywhere.get():
-            shown["anywhere"] = MASKED
-        if _names_hidden_key(mask, shown.get("args_match")):
-            shown["args_match"] = f'"{MASKED}"'
-        if _is_hidden_path(mask, shown.get("args_in")):
-            shown["args_in"] = {"path": shown["args_in"].get("path"), "values": [MASKED]}
     return operations
+
+
+def masked_filter(given: Any, mask: Mask) -> Any:
+    """Return a stored filter with hidden secrets."""
+    if not isinstance(given, dict):  # submitted with SQL, and too deep to parse
+        return {"args_contains": MASKED} if isinstance(given, str) else given
+    shown = dict(given)
+    if "args_contains" in shown:
+        shown["args_contains"] = mask.value(shown["args_contains"])[0]
+    if "anywhere" in shown and not may_search_anywhere.get():
+        shown["anywhere"] = MASKED
+    if _names_hidden_key(mask, shown.get("args_match")):
+        shown["args_match"] = f'"{MASKED}"'
+    if _is_hidden_path(mask, shown.get("args_in")):
+        shown["args_in"] = {"path": shown["args_in"].get("path"), "values": [MASKED]}
+    return shown
 
 
 def masked_spec(spec: Any, mask: Mask | None = None) -> Any:

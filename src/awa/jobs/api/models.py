@@ -169,7 +169,7 @@ _DETAIL: dict[str, Any] = {
         "holder": 41007,
         "description": "it holds its unique key",
     },
-    "concurrency": {"key": "tenant-7", "limit": 2, "used": 2, "admitted": False},
+    "concurrency": {"key": "•••", "limit": 2, "used": 2, "admitted": False},
     "actions": {
         "cancel": None,
         "retry": "it is already available",
@@ -241,6 +241,7 @@ def mask_unless(request: Request, reveal: bool, verb: str) -> Mask:
             hint="omit reveal, or use a token with the role admin",
             details={"reason": "role"},
         )
+    request.state.awa_reveals = reveal
     return NO_MASK if reveal else mask_of(request)
 
 

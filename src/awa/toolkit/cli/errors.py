@@ -19,6 +19,7 @@ import typer
 from awa.core import errors
 from awa.core.errors import AwaError, nearest
 from awa.toolkit.cli.options import without_passwords
+from awa.toolkit.cli.terminal import escaped_json, printable
 
 # The exit codes are part of the public interface.
 
@@ -97,7 +98,7 @@ def report_error(error: BaseException, *, as_json: bool, debug: bool) -> int:
         traceback.print_exception(error, file=sys.stderr)
     report = describe(error)
     if as_json:
-        text = orjson.dumps(report.as_error_object(), default=str).decode()
+        text = escaped_json(orjson.dumps(report.as_error_object(), default=str).decode())
     else:
         text = _plain_text(report)
     _write(without_passwords(text))
@@ -181,7 +182,7 @@ def _hint(text: str) -> str:
 
 def _plain_text(report: ErrorReport) -> str:
     label = "" if report.status == INTERRUPTED else _red("Error: ")
-    lines = [f"{label}{report.message}"]
+    lines = [report.message]
     lines += [
         f"  {f['field']}: {f['message']}"
         for f in report.fields
@@ -189,7 +190,7 @@ def _plain_text(report: ErrorReport) -> str:
     ]
     if report.hint:
         lines.append(f"Hint: {_hint(report.hint)}")
-    return "\n".join(lines)
+    return label + printable("\n".join(lines))
 
 
 def _write(text: str) -> None:

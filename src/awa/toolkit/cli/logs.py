@@ -22,6 +22,7 @@ import typer
 
 from awa.core import logs
 from awa.core.errors import text_of
+from awa.toolkit.cli.terminal import escaped_json, printable
 
 LEVEL_VARIABLE: Final = "AWA_LOG_LEVEL"
 # Python's default name of a process. The supervisor names its processes if it has several.
@@ -105,7 +106,12 @@ def format_python_messages(log_format: LogFormat | None) -> None:
 def _text_formatter() -> logging.Formatter:
     """Return a formatter that names the process, if it is one of several."""
     several = current_process().name != SINGLE_PROCESS
-    return logging.Formatter(_TEXT.replace("%(name)s", "%(processName)s %(name)s", int(several)))
+    return _TextFormatter(_TEXT.replace("%(name)s", "%(processName)s %(name)s", int(several)))
+
+
+class _TextFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return printable(super().format(record))
 
 
 class JsonFormatter(logging.Formatter):
@@ -132,7 +138,8 @@ class JsonFormatter(logging.Formatter):
         if record.stack_info:
             line["stack"] = record.stack_info
         try:
-            return orjson.dumps(line, default=text_of, option=orjson.OPT_NON_STR_KEYS).decode()
+            data = orjson.dumps(line, default=text_of, option=orjson.OPT_NON_STR_KEYS)
+            return escaped_json(data.decode())
         except orjson.JSONEncodeError:  # lone surrogates, huge integers, or tuples as keys
             # The standard library writes NaN and Infinity, which aren't JSON.
             text = json.dumps(line, default=text_of, skipkeys=True)

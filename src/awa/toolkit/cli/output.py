@@ -4,7 +4,6 @@ The last JSON line is the result.
 """
 
 import logging
-import re
 import signal
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -23,8 +22,10 @@ from awa.core import logs
 from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
 from awa.core.query import remarks
+from awa.core.query.shown import shown as without_secrets
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
+from awa.toolkit.cli.terminal import escaped_json, printable
 from awa.toolkit.fleet import for_database
 
 PLAIN_WIDTH: Final = 500
@@ -33,7 +34,6 @@ PLAIN_WIDTH: Final = 500
 
 ELASTIC_MIN_WIDTH: Final = 8
 GAP_WIDTH: Final = 2
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class _Console(Console):
         self, renderable: RenderableType, options: ConsoleOptions | None = None
     ) -> Iterable[Segment]:
         for part in super().render(renderable, options):
-            yield part if part.control else Segment(_CONTROL.sub("\ufffd", part.text), part.style)
+            yield part if part.control else Segment(printable(part.text), part.style)
 
 
 class Output:
@@ -79,7 +79,7 @@ class Output:
 
     def json(self, document: Any) -> None:
         """Write a JSON document as one line."""
-        sys.stdout.write(to_text(document) + "\n")
+        sys.stdout.write(escaped_json(to_text(without_secrets(document))) + "\n")
         sys.stdout.flush()
 
     def say(self, words: str, *, style: str | None = None) -> None:
@@ -133,7 +133,7 @@ class Output:
         if self.as_json:
             self.json(document)
         else:
-            self.show(fields_table(shown if shown is not None else document))
+            self.show(fields_table(without_secrets(document) if shown is None else shown))
 
     def listing(
         self, rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], *, empty: str

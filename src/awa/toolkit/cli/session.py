@@ -11,6 +11,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
+    AbstractContextManager,
     AsyncExitStack,
     asynccontextmanager,
     contextmanager,
@@ -27,6 +28,7 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar
 import typer
 from psycopg.errors import InsufficientPrivilege
 
+from awa.core.db import run as sql
 from awa.core.db.errors import mapped_errors
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connect
@@ -35,6 +37,8 @@ from awa.core.errors import AwaError, DatabaseError, ValidationError
 from awa.core.fleet.config import from_context_file
 from awa.core.fleet.gather import Borrow, Databases, gather
 from awa.core.fleet.nodes import locate
+from awa.core.masking import Mask, masking
+from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.flags import with_parameters
 from awa.toolkit.cli.fleet import FleetOutput, check_all_done
@@ -170,11 +174,12 @@ async def _run_in_fleet(
             session.out.database = await scope(databases)
             session.client = clients[session.out.database]
             async with session.client.connection() as conn:
-                await _check_schema(conn)
+                stack.enter_context(_as_role(is_viewer=await _check_schema(conn)))
             await work(session)
             return
         checked = await gather(databases, lambda _, conn: _check_schema(conn))
         session.errors = checked.errors
+        stack.enter_context(_as_role(is_viewer=any(checked.results.values())))
         if scope is Scope.TOGETHER:
             down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
             session.databases = {**databases, **down}
@@ -233,10 +238,12 @@ def run_client(
 
     async def main() -> T:
         async with client:
+            is_viewer = False
             if must_fit:
                 async with client.connection() as conn:
-                    await _check_schema(conn)
-            return await work(session)
+                    is_viewer = await _check_schema(conn)
+            with _as_role(is_viewer=is_viewer):
+                return await work(session)
 
     try:
         return run_loop(main())
@@ -244,13 +251,29 @@ def run_client(
         raise Interrupted(session.if_interrupted) from None
 
 
-async def _check_schema(conn: Connection) -> None:
-    """Check the schema, unless the role can't read its version, like that of a producer."""
+@contextmanager
+def hiding_secrets() -> Iterator[None]:
+    """Hide secrets as the console does for a viewer. Also a decorator for a command."""
+    with masking(Mask.of(Settings.from_env().masked_keys), searchable=False):
+        yield
+
+
+def _as_role(*, is_viewer: bool) -> AbstractContextManager[None]:
+    return hiding_secrets() if is_viewer else nullcontext()
+
+
+async def _check_schema(conn: Connection) -> bool:
+    """Check the schema, unless the role can't read its version, like that of a producer.
+
+    Returns whether the role is that of a viewer.
+    """
     try:
         await check_schema(conn)
+        return bool(await sql.value(conn, "cli/is_viewer"))
     except DatabaseError as error:
         if not isinstance(error.__cause__, InsufficientPrivilege):
             raise
+        return False
 
 
 def whole_fleet(options: Options, *, quiet: bool = False) -> dict[str, str] | None:

@@ -19,6 +19,7 @@ from markupsafe import Markup, escape
 from awa.core import formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
+from awa.toolkit.http.context import shown_to
 
 # A notice about the last form. It is sent in a cookie and shown once.
 
@@ -238,6 +239,10 @@ def render(
 
 def fragment(request: Request, template: str, **given: Any) -> str:
     """Render a template to text, for event streams."""
+    given = {
+        name: shown_to(request, value) if isinstance(value, dict | list) else value
+        for name, value in given.items()
+    }
     return environment().get_template(template).render({**page_context(request), **given})
 
 

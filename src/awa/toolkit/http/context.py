@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from fastapi import Request, Response
 from starlette.exceptions import HTTPException
@@ -21,8 +21,9 @@ from awa.core.db.reading import snapshot
 from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.json import to_json
-from awa.core.masking import Mask, masking
+from awa.core.masking import NO_MASK, Mask, masking
 from awa.core.query.remarks import KNOWN_MAX_ROWS, NewNames
+from awa.core.query.shown import shown
 from awa.core.settings import Settings
 from awa.core.waiting import wait
 from awa.toolkit.connector import Connector
@@ -32,6 +33,8 @@ from awa.toolkit.http.shares import Shares, Use, shares_for
 from awa.toolkit.http.throttle import Recent, Throttle
 from awa.toolkit.http.tokens import Actor, Role
 from awa.toolkit.http.watch import WatchRegistry
+
+T = TypeVar("T")
 
 CONNECTION_WAIT_S = 5.0
 DISCONNECT_CHECK_S = 0.25
@@ -146,6 +149,15 @@ def actor_of(request: Request) -> Actor:
     return caller_of(request).actor
 
 
+def shown_to(request: Request, document: T) -> T:
+    """Return a document as the caller may see it. Every response and page passes through here."""
+    caller = getattr(request.state, "caller", None)
+    reveals = getattr(request.state, "awa_reveals", False)
+    mask = NO_MASK if reveals else Mask.of(served(request).settings.masked_keys)
+    with masking(mask, searchable=caller is not None and caller.actor.role is Role.ADMIN):
+        return shown(document)
+
+
 def with_actor(request: Request, reason: str | None) -> str:
     """Add the actor to a reason that is stored as text only, such as the error of a cancelled
     job.
@@ -228,7 +240,7 @@ def with_etag(request: Request, payload: Any, *, version: str = "") -> Response:
 
     The tag begins with `version`, which `check_version` compares.
     """
-    body = to_json(payload)
+    body = to_json(shown_to(request, payload))
     tag = f'"{version}-{_digest(body)}"' if version else f'W/"{_digest(body)}"'
     headers = {
         "ETag": tag,

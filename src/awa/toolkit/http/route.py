@@ -6,6 +6,7 @@ slashes.
 """
 
 from collections.abc import Callable, Coroutine
+from functools import wraps
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Header, Path, Query, Request, Response
@@ -24,7 +25,7 @@ from awa.core.masking import Mask
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
-from awa.toolkit.http.context import served
+from awa.toolkit.http.context import served, shown_to
 from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
 from awa.toolkit.http.openapi import AUTHORIZED
@@ -36,6 +37,9 @@ FIELD_NAME_MAX_CHARS = 200
 
 class GuardedRoute(APIRoute):
     """A route that checks access and its body. Use it as APIRouter(route_class=GuardedRoute)."""
+
+    def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
+        super().__init__(path, _hiding_secrets(endpoint), **options)
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         handle = super().get_route_handler()
@@ -60,6 +64,20 @@ class GuardedRoute(APIRoute):
             return await handle(bounded)
 
         return guarded
+
+
+def _hiding_secrets(endpoint: Callable[..., Any]) -> Callable[..., Any]:
+    """Hide the secrets in the document that an endpoint returns."""
+    if getattr(endpoint, "hides_secrets", False):  # including a router copies its routes
+        return endpoint
+
+    @wraps(endpoint)
+    async def hiding(**given: Any) -> Any:
+        document = await endpoint(**given)
+        return shown_to(given["request"], document) if "request" in given else document
+
+    vars(hiding)["hides_secrets"] = True
+    return hiding
 
 
 def api_router(prefix: str, tag: str) -> APIRouter:

@@ -19,7 +19,7 @@ from awa.core.errors import AwaError
 from awa.core.json import to_json
 from awa.toolkit.http.access import Right
 from awa.toolkit.http.admission import admit
-from awa.toolkit.http.context import actor_of, served, site
+from awa.toolkit.http.context import actor_of, served, shown_to, site
 from awa.toolkit.http.watch import Topic, Watch
 
 HEARTBEAT_S = 15.0
@@ -87,7 +87,7 @@ class EventStream(StreamingResponse, Generic[S]):
                 yield format_sse_event(comment="the database is not available")
                 continue
             for event in () if watch.seen is None else self._events_of(watch.seen):
-                data = to_json(event.data).decode()
+                data = to_json(shown_to(self._request, event.data)).decode()
                 yield format_sse_event(event=event.name, id=event.id, data_str=data)
                 if event.last:
                     return

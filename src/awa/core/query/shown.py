@@ -1,0 +1,92 @@
+"""The one function through which Awa's documents pass before somebody reads them.
+
+The API, the console, exports, webhooks and the commands of viewers call `shown` on whatever they
+send, so a new route or field is covered without knowing about secrets. Code that turns values into
+a sentence has to call it first. See docs/adr/0020-hidden-values.md.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final, TypeVar, cast
+
+from awa.core.json import loads, to_text
+from awa.core.masking import MASKED, Mask, MaskedObject, hidden_in_output
+from awa.core.query.secrets import masked_filter, masked_spec
+
+T = TypeVar("T")
+
+# A stored record has one of these fields. Without one, a document repeats what the reader has sent.
+_IDENTITIES: Final = frozenset({"id", "job_id", "callback_id", "name"})
+_DATA: Final = frozenset({"args", "new_args", "metadata", "result", "progress", "payload"})
+# Any function of the arguments can make these, and a digest would confirm a guess.
+_KEYS: Final = ("concurrency_key", "ordering_key", "unique_opts")
+_DEPTH_MAX: Final = 20
+
+
+def shown(document: T, mask: Mask | None = None) -> T:
+    """Return a document without the hidden values of its records, or itself if it has none.
+
+    `mask` defaults to that of the surrounding `masking` block.
+    """
+    mask = mask or hidden_in_output.get()
+    return cast("T", _part(document, mask, _DEPTH_MAX)) if mask.names else document
+
+
+def _part(part: Any, mask: Mask, levels: int) -> Any:
+    if not levels or isinstance(part, MaskedObject):
+        return part
+    if isinstance(part, list):
+        items = [_part(one, mask, levels - 1) for one in part]
+        return part if all(new is old for new, old in zip(items, part, strict=True)) else items
+    if not isinstance(part, dict):
+        return part
+    fields = {} if _IDENTITIES.isdisjoint(part) else _record(part, mask)
+    for name, value in part.items():
+        if name not in fields and isinstance(value, dict | list):
+            fields[name] = _part(value, mask, levels - 1)
+    return part if all(new is part[name] for name, new in fields.items()) else part | fields
+
+
+def _record(record: Mapping[str, Any], mask: Mask) -> dict[str, Any]:
+    """Return the fields of a record that can have secrets, as they are shown."""
+    fields: dict[str, Any] = {}
+    has_secrets = False
+    for name in (_DATA | {"error"} if "callback_id" in record else _DATA) & record.keys():
+        fields[name], hides = mask.value(record[name])
+        has_secrets |= hides and name in ("args", "metadata")
+    if "filter" in record:
+        fields["filter"] = masked_filter(record["filter"], mask)
+    if "spec" in record:
+        fields["spec"] = masked_spec(record["spec"], mask)
+    if isinstance(changes := record.get("changes"), dict):  # of a purged operation
+        fields["changes"] = changes | _record(changes, mask)
+    if _old_args(record) is not None:
+        fields["before"] = {"args": to_text(_masked_old_args(record, mask)[0])}
+    has_key = isinstance(record.get("concurrency"), dict)
+    if has_key and (has_secrets or _may_have_had_secrets(record, mask)):
+        fields["concurrency"] = record["concurrency"] | {"key": MASKED}
+    if has_secrets:
+        fields |= {name: MASKED for name in _KEYS if record.get(name) is not None}
+    return fields
+
+
+def _old_args(record: Mapping[str, Any]) -> str | None:
+    """Return the text of the arguments that an edit keeps for its undo."""
+    before = record.get("before")
+    text = before.get("args") if isinstance(before, dict) and "digest" in before else None
+    return text if isinstance(text, str) else None
+
+
+def _masked_old_args(operation: Mapping[str, Any], mask: Mask) -> tuple[Any, bool]:
+    spec = operation.get("spec")
+    mask = mask.with_renames(spec.get("rename") if isinstance(spec, dict) else None)
+    try:
+        return mask.value(loads(_old_args(operation) or "null"))
+    except ValueError:  # too deep, or a number that Python can't represent
+        return MASKED, True
+
+
+def _may_have_had_secrets(job: Mapping[str, Any], mask: Mask) -> bool:
+    """Return whether the arguments weren't read, or an edit has removed a secret from them."""
+    is_omitted = isinstance(job.get("args"), dict) and "_awa_omitted" in job["args"]
+    operations = job["operations"] if isinstance(job.get("operations"), list) else ()
+    return is_omitted or any(_masked_old_args(one, mask)[1] for one in operations)
