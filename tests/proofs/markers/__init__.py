@@ -1,0 +1,1 @@
+"""The parts of the marker test: what plants the markers, and what reads every output."""

@@ -1,0 +1,174 @@
+"""Use every feature with marker values. A new feature that stores or copies values joins here.
+
+Each secret names the way by which it came in, so that a failure shows what has leaked.
+"""
+
+import asyncio
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+
+from celery import chain, chord
+
+import awa
+from awa.contrib.celery import client_for, database
+from tests.proofs.markers import shop
+
+SECRET = "hunter2"
+CUSTOMER = "ada@lovelace.example"
+ESCAPES = "\x1b]0;title\x07\x9b2J"
+WAIT_S = 120
+POLL_S = 0.02
+
+
+def secret(way):
+    return f"{SECRET}-{way}"
+
+
+def args(way):
+    return {"customer": CUSTOMER, "note": ESCAPES, "login": {"password": secret(way)}}
+
+
+@dataclass
+class Planted:
+    """What routes and commands can be asked about."""
+
+    jobs: list = field(default_factory=list)
+    operations: list = field(default_factory=list)
+    rules: list = field(default_factory=list)
+    callbacks: list = field(default_factory=list)
+    names: tuple = ("default", "nightly", "old", "upload")
+
+
+async def plant(url, settings):
+    planted = Planted()
+    async with awa.AsyncClient(url, settings=settings) as native:
+        enqueue = _declare(native, planted)
+        client = client_for(shop.app, native)
+        await native.set_dlq("default", enabled=True)
+        await native.set_dlq("celery", enabled=True)
+        await client.start([("default", 4), ("celery", 1)])
+        try:
+            await asyncio.gather(enqueue(), asyncio.to_thread(_publish), _operate(native, planted))
+            await until(lambda: _are_settled(native))
+        finally:
+            await client.shutdown()
+            while database._databases:
+                await database._databases.popitem()[1].connector.close()
+        await _leave_active(native, planted)
+        planted.jobs = list({(j.kind, j.state): j.id for j in await native.list_jobs()}.values())
+    return planted
+
+
+async def until(condition):
+    async with asyncio.timeout(WAIT_S):
+        while True:
+            if await condition():
+                return
+            await asyncio.sleep(POLL_S)
+
+
+async def _are_settled(client):
+    """Return whether the workers are done, and the leader has sent its notices."""
+    async with client.transaction() as tx:
+        row = await tx.fetch_one(
+            "SELECT NOT EXISTS (SELECT FROM awa.jobs WHERE queue <> 'idle'"
+            "                      AND state IN ('available', 'running')) AS are_settled"
+        )
+    return row["are_settled"]
+
+
+def _declare(client, planted):
+    @client.task(kind="provider", concurrency_key="provider-{api_key}", concurrency_limit=1)
+    async def provider(customer: str, api_key: str) -> dict:
+        awa.current_job().set_progress(50, ESCAPES)
+        awa.current_job().update_metadata({"session_token": secret("progress")})
+        await awa.current_job().flush_progress()
+        raise awa.TerminalError(f"{ESCAPES} the key {api_key!r} of {customer} was refused")
+
+    @client.task(kind="issue")
+    async def issue(customer: str, password: str) -> dict:
+        return {"for": customer, "access_token": secret("result"), "note": ESCAPES}
+
+    @client.task(kind="pay")
+    async def pay(customer: str, card: str) -> object:
+        token = await awa.current_job().register_callback(timeout_seconds=600)
+        planted.callbacks.append(str(token.id))
+        return awa.WaitForCallback(token)
+
+    @client.workflow(kind="onboard")
+    async def onboard(customer: str, password: str) -> None:
+        await issue.run(customer, password)
+        await awa.step(lambda: {"otp": secret("step"), "for": customer, "note": ESCAPES})
+        await awa.receive("confirmed")
+
+    options = {"concurrency_key": secret("schedule-key"), "ordering_key": secret("order")}
+    client.periodic("nightly", "0 9 29 2 *", {"password": secret("cron")}, kind="report", **options)
+
+    async def is_waiting():
+        return await client.list_jobs(state="waiting_external")
+
+    async def enqueue():
+        await provider.enqueue(CUSTOMER, secret("concurrency-key"))
+        await pay.enqueue(CUSTOMER, secret("callback-args"))
+        workflow = await onboard.enqueue(CUSTOMER, secret("workflow"))
+        for name in ("unread", "confirmed"):
+            await client.signal(workflow.id, name, args("signal"))
+        await client.result(workflow, timeout=WAIT_S)
+        await until(is_waiting)
+        await client.complete_external(planted.callbacks[0], args("callback-payload"))
+
+    return enqueue
+
+
+def _publish():
+    header = [shop.price.s(region, secret("celery-args")) for region in ("eu", "us")]
+    last = shop.invoice.s(CUSTOMER, secret("celery-canvas"))
+    results = [
+        chord(header, last.clone(), app=shop.app).delay(),
+        chain(shop.price.s("eu", secret("celery-args")), last.clone(), app=shop.app).delay(),
+        shop.refuse.delay(CUSTOMER, secret("celery-error")),
+    ]
+    shop.refuse.apply_async((CUSTOMER, secret("revoked")), queue="idle").revoke()
+    for result in results:
+        result.get(timeout=WAIT_S, propagate=False)
+
+
+async def _operate(client, planted):
+    async def done(submitted):
+        operation = await client.wait_batch_operation((await submitted)["id"], timeout=WAIT_S)
+        assert operation["processed"]
+        planted.operations.append(str(operation["id"]))
+        return operation
+
+    await client.insert(
+        args("old-args"),
+        kind="upload",
+        queue="idle",
+        metadata={"cookie": secret("metadata")},
+        unique_opts={"key": secret("unique-key")},
+        concurrency_key=secret("removed-key"),
+    )
+    spec = {"set": {"api_key": secret("set")}, "rename": {"login.password": "login.pin"}}
+    where = {"args_contains": {"login": {"password": secret("old-args")}}}
+    edit = await done(client.submit_batch_operation("edit_args", spec, where, reason=ESCAPES))
+    await done(client.undo_batch_operation(edit["id"]))
+    listed = {"args_in": {"path": "login.password", "values": [secret("old-args"), secret("list")]}}
+    await done(client.submit_batch_operation("set_priority", {"priority": 1}, listed))
+
+
+async def _leave_active(client, planted):
+    """Add what stays in force, and a retired schedule."""
+    where = {"queue": "idle", "args_match": f'$.api_key == "{secret("rule")}"'}
+    planted.rules.append(str((await client.create_rule("hold", {}, where, reason=ESCAPES))["id"]))
+    later = datetime.now(UTC) + timedelta(days=1)
+    where = {"queue": "idle", "args_contains": {"token": secret("pending")}}
+    pending = await client.submit_batch_operation("cancel", {}, where, not_before=later)
+    planted.operations.append(str(pending["id"]))
+    await client.pause_queue("idle", reason=ESCAPES)
+    async with client.transaction() as tx:
+        await tx.execute(
+            "SELECT awa.declare_schedule('old', NULL, 'gone', 'v1', '0 9 * * *', NULL, 'UTC',"
+            f""" 'coalesce', '{{"customer": "{CUSTOMER}", "pin": "{secret("retired")}"}}',"""
+            """ '{"kind": "report"}', NULL)"""
+        )
+        await tx.execute("UPDATE awa.cron_jobs SET retired_at = now() WHERE name = 'old'")

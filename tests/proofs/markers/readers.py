@@ -1,0 +1,117 @@
+"""Read every route and run every command. Both are derived, so a new one joins by itself."""
+
+import re
+from collections import defaultdict
+from contextlib import asynccontextmanager
+
+import httpx
+import typer
+
+from awa.apps.commands.main import app as program
+from awa.apps.server.app import create_app
+from tests.fixtures.api import TOKENS
+
+ORIGIN = "http://localhost:8080"
+SWITCHES = {"retired", "ended", "include_ended", "with_jobs"}
+PREVIEWS = {
+    "/api/batch-ops/preview": {
+        "op_kind": "edit_args",
+        "spec": {"set": {"a": 1}},
+        "filter": {"created_at_gte": "2020-01-01T00:00:00Z"},
+    },
+    "/api/rules/preview": {"action": "hold", "spec": {}, "filter": {"queue": "idle"}},
+}
+# These start processes or servers, or run until they are stopped.
+PROGRAMS = {"bench", "demo", "dev", "maintenance", "migrate", "serve", "worker run", "worker check"}
+
+
+@asynccontextmanager
+async def caller(url, role):
+    app = create_app(url, tokens=TOKENS)
+    headers = {"Authorization": f"Bearer {role}-token-0123456789", "Origin": ORIGIN}
+    async with (
+        app.router.lifespan_context(app),
+        httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url=ORIGIN) as http,
+    ):
+        http.headers.update(headers)
+        yield http, list(_routes(app.router))
+
+
+def _routes(router):
+    for route in router.routes:
+        yield from [route] if hasattr(route, "endpoint") else _routes(route.original_router)
+
+
+async def read_routes(url, planted):
+    """Return the texts of all responses to a viewer, and the routes that showed nothing."""
+    texts, statuses = {}, defaultdict(set)
+    async with caller(url, "viewer") as (http, routes):
+        for route in routes:
+            for method, path, options in _requests(route, planted):
+                response = await http.request(method, path, **options)
+                texts[f"{method} {response.url}"] = response.text + str(response.headers)
+                assert response.status_code != 500, response.url
+                statuses[route.path].add(response.status_code)
+    return texts, {path for path, seen in statuses.items() if min(seen) >= 400 and 403 not in seen}
+
+
+def _requests(route, planted):
+    if "GET" not in route.methods and not route.path.endswith("/preview"):
+        return
+    names = {one.alias for one in route.dependant.query_params}
+    options = {"params": dict.fromkeys(names & SWITCHES, "true")}
+    if route.path in PREVIEWS:
+        yield "POST", route.path, {"json": PREVIEWS[route.path]}
+    elif route.path == "/operations/new":
+        yield "GET", route.path, {"params": {"q": "queue:idle", "op_kind": "cancel"}}
+    elif "{" in route.path:
+        for value in _subjects(route.path, planted):
+            yield min(route.methods), re.sub(r"{.*}", str(value), route.path), options
+    elif "name" in names:
+        yield from (("GET", route.path, {"params": {"name": name}}) for name in planted.names)
+    else:
+        yield "GET", route.path, options
+
+
+def _subjects(words, planted):
+    """Return the ids or names that fit a route or a command."""
+    known = {
+        "batch-ops|operations": planted.operations,
+        "rule": planted.rules,
+        "callback": planted.callbacks,
+        "job|workflow|dlq": planted.jobs,
+    }
+    return next((ids for word, ids in known.items() if re.search(word, words)), planted.names)
+
+
+def run_commands(awa, planted):
+    """Return the output of all commands, as text and as JSON, and the commands that succeeded."""
+    texts, succeeded = {}, set()
+    for name, command in _commands(typer.main.get_command(program)):
+        needed = [one for one in command.params if one.required]
+        subjects = [[str(one)] for one in _subjects(name, planted)] if needed else [[]]
+        if name.startswith("bulk"):
+            subjects = [["age:<1d"]]
+        elif name == "batch-ops watch":
+            subjects = subjects[:1]  # one that has ended
+        for words in ([*name.split(), *subject] for subject in subjects):
+            ran = awa(*words)
+            texts[" ".join(words)] = ran.out + ran.err
+            if ran.code == 2 or "permission denied" in ran.err:
+                break
+            if ran.out:
+                texts[" ".join([*words, "--json"])] = awa(*words, "--json").out
+            succeeded |= {name} if ran.code == 0 else set()
+    return texts, succeeded
+
+
+def _commands(group, path=()):
+    context = typer.Context(group)
+    for word in group.list_commands(context):
+        command, name = group.get_command(context, word), " ".join((*path, word))
+        if name in PROGRAMS:
+            continue
+        if hasattr(command, "list_commands"):
+            yield from _commands(command, (*path, word))
+        else:
+            yield name, command

@@ -1,0 +1,185 @@
+"""Marker values go through every feature. No secret leaves Awa, every change names its actor, and
+an erasure leaves nothing. The tests share one planted database, which each of them copies.
+"""
+
+import asyncio
+import base64
+import io
+import logging
+import re
+from datetime import UTC, datetime
+from uuid import uuid4
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+import awa
+from awa.batch import webhook
+from awa.toolkit.cli import logs
+from awa.toolkit.http.access import Right, right_of
+from tests.batch.kit import new_runner, operate, rows, value
+from tests.conftest import _database, _url_of
+from tests.proofs.markers import readers
+from tests.proofs.markers.plant import CUSTOMER, SECRET, plant
+
+pytestmark = pytest.mark.slow
+
+LEAK = rf"{SECRET}[\w-]*"
+CONTROL = "[\x07\x1b\x9b]"
+# The webhook's requests are caught before they are sent.
+SETTINGS = awa.Settings(operation_webhook_url="http://localhost/notices")
+
+
+@pytest.fixture(scope="module")
+def original(server_url, template):
+    """The name of the planted database, what is in it, and the logs and notices of its worker."""
+    texts = {"text log": io.StringIO(), "JSON log": io.StringIO(), "notices": io.StringIO()}
+    handlers = [logging.StreamHandler(texts[name]) for name in ("text log", "JSON log")]
+    handlers[0].setFormatter(logs._text_formatter())
+    handlers[1].setFormatter(logs.JsonFormatter())
+
+    def post(_settings, body):
+        texts["notices"].write(body.decode())
+
+    with _database(server_url, template) as name, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWA_DATABASE_URL", _url_of(server_url, name))
+        patch.setattr(logging.getLogger("awa"), "handlers", handlers)
+        patch.setattr(webhook, "_post", post)
+        planted = asyncio.run(plant(_url_of(server_url, name), SETTINGS))
+        asyncio.run(_send_notices(_url_of(server_url, name)))
+        patch.undo()
+        yield name, planted, {name: text.getvalue() for name, text in texts.items()}
+
+
+async def _send_notices(url):
+    async with awa.AsyncClient(url) as client, client.connection():
+        while await webhook.send_next(client.pool, SETTINGS):
+            pass
+
+
+@pytest.fixture
+def database_url(server_url, original):
+    with _database(server_url, original[0]) as name:
+        yield _url_of(server_url, name)
+
+
+@pytest.fixture
+def planted(original):
+    return original[1]
+
+
+def leaks(texts, pattern=LEAK):
+    found = {where: set(re.findall(pattern, text)) for where, text in texts.items()}
+    return {where: markers for where, markers in found.items() if markers}
+
+
+async def test_no_route_shows_a_secret_to_a_viewer(database_url, planted, monkeypatch):
+    monkeypatch.setattr("awa.toolkit.http.sse.STREAM_MAX_S", 0.01)
+    monkeypatch.setattr("awa.toolkit.http.sse.HEARTBEAT_S", 0.5)
+    texts, unread = await readers.read_routes(database_url, planted)
+    assert leaks(texts) == {}
+    assert len(leaks(texts, CUSTOMER)) > len(planted.jobs)
+    # These need a fleet, an upload, a selection of jobs or the name of a file.
+    assert [p for p in unread if not re.search("missing|new/unmatched|jobs/change|static", p)] == []
+
+
+def test_no_command_shows_a_secret_to_a_viewer_or_controls_the_terminal(
+    database_url, planted, bare
+):
+    role = f"viewer_{uuid4().hex}"
+    with psycopg.connect(database_url, autocommit=True) as conn:
+        conn.execute(f"CREATE ROLE {role}; SELECT awa.grant_role('{role}', 'viewer')")
+    url = make_conninfo(database_url, options=f"-c role={role}")
+    texts, succeeded = readers.run_commands(
+        lambda *words: bare("--database-url", url, *words), planted
+    )
+    assert leaks(texts) == {}
+    # An export keeps its characters, unless it is written to a terminal.
+    assert leaks(texts, CONTROL).keys() <= {"job export", "job export --json"}
+    assert succeeded >= {"job show", "job export", "batch-ops items", "cron show", "workflow show"}
+
+
+def test_no_log_or_notice_has_a_secret_or_controls_the_terminal(original):
+    texts = original[2]
+    assert (leaks(texts), leaks(texts | {"notices": ""}, CONTROL)) == ({}, {})
+    assert "was refused" in texts["text log"]
+    assert "edit_args" in texts["notices"]
+
+
+async def test_an_erasure_leaves_nothing_of_the_customer(conn, pool):
+    where = {"args_contains": {"customer": CUSTOMER}}
+    done = await operate(conn, await new_runner(conn, pool), "erase", {}, where)
+    data = CUSTOMER.encode()
+    forms = [base64.b64encode(b"x" * n + data).decode()[4:-4] for n in range(3)]
+    look = "SELECT true FROM ONLY awa.{} t, unnest(%s::text[]) f WHERE strpos(t::text, f) > 0"
+    tables = await rows(conn, "SELECT tablename FROM pg_tables WHERE schemaname = 'awa'")
+    names = [table["tablename"] for table in tables]
+    forms += [CUSTOMER, data.hex()]
+    assert [name for name in names if await value(conn, look.format(name), forms)] == []
+    assert done["remains"] == {}
+    assert await value(conn, "SELECT count(*) FROM awa.jobs WHERE kind = 'price'") == 3
+
+
+# The timeline has no events for new jobs. Approvals and fleets test their own actors.
+UNRECORDED = {
+    "POST /api/jobs",
+    *(f"POST /api/batch-ops/{{id}}/{action}" for action in ("approve", "reject", "missing")),
+}
+CHANGES = [
+    ("POST /api/batch-ops/hold", {}),
+    ("POST /api/batch-ops/release", {}),
+    ("POST /api/batch-ops", {"op_kind": "cancel", "spec": {}, "filter": {"kind": "none"}}),
+    ("PATCH /api/batch-ops/{id}", {"state": "cancelling"}, "pending"),
+    ("POST /api/batch-ops/{id}/undo", {}, "ended"),
+    ("DELETE /api/batch-ops", None),
+    ("POST /api/rules", {"action": "hold", "spec": {}, "filter": {"kind": "none"}}),
+    ("PATCH /api/rules/{id}", {"expires_at": "2099-01-01T00:00:00Z"}, "rule"),
+    ("DELETE /api/rules/{id}", None, "rule"),
+    ("PATCH /api/jobs/{id}", {"priority": 3}, "upload"),
+    ("POST /api/workflows/{id}/signals", {"name": "go"}, "upload"),
+    ("POST /api/jobs/{id}/cancel", {}, "upload"),
+    ("POST /api/jobs/{id}/retry", None, "upload"),
+    ("PATCH /api/queues/{queue:name}", {"max_running": 3}, "idle"),
+    ("POST /api/queues/{queue:name}/resume", {}, "idle"),
+    ("POST /api/queues/{queue:name}/pause", {}, "idle"),
+    ("POST /api/queues/{queue:name}/drain", {}, "idle"),
+    ("PUT /api/dlq/queues/{queue:name}", None, "idle"),
+    ("DELETE /api/dlq/queues/{queue:name}", None, "idle"),
+    ("POST /api/dlq/{id}/retry", {}, "provider"),
+    ("POST /api/dlq/retry", {"kind": "refuse"}),
+    ("POST /api/dlq/purge", {"queue": "celery"}),
+    *((f"POST /api/cron/{{name:name}}/{verb}", {}, "nightly") for verb in ("pause", "resume")),
+    ("POST /api/cron/{name:name}/trigger", {}, "nightly"),
+    ("DELETE /api/cron/{name:name}", None, "old"),
+]
+
+
+async def test_each_change_has_an_event_with_its_actor(database_url, planted, conn):
+    ids = {row["kind"]: row["id"] for row in await rows(conn, "SELECT kind, id FROM awa.jobs")}
+    ids |= {"ended": planted.operations[-2], "pending": planted.operations[-1]}
+    ids |= {"rule": planted.rules[0]}
+    newest = "SELECT max(id) FROM awa.events"
+    actors = (
+        "SELECT array_agg(DISTINCT actor) FROM awa.events WHERE id > %s AND actor !~ '^runtime'"
+    )
+    seen = {}
+    async with readers.caller(database_url, "admin") as (http, routes):
+        for route, body, *subject in CHANGES:
+            method, path = route.split()
+            path = re.sub("{.*}", "".join(str(ids.get(one, one)) for one in subject), path)
+            is_purge = route == "DELETE /api/batch-ops"
+            params = {"before": datetime.now(UTC).isoformat()} if is_purge else None
+            before = await value(conn, newest)
+            response = await http.request(method, path, json=body, params=params)
+            seen[route] = (
+                await value(conn, actors, before) if response.is_success else response.text
+            )
+    changing = {
+        f"{min(route.methods)} {route.path}"
+        for route in routes
+        if route.path.startswith("/api") and right_of(route.endpoint) in (Right.CHANGE, Right.ADMIN)
+    }
+    assert seen == {route: ["root"] for route in changing - UNRECORDED}
+    revocations = "SELECT count(*) FROM awa.events WHERE details ->> 'change' LIKE '%%revoke%%'"
+    assert await value(conn, revocations) == 1
