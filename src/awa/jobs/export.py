@@ -35,7 +35,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.shown import shown
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.query.walk import EVERYWHERE, NARROW_HINT, PLACES
-from awa.core.tables import CSV, NDJSON, Format
+from awa.core.tables import CSV, NDJSON, Format, with_stored_digits
 
 COLUMNS: Final = (
     *("id", "kind", "queue", "state", "priority", "attempt", "max_attempts", "args", "tags"),
@@ -202,4 +202,5 @@ def _parsed(text: bytes) -> Row:
             f"job {text[6:30].partition(b',')[0].decode()} is nested too deeply for this export",
             hint="export it as JSON lines with the command line",
         )
-    return job
+    exact: Row = with_stored_digits(text, job)
+    return exact

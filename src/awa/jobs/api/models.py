@@ -155,7 +155,7 @@ class JobPage(BaseModel):
 
 _DETAIL: dict[str, Any] = {
     **JOB,
-    "masked": False,
+    "masked": True,
     "events": [
         {"at": "2026-06-01T09:30:00Z", "what": "enqueued", "text": "Enqueued", "future": False}
     ],
