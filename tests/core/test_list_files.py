@@ -120,6 +120,8 @@ def test_ids_are_read_from_lists_and_reports(content: str) -> None:
         ("name,id\nAda,17\nTotal,1\n", "id", {"totals": "skip"}, ["17"]),
         ("name,id\nAda,17\nTotal Oil,1\n", "id", {"totals": "keep"}, ["17", "1"]),
         ("name,id\nAda,1017\nBo,1018\nRazem,2035\n", "id", {"totals": "skip"}, ["1017", "1018"]),
+        ("name,id\nAda,17\nBo,18\nRows,2\n", "id", {"totals": "skip"}, ["17", "18"]),
+        ("17\nTotal\n1\n", "id", {"totals": "keep"}, ["17", "Total", "1"]),
         ("name,id\nAda,17\nBo,18\n,2\n", "id", {"totals": "skip"}, ["17", "18"]),
     ],
 )

@@ -51,6 +51,18 @@ async def test_each_variant_can_be_retried_alone(world, awa, console):
     assert [one.document["total_matched"] for one in previews] == [4, 2]
 
 
+async def test_the_suggested_retries_cover_dead_letters_but_no_cancelled_job(world, awa):
+    await world.conn.execute("INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('c', true)")
+    cancelled, _ = await fail(world, 2, "down", "retried")
+    await fail(world, 3, "down", "failed", "c")
+    await asyncio.to_thread(awa, "job", "cancel", str(cancelled))
+
+    listed = await asyncio.to_thread(awa, "job", "causes")
+    commands = [shlex.split(line)[1:] for line in listed.out.splitlines() if "awa bulk" in line]
+    previews = [await asyncio.to_thread(awa, "--json", *one, "--preview") for one in commands]
+    assert [one.document["total_matched"] for one in previews] == [1, 3]
+
+
 async def test_move_does_not_reset_the_wait_but_a_retry_does(world):
     async def oldest(queue):
         (listed,) = await service.stats(world.conn, queue)

@@ -25,7 +25,8 @@ _FRAME: Final = re.compile(  # the rules and footers of psql, Markdown and Awa
     r"(?=.*[-=─═]{2})[-+=|: ─-╿]+|\(\d+ \w+\)|Time: [\d.,]+ ms.*|```\w*|More: --.*"
 )
 _TOTAL: Final = re.compile(
-    r"\0[ *]*(\w+ )?(sub|gesamt|zwischen)?(totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt)\b"
+    r"\0[ *#]*(\w+[ -])?(sub|ins|gesamt|zwischen)?"
+    r"(totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt|ergebnis)\b"
 )
 _NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
 _JSON: Final = json.JSONDecoder(parse_int=str, parse_float=listed.key_of_json)
@@ -133,12 +134,11 @@ class ListReader:
             raise self._ask(f"columns {places[0]} and {places[1]} have the expected name", [])
         if headers:
             found.header, at = headers[0]
-            above = dict(found.head).get(found.header[0] - 1, [])
-            is_row = _width(above) >= _width(found.header[1]) and len(_cell(above, at).split()) == 1
-            if is_row and self.column is None:
-                hint = f"skip it with --column {at + 1}, or read every cell with --column all"
-                line = found.header[0] - 1
-                raise self.file.error("it can be a title or a value", line=line, hint=hint)
+            line, rows = found.header[0], dict(found.head)
+            while self.column is None and (above := rows.get(line := line - 1)):
+                if _width(above) >= _width(found.header[1]) and len(_cell(above, at).split()) == 1:
+                    hint = f"skip it with --column {at + 1}, or read every cell with --column all"
+                    raise self.file.error("it can be a title or a value", line=line, hint=hint)
             return at
         if 0 < (number := _number(self.column or "")) <= max(len(row) for _, row in found.head):
             if self.path is None and not re.search(r"\d", _cell(first, number - 1)):
@@ -186,8 +186,9 @@ class ListReader:
         """Yield the cells, but refuse a row that may be a total or the header of another table."""
         count, total, low, high, above_line, above = 0, 0, JOB_ID_MAX, 0, 0, list[str]()
         for line, row in rows:
-            number, is_label = _number(row[at]), _TOTAL.search("\0".join(["", *row]).lower())
-            is_far = (found.header or self.column) and not low - NEAR <= number <= high + NEAR
+            number, labels = _number(row[at]), row if len(row) > 1 else above
+            is_label = _TOTAL.search("\0".join(["", *labels]).lower())
+            is_far = (found.header or self.column) and not low / 4 <= number <= high + NEAR
             is_sum = count > 1 and number in (count, total) and (is_far or not row[0].strip())
             if number and (is_label or is_sum) and not found.is_jobs and self.totals != "keep":
                 if self.totals != "skip":

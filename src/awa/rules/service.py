@@ -5,6 +5,7 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 `databases`, `missing` and `unreachable`.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from operator import itemgetter
@@ -37,7 +38,7 @@ COUNTS: Final = ("affected", "held", "unevaluated", "conflicts")
 SPREAD_MAX_S: Final = 366 * 86_400
 # The call that ends a rule releases this many jobs itself, and the leader the rest.
 RELEASE_AT_ONCE_JOBS: Final = 5_000
-_PREVIEWED: Final = ("total_matched", "noop", "sample", "breakdown", "unreachable")
+_PREVIEWED: Final = ("total_matched", "noop", "unchecked", "sample", "breakdown", "unreachable")
 
 
 class RulePreview(Result):
@@ -49,6 +50,7 @@ class RulePreview(Result):
     description: str
     total_matched: int
     noop: int
+    unchecked: int
     running: int
     sample: list[Row]
     breakdown: dict[str, dict[str, int]]
@@ -92,7 +94,10 @@ async def preview(
 
 def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
     """Leave out what an operation does with large arguments. A rule has its own warning."""
-    return [text for text in warnings if text not in rule.filter.warnings()]
+    own = [text for text in warnings if text not in rule.filter.warnings()]
+    if rule.spec.name != "hold":
+        return own
+    return [re.sub(r"and leaves (it|them) out", r"so the rule holds \1", text) for text in own]
 
 
 async def create(

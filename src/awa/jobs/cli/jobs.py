@@ -20,6 +20,7 @@ from awa.core.json import to_text
 from awa.core.prepare import WORKFLOW_KEY
 from awa.core.query import remarks, walk
 from awa.core.query.filter import JobFilter
+from awa.core.query.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.jobs import change as jobs_change
 from awa.jobs.change import UniqueKey
@@ -40,7 +41,7 @@ ARGS_SHOWN_LINES = 40
 
 def job_document(job: Job[Any]) -> dict[str, Any]:
     """Return all columns of a job for JSON."""
-    return {name: getattr(job, name) for name in JOB_COLUMNS}
+    return shown({name: getattr(job, name) for name in JOB_COLUMNS})
 
 
 def job_line(job: Job[Any]) -> dict[str, Any]:
@@ -54,7 +55,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "attempts": attempts(job).replace(" of ", "/"),
         "run_at": short_time(job.run_at),
         "tags": list(job.tags),
-        "args": brief(job.args),
+        "args": brief(job_document(job)["args"]),
     }
 
 
@@ -75,7 +76,10 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
         Text("  Too large to show. Add --large-args.") if is_omitted else _json(args),
     ]
     if job.result is not None:
-        parts += [Text("result", style="bold"), _json(job.result)]
+        parts += [
+            Text("result", style="bold"),
+            _json(shown({"id": job.id, "result": job.result})["result"]),
+        ]
     if errors:
         parts.append(Text("errors, oldest first", style="bold"))
         for error, later in zip_longest(errors, errors[1:]):

@@ -86,6 +86,8 @@ async def test_the_console_cancels_the_orders_of_a_spreadsheet(site: Site, page:
     await shoot(page, "list-upload")
     await follow(page, page.get_by_role("button", name="Use this list"))
     await expect(page.locator("#q")).to_have_value(re.compile("^kind:ship list:order_id=3000-"))
+    await expect(page.locator("mark").first).to_have_text("100001")
+    await shoot(page, "list-read")
     await page.locator("[name=op_kind][value=cancel]").check()
     await follow(page, page.get_by_role("button", name="Preview"))
     await expect(page.locator("#check")).to_contain_text("No job for 12 values")
