@@ -34,6 +34,8 @@ FILTERS = [
     *({"attempt_gte": 2, "attempt_lt": value} for value in (2, 3)),
     *({"queues": value} for value in ("{a}", ["a"])),
     *({"is_workflow": value} for value in ("yes", False)),
+    *({"args_in": {"path": path, "values": [1, "a"]}} for path in ("a.b", "a[0]", "", 5)),
+    *({"args_in": {"path": "a", "values": values}} for values in ("a", [None], [[1]])),
     {"run_at_lt": "2026-06-01 12:00"},
 ]
 

@@ -1,7 +1,8 @@
 """`awa doctor`: check the installation and the running system."""
 
 import asyncio
-from dataclasses import asdict
+import shlex
+from dataclasses import asdict, replace
 from typing import Final
 
 import typer
@@ -21,6 +22,7 @@ from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import Session, connections, database, run_client
+from awa.toolkit.cli.suggestions import same_database
 from awa.toolkit.client import ClientBase
 
 
@@ -52,9 +54,19 @@ def doctor(context: typer.Context) -> None:
                 )
             except AwaError as error:
                 installed, running = [_problem(error)], []
-    _show(Output(as_json=options.as_json), by_severity([*installed, *running]))
+    chosen = shlex.join(same_database(context))
+    findings = [_with_options(finding, chosen) for finding in (*installed, *running)]
+    _show(Output(as_json=options.as_json), by_severity(findings))
     if any(finding.severity is Severity.PROBLEM for finding in installed):
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
+
+
+def _with_options(finding: Finding, options: str) -> Finding:
+    """Keep the finding's command in the database that was examined."""
+    if not options or finding.database or not finding.command.startswith("awa "):
+        return finding
+    words, dashes, names = finding.command.partition(" -- ")
+    return replace(finding, command=f"{words} {options}{dashes}{names}")
 
 
 def _problem(error: AwaError, name: str = "") -> Finding:

@@ -80,6 +80,12 @@ BEGIN
     RETURN (CASE
         WHEN p_field = 'args_contains' THEN jsonb_typeof(given) IN ('object', 'array')
                                             AND octet_length(words) <= 65536
+        WHEN p_field = 'args_in' THEN given - '{path,values}'::text[] = '{}'
+            AND jsonb_typeof(given -> 'path') = 'string' AND length(given ->> 'path') <= 200
+            AND given ->> 'path' ~ '^(?!\$\.)[^].=[*[:cntrl:]]+(\.[^].=[*[:cntrl:]]+)*$'
+            AND CASE jsonb_typeof(given -> 'values') WHEN 'array' THEN (
+                SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
+                  FROM jsonb_array_elements(given -> 'values') e) END
         WHEN p_field = 'large_args' THEN words = 'include'
         WHEN p_field = 'priority' THEN awa.is_number(given, 1, 4, true)
         WHEN p_field = 'workflow_id' THEN awa.is_number(given, 1, 9223372036854775807, true)
@@ -116,7 +122,7 @@ BEGIN
             USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     BEGIN
-        SELECT to_jsonb(f) || '{"queue": "", "queues": []}' INTO fields
+        SELECT to_jsonb(f) || '{"queue": "", "queues": [], "args_in": {}}' INTO fields
           FROM awa.rule_filter(new.filter) f;
         SELECT CASE WHEN q.queue IS NULL THEN q.queues
                     WHEN q.queues IS NULL OR q.queue = ANY (q.queues) THEN ARRAY[q.queue]

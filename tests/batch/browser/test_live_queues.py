@@ -30,8 +30,8 @@ async def test_newer_jobs_are_left_out(site: Site) -> None:
 
 
 async def test_older_jobs_that_match_later_are_still_refused(site: Site) -> None:
-    await site.enqueue(5, queue="email")
     await site.enqueue(1, queue="sms")
+    await site.enqueue(5, queue="email")
     async with browser_of(site) as browser:
         form = await form_of(browser)
         (job,) = await site.client.list_jobs(queue="sms")

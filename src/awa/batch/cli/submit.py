@@ -7,7 +7,7 @@ token of that preview, so jobs that arrive later are left out.
 import shlex
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, TypeVar, cast
 
 import orjson
 import typer
@@ -29,7 +29,7 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
-from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, filter_words, with_list
+from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, filter_words, list_read, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.session import Scope, Session, run
@@ -88,7 +88,8 @@ def preview_operation(context: typer.Context, operation: ParsedOperation) -> Non
         save_unmatched(context, session.out, seen)
         words = ["submit", "--op-kind", seen["op_kind"], *filter_words(context, operation.filter)]
         words += ["--spec", orjson.dumps(seen["spec"]).decode()]
-        show_preview(session.out, seen, words + (["--all"] if seen["requires_allow_all"] else []))
+        shown = cast("Preview", {**seen, **list_read(context)})
+        show_preview(session.out, shown, words + (["--all"] if seen["requires_allow_all"] else []))
 
     run(context, work, BatchMethods, Scope.TOGETHER)
 
@@ -141,7 +142,11 @@ def submit_operation(
 
         if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
             await preview()  # which isn't shown
-        submit = bound(session, service.submit, *arguments, allow_all=flags.all_, **options)
+        send = bound(session, service.submit, *arguments, allow_all=flags.all_, **options)
+
+        async def submit(**plan: str | None) -> Operation:
+            return cast("Operation", {**await send(**plan), **list_read(context)})
+
         await confirm_and_submit(session, preview, submit, flags, planned)
 
     run(context, work, BatchMethods, Scope.TOGETHER)

@@ -15,6 +15,7 @@ from awa.batch import lists, service, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages import check as pages
+from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
 from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.rows import Operation, Preview
@@ -65,14 +66,12 @@ async def check_operation(request: Request) -> Response:
     return await go_on(request, operation, wanted="check" in form)
 
 
-async def go_on(
-    request: Request, operation: OperationForm, *, wanted: bool, notice: str = ""
-) -> Response:
+async def go_on(request: Request, operation: OperationForm, *, wanted: bool) -> Response:
     """Open the page at an address that can be shared, unless the form may contain a secret."""
     if operation.url_texts != operation.spec_texts:
-        return await _page(request, operation, wanted=wanted, list_notice=notice)
+        return await _page(request, operation, wanted=wanted)
     fields: dict[str, Any] = {"q": operation.q, "op_kind": operation.op_kind, **operation.url_texts}
-    return go(request, "/operations/new", notice=notice, **fields, check=1 if wanted else None)
+    return go(request, "/operations/new", **fields, check=1 if wanted else None)
 
 
 @router.post("/operations/new")
@@ -114,7 +113,6 @@ async def _page(
     refusal: Refusal = _NOT_SUBMITTED,
     list_form: Form | None = None,
     list_problem: str = "",
-    list_notice: str = "",
 ) -> Response:
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
     check, slow = None, refusal.slow
@@ -140,7 +138,7 @@ async def _page(
         slow=slow,
         list_form=list_form,
         list_problem=list_problem,
-        list_notice=list_notice,
+        list_notice=last_list.sentence(request, operation),
         wanted=wanted,
         hold_jobs=operation.op_kind in _HELD_BY_DEFAULT if form is None else "hold_jobs" in form,
         accept_growth=form is not None and _GROWTH_FIELD in form,

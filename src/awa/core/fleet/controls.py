@@ -9,6 +9,7 @@ from typing import Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, ValidationError
 from awa.core.fleet.gather import Databases, gather, named_errors, responsive
 
 _COPIES: Final = {name: f"fleet/copy_{name}" for name in ("rule", "schedule", "hold", "policy")}
@@ -71,9 +72,19 @@ async def hand_over(databases: Databases) -> dict[str, list[str]]:
         with named_errors(name):
             async with responsive(databases[name]) as conn, conn.transaction():
                 for control in needed[name]:
-                    statement = _COPIES.get(control["kind"], "fleet/copy_queue")
-                    await run.count(conn, statement, control | {"databases": list(databases)})
+                    await _copy(conn, control, list(databases))
     return {name: [control["label"] for control in rows] for name, rows in needed.items()}
+
+
+async def _copy(conn: Connection, control: Row, names: list[str]) -> None:
+    statement = _COPIES.get(control["kind"], "fleet/copy_queue")
+    try:
+        await run.count(conn, statement, control | {"databases": names})
+    except (Conflict, ValidationError) as error:
+        raise Conflict(
+            f"{control['label']} can't be copied: {error.message}",
+            hint="end or change it, and run awa migrate again",
+        ) from error
 
 
 def differences(found: Standings) -> Iterator[str]:
