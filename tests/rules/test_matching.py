@@ -43,6 +43,7 @@ def values(pick, times, fingerprint):
         "error_fingerprint": fingerprint,
         "args_contains": {"n": pick.randint(1, 3)},
         "args_match": pick.choice(["$.n > 1", "exists($.missing)", "$.missing == 1"]),
+        "args_in": {"path": "n", "values": pick.sample([0, 1, "2", 3], 2)},
         "large_args": "include",
         "workflow_id": 1_000,
         "is_workflow": pick.choice([True, False]),
