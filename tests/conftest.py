@@ -2,35 +2,33 @@
 
 By default, the run starts an embedded server. `AWA_TEST_PG_BIN` is the bin folder of another
 PostgreSQL to start. `AWA_TEST_DATABASE_URL` is a running server on which the user may create
-databases. The migrations run once in a template database, and each test gets a copy. With
-`AWA_TEST_STORAGE=canonical` they create the canonical storage. The same tests must pass, except
+databases. Each test gets a database as the migrations leave it (see fixtures/copies.py). With
+`AWA_TEST_STORAGE=canonical` it has the canonical storage. The same tests must pass, except
 those marked `lanes`.
 """
 
-import asyncio
 import gc
 import os
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
-from contextlib import ExitStack, contextmanager
-from itertools import count
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlsplit
 
 import psycopg
 import pytest
 from hypothesis import HealthCheck, settings
-from psycopg import AsyncConnection, sql
+from psycopg import AsyncConnection
 
 from awa.core.db.catalog import Storage
 from awa.embedded.binaries import PostgresBinaries, binaries_in
 from awa.embedded.postgres import Server
 from awa.embedded.temporary import memory_base, temporary_server
+from tests.fixtures.copies import Databases
 
 Connect = Callable[..., Awaitable[AsyncConnection[Any]]]
 
-PLUGINS = ("api", "browser", "commands", "database", "mixed", "pages", "passes", "two_databases")
+PLUGINS = "api browser commands database mixed pages passes process_state two_databases".split()  # noqa: SIM905
 pytest_plugins = [f"tests.fixtures.{name}" for name in PLUGINS]
 
 TEST_SETTINGS = {
@@ -64,6 +62,9 @@ PATIENCE = {
     "awa.apps.worker.runtime.FINAL_REPORT_S": 60.0,
 }
 
+CONNECTION_VARIABLES = ("DATABASE_URL", "PGHOST", "PGDATABASE", "PGUSER", "PGPORT")
+TEST_VARIABLES = ("AWA_TEST_", "AWA_SOAK", "AWA_RENEW_", "AWA_POSTGRES_BIN")
+
 # The storage engine in the databases of this run.
 STORAGE: Storage = "canonical" if os.environ.get("AWA_TEST_STORAGE") == "canonical" else "lanes"
 
@@ -77,13 +78,17 @@ settings.register_profile(
 )
 settings.load_profile("suite")
 
-_numbers = count(1)
-
 
 def pytest_configure() -> None:
     """Prepare this process and the programs that tests start."""
     # Without cached bytecode, each program would compile the whole package again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    # The settings of the developer's shell would change the results, or lead to a real database.
+    for name in list(os.environ):
+        if name in CONNECTION_VARIABLES or (
+            name.startswith("AWA_") and not name.startswith(TEST_VARIABLES)
+        ):
+            del os.environ[name]
     # A test run in the background ignores Ctrl-C, and its programs would inherit that.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -122,14 +127,6 @@ def _long_time_limits(request: pytest.FixtureRequest, monkeypatch: pytest.Monkey
         monkeypatch.setattr(name, patience)
 
 
-@pytest.fixture(autouse=True)
-def _no_database_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Remove the database settings of the developer's shell."""
-    for name in ("AWA_DATABASE_URL", "DATABASE_URL", "PGHOST", "PGDATABASE", "PGUSER", "PGPORT"):
-        monkeypatch.delenv(name, raising=False)
-    monkeypatch.delenv("AWA_DATABASES", raising=False)
-
-
 @pytest.fixture(scope="session")
 def pg_binaries() -> PostgresBinaries | None:
     """The PostgreSQL to start, or None for the first one found."""
@@ -158,25 +155,31 @@ def server_version(server_url: str) -> int:
 
 
 @pytest.fixture(scope="session")
-def template(server_url: str) -> Iterator[str]:
-    """The name of a migrated database without data."""
-    with _database(server_url, "template0") as name:
-        asyncio.run(_migrate(_url_of(server_url, name)))
-        yield name
+def databases(server_url: str) -> Iterator[Databases]:
+    """The source of the databases of this run."""
+    with closing(Databases(server_url, STORAGE)) as made:
+        yield made
 
 
 @pytest.fixture
-def database_url(server_url: str, template: str) -> Iterator[str]:
+def database_url(databases: Databases) -> Iterator[str]:
     """A migrated database for this test."""
-    with _database(server_url, template) as name:
-        yield _url_of(server_url, name)
+    with databases.migrated() as url:
+        yield url
 
 
 @pytest.fixture
-def empty_database_url(server_url: str) -> Iterator[str]:
+def second_url(databases: Databases) -> Iterator[str]:
+    """Another migrated database for this test."""
+    with databases.migrated() as url:
+        yield url
+
+
+@pytest.fixture
+def empty_database_url(databases: Databases) -> Iterator[str]:
     """A database for this test without the schema."""
-    with _database(server_url, "template0") as name:
-        yield _url_of(server_url, name)
+    with databases.empty() as url:
+        yield url
 
 
 @pytest.fixture
@@ -206,39 +209,3 @@ def own_server(pg_binaries: PostgresBinaries | None) -> Iterator[Server]:
         settings=TEST_SETTINGS, binaries=pg_binaries, base=memory_base()
     ) as server:
         yield server
-
-
-@contextmanager
-def _database(server_url: str, template: str) -> Iterator[str]:
-    name = f"awa_test_{os.getpid()}_{next(_numbers)}"
-    create = sql.SQL("CREATE DATABASE {} TEMPLATE {} STRATEGY file_copy")
-    drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)")
-    _after_all_sessions(server_url, create.format(sql.Identifier(name), sql.Identifier(template)))
-    try:
-        yield name
-    finally:
-        _after_all_sessions(server_url, drop.format(sql.Identifier(name)))
-
-
-def _after_all_sessions(server_url: str, statement: sql.Composed) -> None:
-    """Retry until all sessions have ended. The server waits at most five seconds for them."""
-    with psycopg.connect(server_url, autocommit=True) as admin:
-        while True:
-            try:
-                admin.execute(statement)
-            except psycopg.errors.ObjectInUse:
-                continue
-            return
-
-
-def _url_of(server_url: str, dbname: str) -> str:
-    parts = urlsplit(server_url)
-    query = f"?{parts.query}" if parts.query else ""
-    return f"{parts.scheme}://{parts.netloc}/{quote(dbname)}{query}"
-
-
-async def _migrate(url: str) -> None:
-    from awa.core.db.migrate import migrate
-
-    async with await AsyncConnection.connect(url, autocommit=True) as conn:
-        await migrate(conn, STORAGE)

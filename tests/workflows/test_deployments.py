@@ -9,7 +9,6 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 import awa
 from awa.contrib.opentelemetry import instrument, uninstrument
 from awa.testing import drain
-from tests.conftest import _database, _url_of
 from tests.pooler.conftest import pooler
 
 
@@ -44,19 +43,18 @@ async def test_behind_a_pooler(database_url):
                 assert (await client.result(job, timeout=60))[1] == [2, 2 * job.id]
 
 
-async def test_in_a_fleet_a_workflow_stays_in_its_database(database_url, server_url, template):
-    with _database(server_url, template) as second:
-        urls = {"eu": database_url, "us": _url_of(server_url, second)}
-        async with awa.Fleet(urls, settings=awa.Settings(fleet_timeout_s=60)) as fleet:
-            await fleet.migrate()
-            flow = define(fleet)
-            await fleet.start(["default"])
-            for name, url in urls.items():
-                job = await flow.options(database=name).enqueue()
-                await fleet.signal(job.id, "number", 4)
-                database, numbers = await fleet.result(job, timeout=60)
-                assert (database in url, numbers) == (True, [2, 8])
-                assert len(await fleet[name].list_jobs()) == 3
+async def test_in_a_fleet_a_workflow_stays_in_its_database(database_url, second_url):
+    urls = {"eu": database_url, "us": second_url}
+    async with awa.Fleet(urls, settings=awa.Settings(fleet_timeout_s=60)) as fleet:
+        await fleet.migrate()
+        flow = define(fleet)
+        await fleet.start(["default"])
+        for name, url in urls.items():
+            job = await flow.options(database=name).enqueue()
+            await fleet.signal(job.id, "number", 4)
+            database, numbers = await fleet.result(job, timeout=60)
+            assert (database in url, numbers) == (True, [2, 8])
+            assert len(await fleet[name].list_jobs()) == 3
 
 
 def test_with_the_blocking_client(database_url):

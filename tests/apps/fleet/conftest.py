@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -12,7 +12,6 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 import awa
-from tests.conftest import _database, _url_of
 
 PATIENT = awa.Settings(fleet_timeout_s=60)
 # The catalog of Citus, with one shard for each table.
@@ -99,12 +98,6 @@ async def sql(client: awa.AsyncClient, query: str) -> Any:
 async def fill(fleet: awa.Fleet, **jobs: int) -> None:
     for name, count in jobs.items():
         await fleet.insert_many([Mail(n) for n in range(count)], database=name, queue="mail")
-
-
-@pytest.fixture
-def second_url(server_url: str, template: str) -> Iterator[str]:
-    with _database(server_url, template) as name:
-        yield _url_of(server_url, name)
 
 
 @pytest.fixture

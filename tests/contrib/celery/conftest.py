@@ -13,7 +13,6 @@ import psycopg
 import pytest
 
 from awa.contrib.celery import database
-from tests.conftest import _database, _url_of
 from tests.contrib.celery import shop
 from tests.house.walk import ROOT
 
@@ -91,9 +90,9 @@ def idle(database_url, monkeypatch):
 
 
 @pytest.fixture(scope="module")
-def shared(server_url, template):
-    with _database(server_url, template) as name:
-        made = Shop(_url_of(server_url, name))
+def shared(databases):
+    with databases.migrated() as url:
+        made = Shop(url)
         with made.worker(SHOP_SIGNALS="1"):
             yield made
 

@@ -3,7 +3,6 @@
 import asyncio
 import csv
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,6 @@ import pytest
 from playwright.async_api import Locator, Page, expect
 
 import awa as package
-from tests.conftest import _database, _url_of
 from tests.fixtures.commands import Awa, Ran
 from tests.fixtures.site import Site, site_of
 from tests.fixtures.steps import all_accounted_for, follow
@@ -124,12 +122,6 @@ async def test_pasted_ids_do_not_overflow_the_page(site: Site, page: Page) -> No
     assert not await page.evaluate(WIDER_THAN_WINDOW)
 
 
-@pytest.fixture
-def other_url(server_url: str, template: str) -> Iterator[str]:
-    with _database(server_url, template) as name:
-        yield _url_of(server_url, name)
-
-
 async def check_copied(bare: Awa, url: str) -> None:
     await succeeded(bare, "--database-url", url, "enqueue", "--file", "jobs.ndjson")
     async with await psycopg.AsyncConnection.connect(url) as conn:
@@ -150,23 +142,23 @@ async def add_invoices(site: Site) -> None:
 
 
 async def test_the_command_line_copies_jobs_to_another_database(
-    database_url: str, other_url: str, awa: Awa, bare: Awa
+    database_url: str, second_url: str, awa: Awa, bare: Awa
 ) -> None:
     async with site_of(database_url) as site:
         await add_invoices(site)
         await succeeded(awa, "job", "export", "kind:invoice", "--output", "jobs.ndjson")
-    await check_copied(bare, other_url)
+    await check_copied(bare, second_url)
 
 
 async def test_the_console_exports_jobs_for_another_database(
-    site: Site, page: Page, other_url: str, bare: Awa
+    site: Site, page: Page, second_url: str, bare: Awa
 ) -> None:
     await add_invoices(site)
     await visit(page, "jobs?q=kind:invoice")
     await page.get_by_text("Export", exact=True).click()
     await shoot(page, "list-export")
     await download(page, page.get_by_role("link", name="JSON lines", exact=True), "hidden.ndjson")
-    load = ["--database-url", other_url, "enqueue", "--file", "hidden.ndjson"]
+    load = ["--database-url", second_url, "enqueue", "--file", "hidden.ndjson"]
     assert "hidden" in (await asyncio.to_thread(bare, *load)).err.replace("hidden.ndjson", "")
     await download(page, page.get_by_role("link", name="JSON lines with"), "jobs.ndjson")
-    await check_copied(bare, other_url)
+    await check_copied(bare, second_url)
