@@ -25,6 +25,7 @@ from awa.embedded.binaries import PostgresBinaries, binaries_in
 from awa.embedded.postgres import Server
 from awa.embedded.temporary import memory_base, temporary_server
 from tests.fixtures.copies import Databases
+from tests.fixtures.sessions import Sessions
 
 Connect = Callable[..., Awaitable[AsyncConnection[Any]]]
 
@@ -34,6 +35,7 @@ pytest_plugins = [f"tests.fixtures.{name}" for name in PLUGINS]
 TEST_SETTINGS = {
     "fsync": "off",
     "full_page_writes": "off",
+    "track_functions": "all",  # see fixtures/passes.py
     "shared_buffers": "128MB",
     "max_connections": "300",
     "max_prepared_transactions": "20",
@@ -155,16 +157,28 @@ def server_version(server_url: str) -> int:
 
 
 @pytest.fixture(scope="session")
-def databases(server_url: str) -> Iterator[Databases]:
+def sessions(server_url: str) -> Iterator[Sessions]:
+    """The sessions that stay open between connections."""
+    made = Sessions(server_url)
+    with made.installed():
+        yield made
+
+
+@pytest.fixture(scope="session")
+def databases(server_url: str, sessions: Sessions) -> Iterator[Databases]:
     """The source of the databases of this run."""
-    with closing(Databases(server_url, STORAGE)) as made:
+    with closing(Databases(server_url, STORAGE, sessions)) as made:
         yield made
 
 
 @pytest.fixture
-def database_url(databases: Databases) -> Iterator[str]:
+def database_url(
+    databases: Databases, sessions: Sessions, request: pytest.FixtureRequest
+) -> Iterator[str]:
     """A migrated database for this test."""
     with databases.migrated() as url:
+        if request.node.get_closest_marker("new_sessions"):
+            sessions.stop_keeping()
         yield url
 
 

@@ -119,7 +119,11 @@ async def lead(conn: Conn, holder: UUID | None = None) -> LeaseGuard:
 
 
 async def new_runner(conn: Conn, pool: Pool, **settings: Any) -> Runner:
-    """Return a runner that has just taken the lease and has no state, as after a crash."""
+    """Return a runner that has just taken the lease and has no state, as after a crash.
+
+    Its steps have so much time that their number doesn't depend on the speed of the machine.
+    """
+    settings.setdefault("batch_chunk_ms", 10_000)
     return Runner(pool, await lead(conn), Settings(**settings), first_rows=100)
 
 

@@ -67,7 +67,7 @@ async def test_bad_rows_are_recorded_as_errored_and_the_others_are_changed(
 
 async def test_single_bad_row_is_found_in_few_attempts(conn: Conn, pool: Pool) -> None:
     # A chunk gets so much time that its size doesn't depend on the machine's speed.
-    runner = await new_runner(conn, pool, batch_chunk_ms=10_000)
+    runner = await new_runner(conn, pool)
     ids = await add_jobs(conn, 1_000)
     await break_jobs(conn, f"NEW.job_id = {ids[600]}")
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
