@@ -15,9 +15,6 @@ INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-c
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
 WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
-TASK_TESTS = tests/apps/client tests/testing tests/contrib/test_django_tasks.py \
-	$(addprefix tests/core/test_, arrival.py exact.py) \
-	$(wildcard $(addprefix tests/apps/worker/test_, tasks.py *outcomes.py process_*.py runners.py stray_*.py))
 PG15_BIN ?= /usr/lib/postgresql/15/bin
 
 unexport PYTHONDONTWRITEBYTECODE
@@ -60,29 +57,17 @@ dev: $(STAMP) ## Start a server, a worker and the console with example jobs
 	$(BIN)/awa dev
 
 .PHONY: test
-test: $(STAMP) ## Check style, types and imports, and run all tests
+test: $(STAMP) ## Check style, types and imports, and test every feature
 	@$(MAKE) --no-print-directory -j2 types lint collect
-	$(PYTEST) $(ARGS)
+	$(PYTEST) -m "not soak and not long" --record-sql $(ARGS)
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
 	@printed=$$($(BIN)/python -m pytest --collect-only -qq) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
 
 .PHONY: unit
-unit: $(STAMP) ## Run tests: make unit ARGS="tests/cron -k pause"
+unit: $(STAMP) ## Run tests, long ones included: make unit ARGS="tests/cron -k pause"
 	$(PYTEST) $(ARGS)
-
-.PHONY: unit-canonical
-unit-canonical: $(STAMP) ## Run the tests that depend on the storage on the canonical one
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m storage $(ARGS)
-
-.PHONY: unit-pg15
-unit-pg15: $(STAMP) ## Run the tests that depend on the server on PostgreSQL 15 (PG15_BIN)
-	AWA_POSTGRES_BIN=$(PG15_BIN) AWA_TEST_PG_BIN=$(PG15_BIN) $(PYTEST) -m server $(ARGS)
-
-.PHONY: unit-tasks
-unit-tasks: $(STAMP) ## Run the tests of tasks and clients, which depend on the Python version
-	$(PYTEST) -m "not soak and not slow" $(TASK_TESTS)
 
 .PHONY: lint
 lint: $(STAMP) ## Check style and imports
@@ -129,10 +114,19 @@ bench: $(STAMP) ## Run the benchmarks and compare them with the budgets; PUBLISH
 soak: $(STAMP) ## Run the long versions of the random tests
 	AWA_SOAK=1 $(PYTEST) -m soak --timeout=7200
 
+.PHONY: long
+long: $(STAMP) ## After `make test`: run the long tests and repeat all SQL, on PostgreSQL 15 (PG15_BIN)
+	@if [ -x $(PG15_BIN)/postgres ]; then export AWA_TEST_PG_BIN=$(PG15_BIN); \
+	else echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server."; fi; \
+	set -x; $(PYTEST) -m "(long or server) and not soak" $(ARGS)
+
+.PHONY: canonical
+canonical: $(STAMP) ## After `make test`: repeat tests on the canonical storage
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "(storage or python) and not soak and not long" $(ARGS)
+
 .PHONY: variants
-variants: unit-canonical ## Test on the canonical storage, PostgreSQL 15 and the newest Python
-	@if [ -x $(PG15_BIN)/postgres ]; then $(MAKE) unit-pg15; else echo "Left out: no PostgreSQL 15 in $(PG15_BIN)"; fi
-	@python=$$(.ci/newest-python); $(MAKE) unit-tasks PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
+variants: long ## Run `long`, and `canonical` with the newest Python
+	@python=$$(.ci/newest-python); $(MAKE) canonical PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 
 .PHONY: ci
 ci: site test variants ## Run everything that a change has to pass

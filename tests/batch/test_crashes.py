@@ -69,6 +69,7 @@ STATEMENTS = [
 ]
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("statement", STATEMENTS)
 async def test_crash_around_any_statement_repeats_no_change(

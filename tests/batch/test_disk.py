@@ -54,6 +54,7 @@ async def test_only_commits_that_change_the_state_wait_for_the_disk(
     assert [commit for commit, _ in groupby(commits)] == expected
 
 
+@pytest.mark.long
 async def test_accounting_holds_after_a_crash_of_the_server(own_server: Server) -> None:
     async with await AsyncConnection.connect(own_server.url(), autocommit=True) as conn:
         await migrate(conn)

@@ -192,10 +192,9 @@ async def slowed_by_waits(conn, monkeypatch, queue, usual_ms=(0,) * 10, now_ms=(
     return signal is not None
 
 
-async def advance(conn, runner, operation, steps):
-    for _ in range(steps):
-        await runner.step()
-    assert (await batch.get(conn, operation["id"]))["state"] in ("scanning", "running")
+async def advance_to(conn, runner, operation, state):
+    while (await batch.get(conn, operation["id"]))["state"] != state:
+        assert await runner.step()
 
 
 @pytest.mark.parametrize("queue", ["default", "target", "mail"])
@@ -209,14 +208,15 @@ async def test_only_queues_that_the_operation_leaves_alone_slow_it(
     if undoes:
         await run_to_end(runner)
         operation = await undo(conn, operation["id"])
-    await advance(conn, runner, operation, 2)
+    await advance_to(conn, runner, operation, "running")
     assert await slowed_by_waits(conn, monkeypatch, queue) == (queue == "mail")
 
 
 async def test_queue_that_has_been_emptied_does_not_slow_a_cancellation(conn, runner, monkeypatch):
     await add_jobs(conn, 50, kind="invoice", queue="first")
     await add_jobs(conn, 400, kind="invoice")
-    await advance(conn, runner, await submit(conn, "cancel", {"kind": "invoice"}, {}), 3)
+    await advance_to(conn, runner, await submit(conn, "cancel", {"kind": "invoice"}, {}), "running")
+    await runner.step()
     assert not await slowed_by_waits(conn, monkeypatch, "first")
 
 
@@ -226,14 +226,14 @@ async def test_queue_that_has_been_emptied_does_not_slow_a_cancellation(conn, ru
 async def test_waits_slow_a_scan_only_if_its_queues_are_known(
     conn, runner, monkeypatch, where, slowed
 ):
-    await advance(conn, runner, await submit(conn, "cancel", where, {}), 1)
+    await advance_to(conn, runner, await submit(conn, "cancel", where, {}), "scanning")
     assert await slowed_by_waits(conn, monkeypatch, "mail") == slowed
 
 
 async def test_waits_do_not_slow_an_operation_that_holds_its_jobs(conn, runner, monkeypatch):
     await add_jobs(conn, 400)
     operation = await submit(conn, "cancel", {"queue": "default"}, {}, hold_jobs=True)
-    await advance(conn, runner, operation, 2)
+    await advance_to(conn, runner, operation, "running")
     assert not await slowed_by_waits(conn, monkeypatch, "mail")
 
 

@@ -145,6 +145,7 @@ def _after(action: str, before: Row) -> str | None:
     return "cancelling" if state in {"scanning", "running"} else None
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(6))
 async def test_accounting_holds_for_randomly_controlled_operations(
     conn: Conn, pool: Pool, seed: int

@@ -61,6 +61,7 @@ async def add_mixed_jobs(conn: Conn) -> None:
     await add_jobs(conn, 3, tags=["t"], run_at="2020-01-01T00:00:00Z", **KEYED)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", SPECS)
 async def test_undo_restores_jobs_after_later_operations_were_undone(
     conn: Conn, runner: Runner, kind: str

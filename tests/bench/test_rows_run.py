@@ -10,6 +10,8 @@ from bench.__main__ import measure
 from bench.peers import STAND_INS
 from bench.rows import ROWS
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)

@@ -65,6 +65,7 @@ def manage(project: Path, *arguments: str) -> str:
     ).stdout
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", ["manage", "awa"])
 def test_project_can_migrate_enqueue_and_run_tasks(project: Path, worker: str) -> None:
@@ -119,6 +120,7 @@ class Jobs(TransactionTestCase):
 """
 
 
+@pytest.mark.long
 def test_jobs_are_removed_between_tests_but_not_by_flush(
     project: Path, empty_database_url: str
 ) -> None:

@@ -75,6 +75,7 @@ def promised(clock, second, minute, hour, weekday):
     return sorted(ticks)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(("name", "year"), ZONES)
 def test_ticks_around_clock_changes_are_those_that_the_guide_promises(name, year):
     rng, zone = random.Random(name), ZoneInfo(name)

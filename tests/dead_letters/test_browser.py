@@ -3,6 +3,7 @@
 import re
 
 import httpx
+import pytest
 from playwright.async_api import expect
 
 import awa
@@ -32,6 +33,7 @@ async def _are(site: Site, number: int) -> bool:
     return len(await site.client.list_dlq()) == number
 
 
+@pytest.mark.long
 async def test_groups_can_be_retried_in_another_queue_and_purged(
     site: Site, open_page: OpenPage
 ) -> None:

@@ -11,9 +11,17 @@ RUNNING = {"python", "sh", "sql"}
 WITH_CODE = [page for page in pages() if RUNNING & {block.language for block in blocks(page)}]
 
 
+def marks_of(page: Path) -> list[pytest.MarkDecorator]:
+    """A page that runs commands is long, except the README."""
+    is_long = page.name != "README.md" and "sh" in {block.language for block in blocks(page)}
+    return [pytest.mark.long] if is_long else []
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("page", WITH_CODE, ids=name_of)
+@pytest.mark.parametrize(
+    "page", [pytest.param(one, marks=marks_of(one)) for one in WITH_CODE], ids=name_of
+)
 async def test_code_blocks_run(page: Path, sandbox: Sandbox) -> None:
     for block in blocks(page):
         await sandbox.run(block)

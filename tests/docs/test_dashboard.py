@@ -133,6 +133,7 @@ def test_unknown_kind_fires_although_its_job_sometimes_waits_for_a_worker(tmp_pa
     check_alert("AwaUnknownKind", series, values, {15: 0, 25: 1, 40: 0}, tmp_path)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("alert", "series"),
     [

@@ -18,6 +18,7 @@ def test_example_application_has_at_most_30_lines() -> None:
     assert len(FILES["shop.py"].splitlines()) <= 30
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("checker", ["mypy", "pyright"])
 def test_strict_type_checker_finds_exactly_the_invalid_calls(

@@ -41,6 +41,7 @@ def test_ci_runs_the_test_command_of_the_readme():
         assert re.search(r"^make test\b", text, re.M)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("listed", "chosen", "status", "repeated"),
     [

@@ -6,14 +6,15 @@ import random
 import pytest
 
 from awa.core.engine import confirm
+from awa.core.engine.change import retry_jobs
 from awa.rules import service
 from tests.batch.kit import rows, value
 from tests.fixtures.engine import World
+from tests.fixtures.site import eventually
 from tests.proofs.kill.accounting import EFFECTS, STARTED_TWICE, WRONG_SUMS
 from tests.proofs.kill.processes import ProcessGroup
 from tests.rules.kit import on
 
-ROUNDS = 40
 TAGS = ("a", "b", "c")
 RULES = (
     ("hold", {}),
@@ -35,12 +36,16 @@ UNACCOUNTED = """
            ELSE (SELECT count(*) FROM awa.batch_operation_items i JOIN awa.batch_operations o
                      ON o.id = i.operation_id WHERE i.job_id = j.id AND o.op_kind = 'cancel') <> 1 END
 """
+ALL_STARTED = "SELECT %s::int[] <@ ARRAY(SELECT pid FROM awa.runtimes)"
+HELD_AND_CHANGED = "SELECT ARRAY(SELECT outcome FROM awa.rule_jobs) @> '{held,changed}'"
+RESCUED = "SELECT ARRAY(SELECT id FROM awa.jobs WHERE state = 'retryable')"
 LEFT = "SELECT count(*) FROM awa.jobs WHERE state NOT IN ('completed', 'cancelled')"
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("rounds", [8, pytest.param(40, marks=pytest.mark.long)])
 async def test_every_job_is_accounted_for_when_processes_die_under_rules(
-    database_url, conn, tmp_path, monkeypatch
+    database_url, conn, tmp_path, monkeypatch, rounds
 ):
     monkeypatch.setattr(confirm, "CONFIRM_MAX_S", 0.05)  # dead workers don't confirm
     monkeypatch.setattr(service, "RELEASE_AT_ONCE_JOBS", 5)
@@ -56,7 +61,10 @@ async def test_every_job_is_accounted_for_when_processes_die_under_rules(
     with ProcessGroup(database_url, log) as processes:
         for role in ("worker", "worker", "worker", "leader", "leader"):
             processes.start(role)
-        for _ in range(ROUNDS):
+        # Which rule gets a job depends on timing, so the rounds go on until both kinds have.
+        while rounds > 0 or not await value(conn, HELD_AND_CHANGED):
+            rounds -= 1
+            await eventually(lambda: value(conn, ALL_STARTED, list(processes.roles)))
             for tag in TAGS:
                 key = {"concurrency_key": "key", "concurrency_limit": 3} if tag == "c" else {}
                 jobs += await world.enqueue(8, kind="work", tags=[tag], **key)
@@ -77,15 +85,14 @@ async def test_every_job_is_accounted_for_when_processes_die_under_rules(
                 await end(*active.pop(pick.randrange(len(active))))
         for one in active:
             await end(*one)
-        for _ in range(1_200):
-            if not await value(conn, LEFT):
-                break
-            await asyncio.sleep(0.1)
-    assert await value(conn, LEFT) == 0
+
+        async def all_have_ended():
+            await retry_jobs(conn, await value(conn, RESCUED))  # without their backoff
+            return await value(conn, LEFT) == 0
+
+        await eventually(all_have_ended)
     assert sorted(await world.audit()) == jobs
     for query in (UNACCOUNTED, STARTED_TWICE, WRONG_SUMS):
         assert await rows(conn, query) == []
-    outcomes = await rows(conn, "SELECT DISTINCT outcome FROM awa.rule_jobs")
-    assert {row["outcome"] for row in outcomes} >= {"held", "changed"}
     assert "deadlock" not in log.read_text()
     assert "ended by itself" not in log.read_text()

@@ -24,7 +24,6 @@ from tests.proofs.kill.accounting import WRONG_SUMS, nothing
 from tests.proofs.kill.chaos import FREE_LEASE, STALLED_S
 from tests.proofs.kill.processes import ProcessGroup
 
-WORKFLOWS = 2_000
 CRASH_ROUNDS = (0, 2)
 # Each is followed by its undo. Children inherit the tag.
 OPERATIONS = (
@@ -142,7 +141,8 @@ class Torture:
 @pytest.mark.slow
 @pytest.mark.storage
 @pytest.mark.timeout(900)
-async def test_workflows_survive_kills_and_operations(own_server, tmp_path):
+@pytest.mark.parametrize("workflows", [200, pytest.param(2_000, marks=pytest.mark.long)])
+async def test_workflows_survive_kills_and_operations(own_server, tmp_path, workflows):
     log = tmp_path / "log"
     with ProcessGroup(own_server.url(), log, "orders") as processes:
         torture = Torture(own_server, processes)
@@ -153,10 +153,10 @@ async def test_workflows_survive_kills_and_operations(own_server, tmp_path):
             for role in ("worker", "worker", "leader", "leader"):
                 processes.start(role)
             for no, operation in enumerate(OPERATIONS):
-                numbers = range(no, WORKFLOWS, ROUNDS)
+                numbers = range(no, workflows, ROUNDS)
                 await torture.round(numbers, operation, crashes=no in CRASH_ROUNDS)
-            await torture.until_none(UNDONE, WORKFLOWS)
-            await check(torture.conn)
+            await torture.until_none(UNDONE, workflows)
+            await check(torture.conn, workflows)
         finally:
             await torture.conn.close()
     assert torture.kills["leader"] > 0
@@ -165,8 +165,8 @@ async def test_workflows_survive_kills_and_operations(own_server, tmp_path):
     assert "ended by itself" not in log.read_text()
 
 
-async def check(conn):
-    numbers = range(WORKFLOWS)
+async def check(conn, workflows):
+    numbers = range(workflows)
     declined = list(filter(orders.is_declined, numbers))
     results = {row["n"]: row["value"] for row in await rows(conn, RESULTS)}
     assert results == {n: orders.expected(n) for n in numbers}

@@ -11,6 +11,7 @@ from tests.proofs.stage import Stage
 pytestmark = pytest.mark.lanes
 
 
+@pytest.mark.sample(12)
 @pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.guard)
 async def test_proof_fails_without_its_guard(stage: Stage, mutation: Mutation) -> None:
     await stage.rewrite(mutation.rewrites)

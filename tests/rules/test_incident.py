@@ -6,11 +6,14 @@ import sys
 from collections import Counter
 from contextlib import asynccontextmanager
 
+import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.site import eventually
 from tests.fixtures.steps import DONE, button_to, follow
 from tests.fixtures.watched import visit
+
+pytestmark = pytest.mark.long
 
 
 class Traffic:

@@ -50,6 +50,7 @@ def test_fixtures_use_a_running_server(tmp_path: Path, server_url: str) -> None:
     assert "2 passed" in outcome(tmp_path, AWA_TEST_DATABASE_URL=server_url)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_fixtures_start_an_embedded_server(tmp_path: Path) -> None:
     assert "2 passed" in outcome(tmp_path)

@@ -15,6 +15,7 @@ RELEASES = (
     "86e5bdf7201e541352b36a374a69b61b12d40f8b",
     "0dffc37851cdd4126d665045e3e50d21720f6edb",
     "ce6fe0d797f7d2939339519472c11144671bbf8f",
+    "7c86e4afe6db3e49bdf4b55f7daebd5ceb1306fc",
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]

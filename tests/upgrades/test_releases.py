@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from psycopg import sql
 
-from awa.core.db.catalog import STORAGES
+from awa.core.db.catalog import CANONICAL, LANES
 from awa.core.db.migrate import check_schema, migrate, pending, render_sql
 from awa.core.db.pool import connect
 from awa.core.errors import SchemaNotMigrated
@@ -53,7 +53,7 @@ def schema_of(url, binaries):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("storage", STORAGES)
+@pytest.mark.parametrize("storage", [LANES, pytest.param(CANONICAL, marks=pytest.mark.long)])
 @pytest.mark.parametrize("release", RELEASES, ids=lambda commit: commit[:8])
 async def test_filled_database_of_a_release_opens_whole(
     checkout, release, storage, empty_database_url, pg_binaries

@@ -34,6 +34,7 @@ def test_newer_program_works_beside_an_older_worker(older: OnDatabase, database_
         newer(database_url).run(str(PROGRAM), "use")
 
 
+@pytest.mark.long
 def test_older_schema_can_be_migrated_while_programs_of_both_versions_use_it(
     older: OnDatabase, empty_database_url: str
 ) -> None:

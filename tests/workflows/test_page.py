@@ -12,6 +12,7 @@ from tests.toolkit.console.browser.test_pages import look_at
 pytestmark = [pytest.mark.server]
 
 
+@pytest.mark.long
 async def test_a_workflow_is_approved_and_retried_from_its_page(site, open_page):
     client, missing, payloads = site.client, {0}, []
 

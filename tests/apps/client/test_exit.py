@@ -74,6 +74,7 @@ threading.Thread(target=late).start()
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("script", [DROPPED, OWN_LOOPS, LATE_THREAD], ids=["drop", "loops", "late"])
 def test_unclosed_client_ends_quietly(database_url: str, script: str) -> None:
     environment = os.environ | {"AWA_DATABASE_URL": database_url}

@@ -77,6 +77,7 @@ with awa.Client(sys.argv[1]) as blocking:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("program", [FORKING, GEVENT, WINDOWS], ids=["fork", "gevent", "windows"])
 def test_client_enqueues_and_reads_quietly(program: str, database_url: str) -> None:
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program, database_url]

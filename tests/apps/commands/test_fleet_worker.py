@@ -57,6 +57,7 @@ async def test_plain_client_serves_the_fleet_with_one_job_limit(
     assert await first_result(two.urls["eu"]) != await first_result(two.urls["us"])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("selection", ["name in the code", "configured name", "URL"])
 async def test_worker_serves_only_the_selected_database(
     two: TwoDatabases, start: Start, tmp_path: Path, selection: str

@@ -1,7 +1,7 @@
 """Ctrl-C ends every command with exit code 130 and a sentence, and leaves nothing half done."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -18,7 +18,7 @@ Rows = Callable[[str], list[tuple[Any, ...]]]
 
 RAISE = ("--op-kind", "set_priority", "--spec", '{"priority": 1}')
 WAIT_S = 100
-GROUP = 6
+GROUPS = 6
 MODULE = """
 import asyncio, os, awa
 client = awa.AsyncClient(os.environ["AWA_DATABASE_URL"])
@@ -60,9 +60,10 @@ def short_commands(operation: str) -> list[tuple[str, ...]]:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("group", range(GROUPS))
 def test_ctrl_c_ends_every_command_that_waits_for_the_database(
-    awa: Awa, start: Start, rows: Rows, database_url: str
+    awa: Awa, start: Start, rows: Rows, database_url: str, group: int
 ) -> None:
     """All commands wait for a lock and are interrupted. The database doesn't change."""
     awa("enqueue", "--kind", "k")
@@ -72,16 +73,14 @@ def test_ctrl_c_ends_every_command_that_waits_for_the_database(
         rows_of_migrations = psycopg.connect(database_url)
         rows_of_migrations.execute("LOCK TABLE awa.schema_migrations")
         with rows_of_migrations:
+            # One at a time, because some wait for a lock only for a limited time.
             ended: dict[tuple[str, ...], Ran] = {}
             blocked: set[int] = set()
-            # In small groups, because some wait for a lock only for a limited time.
-            for commands in _in_groups_of(GROUP, short_commands(operation)):
-                programs = {command: start(*command) for command in commands}
-                blocked |= _wait_until_blocked(database_url, len(programs), blocked)
-                for program in programs.values():
-                    program.interrupt()
-                ended |= {command: program.end() for command, program in programs.items()}
-    assert len(ended) == len(short_commands(operation))
+            for command in short_commands(operation)[group::GROUPS]:
+                program = start(*command)
+                blocked |= _wait_until_blocked(database_url, blocked)
+                program.interrupt()
+                ended[command] = program.end()
     assert {command: ran.code for command, ran in ended.items() if ran.code != 130} == {}
     # `awa maintenance run` stops as at any other time.
     words: dict[tuple[str, ...], str] = {("maintenance", "run"): "Stopped"}
@@ -169,13 +168,8 @@ def _everything(rows: Rows) -> list[Any]:
     ]
 
 
-def _in_groups_of(size: int, commands: list[tuple[str, ...]]) -> Iterator[list[tuple[str, ...]]]:
-    for first in range(0, len(commands), size):
-        yield commands[first : first + size]
-
-
-def _wait_until_blocked(url: str, wanted: int, blocked: set[int]) -> set[int]:
-    """Wait until this many new sessions wait for a lock, and return their process ids."""
+def _wait_until_blocked(url: str, blocked: set[int]) -> set[int]:
+    """Wait until new sessions wait for a lock, and return their process ids."""
     until = time.monotonic() + WAIT_S
     with psycopg.connect(url, autocommit=True) as conn:
         while True:
@@ -184,7 +178,7 @@ def _wait_until_blocked(url: str, wanted: int, blocked: set[int]) -> set[int]:
                 "AND wait_event_type = 'Lock'"
             ).fetchall()
             found = {pid for (pid,) in rows} - blocked
-            if len(found) >= wanted:
+            if found:
                 return found
-            assert time.monotonic() < until, f"only {len(found)} of {wanted} commands came so far"
-            time.sleep(0.05)
+            assert time.monotonic() < until, "the command has not come so far"
+            time.sleep(0.02)

@@ -19,6 +19,7 @@ def _wait_for_warning(program: Program) -> None:
         assert line, "the program ended"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "command",
     [("worker", "run", "waiting_app:client"), ("maintenance", "run"), ("serve", "--port", "0")],

@@ -147,6 +147,7 @@ def test_confirmed_operation_is_submitted(terminal: Callable[..., Terminal], row
     assert rows("SELECT op_kind, state FROM awa.batch_operations") == [("move_queue", "pending")]
 
 
+@pytest.mark.long
 def test_job_that_arrives_during_the_question_is_left_out(
     terminal: Callable[..., Terminal], awa: Awa, rows: Rows
 ) -> None:

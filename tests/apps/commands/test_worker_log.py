@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.fixtures.commands import Awa, Start
 
 MODULE = """
@@ -56,6 +58,7 @@ def test_worker_with_json_log_writes_only_json(awa: Awa, start: Start, tmp_path:
     assert "execution.py" not in failed["traceback"]
 
 
+@pytest.mark.long
 def test_traceback_of_a_failed_job_is_shown(awa: Awa, start: Start, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(MODULE)
     job = awa("--json", "enqueue", "--kind", "mail", "--args", '{"to": "nobody"}').document["id"]

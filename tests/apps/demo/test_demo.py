@@ -68,6 +68,7 @@ def test_demo_runs_and_its_totals_agree() -> None:
     ]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_interrupted_demo_stops_the_server_and_its_processes(number: signal.Signals) -> None:
@@ -89,6 +90,7 @@ def test_interrupted_demo_stops_the_server_and_its_processes(number: signal.Sign
     assert [pid for pid in pids if _is_alive(pid)] == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
     settings = {"AWA_DATA_DIR": str(place / "dev")}
@@ -106,6 +108,7 @@ def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
     assert {row["queue"] for row in listed["items"]} == {"webhooks", "backlog"}
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_dev_console_shows_example_data(place: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:

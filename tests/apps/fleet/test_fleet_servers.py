@@ -126,6 +126,7 @@ class Shop:
         print(f"jobs {jobs_by_name}, moved {moved}, runs {len(self.runs)}")
 
 
+@pytest.mark.long
 async def test_every_job_is_accounted_for_after_a_crash(
     pg_binaries: PostgresBinaries | None,
 ) -> None:

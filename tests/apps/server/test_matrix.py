@@ -47,6 +47,7 @@ def outcome(response: httpx.Response) -> str:
     )
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     ("caller", "way"),
     [

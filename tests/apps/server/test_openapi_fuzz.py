@@ -119,6 +119,7 @@ def test_openapi_document_is_valid() -> None:
 
 # The server's thread may use random numbers while a request is generated. Hypothesis warns about
 # it.
+@pytest.mark.sample(8)
 @pytest.mark.filterwarnings(
     "ignore:Do not use the .random. module:hypothesis.errors.HypothesisDeprecationWarning"
 )

@@ -76,6 +76,7 @@ def sample(site: httpx.Client, name: str, **labels: str) -> float | None:
     return next((one.value for one in found if (one.name, one.labels) == (name, labels)), None)
 
 
+@pytest.mark.long
 def test_metrics_cover_all_processes_and_never_decrease(site: httpx.Client, awa: Awa) -> None:
     until(lambda: site.get("/readyz").status_code == HTTPStatus.OK)
     awa("enqueue", "--kind", "quick", "--repeat", "20")
@@ -113,6 +114,7 @@ def _children_of_workers() -> list[int]:
     ]
 
 
+@pytest.mark.long
 def test_worker_survives_an_outage_of_the_database(
     site: httpx.Client, awa: Awa, database_url: str, server_url: str
 ) -> None:

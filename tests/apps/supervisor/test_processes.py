@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.embedded.helpers import eventually
 from tests.fixtures.commands import Awa, Program, Start
 
 Rows = Callable[[str], list[tuple[Any, ...]]]
@@ -97,7 +98,7 @@ def work(start: Start, awa: Awa, tmp_path: Path) -> Callable[..., Program]:
     (tmp_path / "shop.py").write_text(MODULE)
 
     def run(*options: str, **environment: str) -> Program:
-        program = start("worker", "run", "shop:client", *options, **FAST, **environment)
+        program = start("worker", "run", "shop:client", *options, **(FAST | environment))
         assert "orking on default" in program.line()
         return program
 
@@ -127,6 +128,7 @@ def test_crashed_process_is_restarted_and_its_end_is_logged(
     assert rows("SELECT state, attempt FROM awa.jobs") == [("completed", 2)]
 
 
+@pytest.mark.long
 def test_killed_process_is_restarted_while_the_others_continue(
     awa: Awa, work: Callable[..., Program], tmp_path: Path
 ) -> None:
@@ -146,6 +148,7 @@ def test_killed_process_is_restarted_while_the_others_continue(
     assert ("worker-1 awa" in log, "worker-2 awa" in log) == (True, True)
 
 
+@pytest.mark.long
 def test_worker_ends_without_freeing_all_objects(start: Start, awa: Awa, tmp_path: Path) -> None:
     """Freeing them would take most of the time of a shutdown."""
     module = """
@@ -168,6 +171,7 @@ cycle = Cycle()
     assert "freed" not in program.end().out
 
 
+@pytest.mark.long
 def test_process_that_was_told_to_stop_is_replaced_without_an_error(
     awa: Awa, work: Callable[..., Program], tmp_path: Path
 ) -> None:
@@ -189,6 +193,7 @@ def test_process_that_was_told_to_stop_is_replaced_without_an_error(
     assert "KeyError: 'STRIPE_KEY' (shop.py:7 in <module>). Restarting" in failed
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_signal_to_all_processes_shuts_down_gracefully(
     awa: Awa,
@@ -214,8 +219,9 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     awa: Awa, work: Callable[..., Program], rows: Rows, tmp_path: Path
 ) -> None:
     awa("enqueue", "--kind", "wait")
-    program = work("--processes", "2")
+    program = work("--processes", "2", AWA_RUNTIME_STALE_S="60")
     reported(program, "begun")
+    eventually(lambda: len(rows("SELECT FROM awa.runtimes")) == 2)
     program.process.kill()
     (tmp_path / "go").touch()
     reported(program, "done")
@@ -236,6 +242,7 @@ def test_second_signal_ends_all_processes_at_once(awa: Awa, work: Callable[..., 
     assert "failed attempt of its 1 running job" in ran.err
 
 
+@pytest.mark.long
 def test_blocked_process_hands_back_its_jobs_and_is_killed_after_the_shutdown_timeout(
     awa: Awa, work: Callable[..., Program], rows: Rows
 ) -> None:
@@ -250,6 +257,7 @@ def test_blocked_process_hands_back_its_jobs_and_is_killed_after_the_shutdown_ti
     assert rows("SELECT state, attempt FROM awa.jobs") == [("available", 0)]
 
 
+@pytest.mark.long
 def test_handler_that_blocks_the_event_loop_learns_of_a_shutdown(
     awa: Awa, work: Callable[..., Program]
 ) -> None:
@@ -265,6 +273,7 @@ def test_handler_can_terminate_its_forked_child(awa: Awa, work: Callable[..., Pr
     reported(work(), f"exit{-signal.SIGTERM}")
 
 
+@pytest.mark.long
 def test_exit_in_a_task_of_a_handler_fails_only_its_attempt(
     awa: Awa, work: Callable[..., Program], rows: Rows
 ) -> None:
@@ -276,6 +285,7 @@ def test_exit_in_a_task_of_a_handler_fails_only_its_attempt(
     assert rows("SELECT state, errors -> 0 ->> 'kind' FROM awa.jobs") == [("failed", "SystemExit")]
 
 
+@pytest.mark.long
 def test_handler_that_ignores_its_cancellation_does_not_keep_the_process_alive(
     awa: Awa, work: Callable[..., Program]
 ) -> None:
@@ -286,6 +296,7 @@ def test_handler_that_ignores_its_cancellation_does_not_keep_the_process_alive(
     assert program.end().out.endswith("Stopped and requeued 1 unfinished job.\n")
 
 
+@pytest.mark.long
 def test_process_is_replaced_if_a_handler_shuts_down_its_client(
     awa: Awa, work: Callable[..., Program]
 ) -> None:
@@ -296,6 +307,7 @@ def test_process_is_replaced_if_a_handler_shuts_down_its_client(
     assert reported(program, "begun") != first
 
 
+@pytest.mark.long
 def test_module_that_exits_on_import_is_an_error(start: Start, tmp_path: Path) -> None:
     (tmp_path / "script.py").write_text("raise SystemExit")
     ran = start("worker", "run", "script:client").end()
@@ -323,6 +335,7 @@ first.enqueue_sync()  # connects before the worker starts
 """
 
 
+@pytest.mark.long
 def test_worker_runs_a_blocking_client_that_its_handlers_use(
     work: Callable[..., Program], tmp_path: Path
 ) -> None:
@@ -333,6 +346,7 @@ def test_worker_runs_a_blocking_client_that_its_handlers_use(
     assert program.end().code == 0
 
 
+@pytest.mark.long
 def test_closed_terminal_shuts_down_gracefully(
     awa: Awa, work: Callable[..., Program], rows: Rows
 ) -> None:
@@ -348,6 +362,7 @@ def test_closed_terminal_shuts_down_gracefully(
     assert rows("SELECT state, attempt FROM awa.jobs") == [("available", 0)]
 
 
+@pytest.mark.long
 def test_process_that_dies_during_its_shutdown_is_logged(
     awa: Awa, work: Callable[..., Program]
 ) -> None:
@@ -358,6 +373,7 @@ def test_process_that_dies_during_its_shutdown_is_logged(
     assert "ended with exit code 3 during its shutdown" in program.end().err
 
 
+@pytest.mark.long
 def test_supervisor_waits_for_its_process_if_nobody_reads_the_output(
     awa: Awa, work: Callable[..., Program], rows: Rows
 ) -> None:

@@ -97,6 +97,7 @@ def _read() -> str:
     return path.read_text() if path.exists() else ""
 
 
+@pytest.mark.long
 async def test_process_with_lost_slots_is_replaced_and_finishes_its_other_jobs(
     run: Run, database_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -154,6 +155,7 @@ async def test_recycling_is_exact_and_does_not_wait_for_a_long_job(
     assert b'recycled_total{reason="max_jobs"}' in supervisor.metrics_text()
 
 
+@pytest.mark.long
 async def test_process_is_recycled_above_its_memory_limit(
     run: Run, client: awa.AsyncClient
 ) -> None:

@@ -77,6 +77,7 @@ def url_of_both(*servers: Server) -> str:
     )
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("synchronous", [True, False])
 async def test_failover_loses_only_what_the_standby_has_not_received(
@@ -139,6 +140,7 @@ async def test_each_job_runs_once_while_tables_and_indexes_are_rewritten(
     assert set(await world.states(ids)) == {"completed"}
 
 
+@pytest.mark.long
 @pytest.mark.lanes
 @pytest.mark.slow
 async def test_dump_on_a_standby_with_a_replication_slot_prevents_the_prune(
@@ -163,6 +165,7 @@ async def test_dump_on_a_standby_with_a_replication_slot_prevents_the_prune(
         assert leader.execute("SELECT awa.is_pinned(%s, %s)", retired).fetchone() == (True,)
 
 
+@pytest.mark.long
 @pytest.mark.lanes
 @pytest.mark.slow
 @pytest.mark.parametrize("slot", ["standby", ""])

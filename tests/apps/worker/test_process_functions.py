@@ -58,6 +58,7 @@ async def test_wrapper_that_was_added_after_the_import_is_not_skipped(client, mo
         await client.result(await task.enqueue(7))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("depth", "polls"), [(2, False), (1, True)])
 async def test_handler_that_waits_makes_room_for_the_awaited_job(
     client, database_url, worker_of, eventually, *, depth, polls
@@ -88,6 +89,7 @@ async def test_awaited_job_goes_first_and_others_keep_to_the_size():
     assert order == [3, 2]
 
 
+@pytest.mark.long
 @on_linux
 @pytest.mark.parametrize(("then", "error"), [("hang", "TimeoutError"), ("crash", "SIGUSR1")])
 async def test_programs_of_a_killed_handler_end_but_earlier_services_stay(client, then, error):

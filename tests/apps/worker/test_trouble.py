@@ -23,6 +23,7 @@ class Work:
     n: int = 0
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("claims_on_disk", [True, False])
 async def test_results_survive_a_crash_of_the_database(

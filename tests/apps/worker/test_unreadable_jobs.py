@@ -59,6 +59,7 @@ async def states_after_work(client: awa.AsyncClient, ids: list[int]) -> list[str
     return [(await client.get_job(id_)).state.value for id_ in ids]
 
 
+@pytest.mark.sample(3)
 @each_document
 async def test_unreadable_job_fails_alone(
     client: awa.AsyncClient, conn: AsyncConnection[Any], args: str, metadata: str
@@ -70,6 +71,7 @@ async def test_unreadable_job_fails_alone(
         assert (await client.get_job(ids[1])).errors[-1]["error"]
 
 
+@pytest.mark.sample(3)
 @each_document
 async def test_unreadable_job_can_be_shown_and_changed(
     api: httpx.AsyncClient,
@@ -88,6 +90,7 @@ async def test_unreadable_job_can_be_shown_and_changed(
     assert (await client.retry(id_)).state == "available"
 
 
+@pytest.mark.sample(3)
 @each_document
 def test_commands_show_unreadable_jobs(
     awa: Awa, rows: Callable[[str], list[Any]], args: str, metadata: str

@@ -14,6 +14,8 @@ from awa.batch.pages.check import Command, submit_commands
 from tests.fixtures.api import LOCAL_TOKEN
 from tests.fixtures.site import TOKENS, Site, site_of
 
+pytestmark = pytest.mark.long
+
 OPERATIONS: list[dict[str, Any]] = [
     {"op_kind": "move_queue", "filter": {"queue": "email", "tag": "acme"}, "spec": {"queue": "x"}},
     {

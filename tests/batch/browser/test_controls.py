@@ -6,6 +6,7 @@ minutes, and each step waits for the page.
 
 import re
 
+import pytest
 from playwright.async_api import Page, expect
 
 from tests.fixtures.browser import OpenPage
@@ -137,6 +138,7 @@ async def _trail(site: Site, operation: str) -> list[tuple[str, str]]:
     return [(row["to_state"], row["actor"]) for row in rows]
 
 
+@pytest.mark.long
 async def test_paused_operation_is_cancelled_at_once(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
     row = await site.client.move_queue("bulk", filter={"queue": "email"})
@@ -149,6 +151,7 @@ async def test_paused_operation_is_cancelled_at_once(site: Site, open_page: Open
     assert (await site.client.get_batch_operation(row["id"]))["state"] == "cancelled"
 
 
+@pytest.mark.long
 async def test_hold_is_shown_on_the_pages_of_operations(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
     row = await site.client.move_queue("bulk", filter={"queue": "email"})
@@ -161,6 +164,7 @@ async def test_hold_is_shown_on_the_pages_of_operations(site: Site, open_page: O
     await expect(page.get_by_text("“a look first”").first).to_be_visible()
 
 
+@pytest.mark.long
 async def test_viewer_sees_disabled_controls_with_the_reason(
     database_url: str, open_page: OpenPage
 ) -> None:
@@ -181,6 +185,7 @@ async def test_viewer_sees_disabled_controls_with_the_reason(
         assert TOKENS["viewer"] not in await page.content()
 
 
+@pytest.mark.long
 async def test_invalid_rate_changes_nothing(site: Site, open_page: OpenPage) -> None:
     row = await site.client.move_queue("bulk", filter={"queue": "email"})
     watched = await open_page(site)
@@ -193,6 +198,7 @@ async def test_invalid_rate_changes_nothing(site: Site, open_page: OpenPage) -> 
     assert (await site.client.get_batch_operation(row["id"]))["max_rows_per_second"] is None
 
 
+@pytest.mark.long
 async def test_rate_can_be_set_before_the_start(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(40, queue="email")
     watched = await open_page(site)

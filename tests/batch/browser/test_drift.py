@@ -26,6 +26,7 @@ async def operations_of(site: Site) -> list[Any]:
     return await site.client.list_batch_operations()
 
 
+@pytest.mark.long
 @unbounded
 async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(900, queue="email")
@@ -53,6 +54,7 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
     assert await site.count(queue="bulk") == 1_200
 
 
+@pytest.mark.long
 @unbounded
 async def test_difference_within_the_tolerance_is_accepted(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(900, queue="email")
@@ -64,6 +66,7 @@ async def test_difference_within_the_tolerance_is_accepted(site: Site, open_page
     await all_accounted_for(page, "910")
 
 
+@pytest.mark.long
 @unbounded
 async def test_difference_is_shown_in_a_table(site: Site, open_page: OpenPage) -> None:
     for queue in ("email", "sms"):
@@ -106,6 +109,7 @@ async def test_changed_numbers_are_always_shown(site: Site) -> None:
     assert await operations_of(site) == []
 
 
+@pytest.mark.long
 @unbounded
 async def test_further_changes_need_another_confirmation(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
@@ -121,6 +125,7 @@ async def test_further_changes_need_another_confirmation(site: Site, open_page: 
     assert await operations_of(site) == []
 
 
+@pytest.mark.long
 async def test_changed_form_has_to_be_checked_again(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
     await site.enqueue(5_000, queue="sms")
@@ -152,6 +157,7 @@ async def test_only_valid_options_are_offered(site: Site, open_page: OpenPage) -
     assert {await one.get_attribute("value") for one in offered} == {"rerun", "erase"}
 
 
+@pytest.mark.long
 async def test_operation_on_all_jobs_needs_a_confirmation(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(7, queue="email")
     await site.enqueue(7, queue="sms")
@@ -185,6 +191,7 @@ def browser_of(site: Site) -> httpx.AsyncClient:
     )
 
 
+@pytest.mark.long
 async def test_second_submission_returns_the_first_operation(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
@@ -200,6 +207,7 @@ async def test_second_submission_returns_the_first_operation(site: Site) -> None
     assert len(await operations_of(site)) == 1
 
 
+@pytest.mark.long
 async def test_expired_check_is_repeated(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
@@ -213,6 +221,7 @@ async def test_expired_check_is_repeated(site: Site) -> None:
         assert (await browser.post("operations/new", data=form)).status_code == 303
 
 
+@pytest.mark.long
 async def test_second_submission_after_the_expiry_returns_the_first_operation(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
@@ -223,6 +232,7 @@ async def test_second_submission_after_the_expiry_returns_the_first_operation(si
     assert second.headers["location"] == first.headers["location"]
 
 
+@pytest.mark.long
 async def test_plan_token_of_the_command_line_is_accepted(site: Site) -> None:
     await site.enqueue(20, queue="email")
     seen = await site.client.preview_move_queue("bulk", filter={"queue": "email"})
@@ -232,6 +242,7 @@ async def test_plan_token_of_the_command_line_is_accepted(site: Site) -> None:
         assert response.status_code == 303, response.text
 
 
+@pytest.mark.long
 async def test_timeout_of_the_second_count_is_reported(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -248,6 +259,7 @@ async def test_timeout_of_the_second_count_is_reported(
         assert await operations_of(site) == []
 
 
+@pytest.mark.long
 async def test_signed_check_is_rejected_for_another_operation(site: Site) -> None:
     await site.enqueue(20, queue="email")
     await site.enqueue(20, queue="sms")
@@ -270,6 +282,7 @@ async def test_signed_check_is_rejected_for_another_operation(site: Site) -> Non
     assert await operations_of(site) == []
 
 
+@pytest.mark.long
 async def test_empty_search_without_the_confirmation_is_rejected(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
@@ -282,6 +295,7 @@ async def test_empty_search_without_the_confirmation_is_rejected(site: Site) -> 
         assert response.status_code == 303
 
 
+@pytest.mark.long
 async def test_age_is_converted_to_the_time_of_the_check(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
@@ -294,6 +308,7 @@ async def test_age_is_converted_to_the_time_of_the_check(site: Site) -> None:
     assert set(row["filter"]) == {"queue", "created_at_gte"}
 
 
+@pytest.mark.long
 async def test_repeated_check_offers_to_change_the_jobs_that_are_left(site: Site) -> None:
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:

@@ -15,6 +15,8 @@ from tests.fixtures.site import Site, eventually, site_of
 from tests.fixtures.steps import follow, log_in
 from tests.fixtures.watched import shoot, visit
 
+pytestmark = pytest.mark.long
+
 SIZES = [300, pytest.param(20_000, marks=pytest.mark.soak)]
 WAIT_MS = 120_000
 

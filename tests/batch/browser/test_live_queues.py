@@ -40,6 +40,7 @@ async def test_older_jobs_that_match_later_are_still_refused(site: Site) -> None
     assert response.status_code == 409
 
 
+@pytest.mark.long
 async def test_spread_retry_offers_to_spread_available_jobs(site: Site, page: Page) -> None:
     await site.enqueue(5, queue="email")
     await site.work()

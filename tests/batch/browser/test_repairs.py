@@ -15,6 +15,8 @@ from tests.fixtures.site import Site, eventually
 from tests.fixtures.steps import follow
 from tests.fixtures.watched import shoot, visit
 
+pytestmark = pytest.mark.long
+
 END_WAIT_MS = 120_000
 
 

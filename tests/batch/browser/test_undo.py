@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import Page, expect
 
@@ -28,6 +29,7 @@ async def submitted(page: Page, jobs: str) -> None:
     await follow(page, submit_button(page, f"{jobs} jobs"))
 
 
+@pytest.mark.long
 async def test_undo_restores_all_moved_jobs(database_url: str, open_page: OpenPage) -> None:
     async with site_of(database_url, tokens=True) as site:
         await site.enqueue(JOBS, queue="email", tags=["acme"], priority=3)
@@ -86,6 +88,7 @@ async def moved_by(site: Site, jobs: int) -> str:
     return str(row["id"])
 
 
+@pytest.mark.long
 async def test_undo_shows_why_jobs_were_skipped(site: Site, open_page: OpenPage) -> None:
     operation = await moved_by(site, 30)
     jobs = await site.client.list_jobs(queue="bulk", limit=30)

@@ -30,6 +30,7 @@ def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle):
     assert results[0][3] == results[1][3] != results[2][3]
 
 
+@pytest.mark.long
 def test_the_worker_names_djangos_migrate_which_creates_the_schema(empty_database_url):
     module = "tests.contrib.celery.django_shop"
     settings = {"SHOP_DATABASE_URL": empty_database_url, "DJANGO_SETTINGS_MODULE": module}

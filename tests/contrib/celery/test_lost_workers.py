@@ -22,6 +22,7 @@ def declare_dead(idle):
     idle.rows("UPDATE awa.leases SET expires_at = now()")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
 def test_only_a_task_with_acks_late_starts_again(idle, end):
     early, late = shop.stuck.delay(), shop.hang_late.delay()
@@ -52,6 +53,7 @@ def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):
     assert idle.job(waiting[0], "errors -> 0 ->> 'kind'") == "RuntimeLost"
 
 
+@pytest.mark.long
 def test_each_body_of_500_chords_runs_once_although_workers_are_killed(idle):
     for number in range(CHORDS):
         # The bodies wait in another queue, so that they are killed in a round of their own.

@@ -86,6 +86,7 @@ async def until(server: Server, condition: str) -> None:
             await conn.execute("SELECT pg_sleep(0.1)")
 
 
+@pytest.mark.long
 async def test_dump_with_lz4_can_be_restored_into_a_newer_server_without_it(
     old: Server, new: Server, tmp_path: Path
 ) -> None:
@@ -107,6 +108,7 @@ async def test_dump_with_lz4_can_be_restored_into_a_newer_server_without_it(
     await check_work_continues(new, before)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 async def test_jobs_survive_pg_upgrade(old: Server, new: Server) -> None:
     async with migrated(old) as here:

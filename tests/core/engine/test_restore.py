@@ -72,6 +72,7 @@ async def restored(url: str) -> World:
     return await World.on(conn)
 
 
+@pytest.mark.long
 @pytest.mark.lanes
 async def test_restore_into_a_new_cluster_loses_no_job_and_runs_none_twice(
     aged: World, young_url: str, binaries: PostgresBinaries, tmp_path: Path, database_url: str
@@ -120,6 +121,7 @@ async def test_restore_within_one_cluster_loses_no_job_and_runs_none_twice(
     await there.conn.close()
 
 
+@pytest.mark.long
 @pytest.mark.lanes
 async def test_restored_store_supports_all_operations(
     aged: World, young_url: str, binaries: PostgresBinaries, tmp_path: Path, database_url: str
@@ -149,6 +151,7 @@ async def test_restored_store_supports_all_operations(
     await there.conn.close()
 
 
+@pytest.mark.long
 @pytest.mark.lanes
 async def test_partly_pruned_slot_can_be_pruned_after_a_restore(
     aged: World, young_url: str, binaries: PostgresBinaries, tmp_path: Path, database_url: str
@@ -185,6 +188,7 @@ async def test_claim_is_rejected_after_a_restore_until_the_store_is_migrated(
         assert len(await there.claim()) == 3
 
 
+@pytest.mark.long
 async def test_recovery_after_a_restore_happens_once(
     aged: World, young_url: str, binaries: PostgresBinaries, tmp_path: Path, database_url: str
 ) -> None:

@@ -100,6 +100,7 @@ async def holds(world: World, job: int, states: list[str]) -> bool:
     return holder == job
 
 
+@pytest.mark.sample(12)
 @pytest.mark.parametrize("mask", MASKS, ids=",".join)
 @pytest.mark.parametrize("journey", JOURNEYS)
 async def test_job_holds_its_key_exactly_in_the_states_of_by_states(
@@ -114,6 +115,7 @@ async def test_job_holds_its_key_exactly_in_the_states_of_by_states(
     assert await holds(world, job, mask) is (through[-1] in mask)
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("mask", MASKS, ids=",".join)
 @pytest.mark.parametrize("journey", LATER_JOURNEYS)
 async def test_scheduled_job_holds_its_key_exactly_in_the_states_of_by_states(

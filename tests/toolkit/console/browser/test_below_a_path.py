@@ -1,5 +1,6 @@
 """Links, forms, scripts and streams of a console that is mounted below a path."""
 
+import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
@@ -14,6 +15,8 @@ from tests.fixtures.steps import (
     submit_button,
 )
 from tests.fixtures.watched import visit
+
+pytestmark = pytest.mark.long
 
 BELOW = "/ops/awa"
 ADDRESSES = """() => ["href", "src", "action", "data-live", "data-live-events", "data-which", "data-root"].flatMap((name) =>

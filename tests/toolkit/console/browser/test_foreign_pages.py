@@ -17,6 +17,8 @@ from playwright.async_api import Browser, Page, expect
 from tests.fixtures.site import TOKENS, site_of
 from tests.fixtures.steps import button_to
 
+pytestmark = pytest.mark.long
+
 FOREIGN_PAGE = """\
 <!doctype html><title>busy</title>
 <img src="BASE/api/batch-ops?limit=1">

@@ -107,6 +107,7 @@ async def test_updates_keep_details_open(site: Site, page: Page) -> None:
     await expect(trace).to_have_attribute("open", "")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("path", ["", "jobs", "queues", "queues/email", "kinds", "runtimes"])
 async def test_pages_fit_a_phone(site: Site, open_page: OpenPage, path: str) -> None:
     await site.enqueue(

@@ -56,6 +56,7 @@ async def stays_text(page: Page, text: str, *, shown: bool) -> None:
         assert text in "\n".join([words, *values])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", HOSTILE, ids=["markup", "link"])
 async def test_text_of_jobs_is_never_interpreted_as_html(
     site: Site, open_page: OpenPage, text: str

@@ -19,6 +19,8 @@ from tests.fixtures.site import Site, eventually
 from tests.fixtures.steps import follow
 from tests.fixtures.watched import shoot, visit
 
+pytestmark = pytest.mark.long
+
 CLICKS_MAX = 6
 HIDE_TAB = """(value) => {
   Object.defineProperty(document, "hidden", {value, configurable: true});

@@ -6,6 +6,7 @@ among 100,000 and moves them.
 
 import re
 
+import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
@@ -29,6 +30,7 @@ BACKLOG = 100_000
 OF_ACME = 1_700
 
 
+@pytest.mark.long
 async def test_operator_finds_and_moves_the_jobs_of_one_customer(
     database_url: str, open_page: OpenPage
 ) -> None:
@@ -120,6 +122,7 @@ async def test_running_operation_is_cancelled(site: Site, open_page: OpenPage) -
     assert await site.count(queue="bulk") == done["processed"]
 
 
+@pytest.mark.long
 async def test_operation_without_a_leader_shows_it_and_is_cancelled_at_once(
     site: Site, open_page: OpenPage
 ) -> None:
@@ -136,6 +139,7 @@ async def test_operation_without_a_leader_shows_it_and_is_cancelled_at_once(
     assert await site.count(queue="email") == 5
 
 
+@pytest.mark.long
 async def test_selection_of_all_matches_contains_exactly_the_jobs_of_the_filter(
     site: Site, open_page: OpenPage
 ) -> None:
@@ -164,6 +168,7 @@ async def test_selection_of_all_matches_contains_exactly_the_jobs_of_the_filter(
     assert len(moved) == 130
 
 
+@pytest.mark.long
 async def test_selected_rows_become_exactly_those_jobs(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(12, queue="email")
     await site.work()
@@ -183,6 +188,7 @@ async def test_selected_rows_become_exactly_those_jobs(site: Site, open_page: Op
     assert [job["id"] for job in changed] == [3, 7, 11]
 
 
+@pytest.mark.long
 async def test_each_skip_reason_links_to_its_jobs(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(4, queue="email")
     await site.enqueue(3, queue="email", priority=1)
@@ -200,6 +206,7 @@ async def test_each_skip_reason_links_to_its_jobs(site: Site, open_page: OpenPag
     await expect(rows.nth(1)).to_contain_text("skipped")
 
 
+@pytest.mark.long
 async def test_items_of_an_operation_are_paged(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(35, queue="email")
     await site.work()

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.async_api import Page, expect
 
 from tests.fixtures.browser import OpenPage
@@ -45,6 +46,7 @@ async def enter(page: Page) -> None:
         await page.keyboard.press("Enter")
 
 
+@pytest.mark.long
 async def test_operation_can_be_created_with_the_keyboard(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(1_100, queue="email", tags=["acme"])
     await site.enqueue(60, queue="email", tags=["globex"])

@@ -16,6 +16,8 @@ from tests.fixtures.site import Site, site_of
 from tests.fixtures.steps import all_accounted_for, follow
 from tests.fixtures.watched import shoot, visit
 
+pytestmark = pytest.mark.long
+
 ORDERS = range(100_001, 103_001)
 WITHOUT_JOB = [str(order) for order in ORDERS[-12:]]
 WIDER_THAN_WINDOW = "document.documentElement.scrollWidth > innerWidth"

@@ -109,7 +109,12 @@ async def look_at(page: Page, name: str) -> list[str]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.slow
-async def test_every_page_is_accessible(database_url: str, open_page: OpenPage) -> None:
+@pytest.mark.parametrize(
+    ("shown", "held"),
+    [(["overview", "jobs"], []), pytest.param(PAGES, HELD, marks=pytest.mark.long)],
+    ids=["some", "all"],
+)
+async def test_every_page_is_accessible(database_url, open_page, shown, held):
     wrong: dict[str, list[str]] = {}
     async with site_of(database_url) as site:
         seen = asdict(await create_example_data(site))
@@ -117,12 +122,12 @@ async def test_every_page_is_accessible(database_url: str, open_page: OpenPage) 
         watched.expect_status(*STATUSES.values())
         # This script isn't part of the page, so the page's Content-Security-Policy doesn't apply.
         await watched.page.add_init_script(Axe().axe_script)
-        for name, path in PAGES.items():
-            await visit(watched.page, path.format(**seen), STATUSES.get(name, 200))
+        for name in shown:
+            await visit(watched.page, PAGES[name].format(**seen), STATUSES.get(name, 200))
             if found := await look_at(watched.page, name):
                 wrong[name] = found
         await site.client.hold_batch_operations(reason="the replica falls behind")
-        for name in HELD:
+        for name in held:
             await visit(watched.page, PAGES[name].format(**seen))
             if found := await look_at(watched.page, f"{name}-held"):
                 wrong[f"{name}-held"] = found
@@ -130,6 +135,7 @@ async def test_every_page_is_accessible(database_url: str, open_page: OpenPage) 
     assert not wrong, json.dumps(wrong, indent=1)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 async def test_pages_of_a_fleet_are_accessible(two: TwoDatabases, open_page: OpenPage) -> None:
     wrong: list[str] = []

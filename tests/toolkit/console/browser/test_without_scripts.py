@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
@@ -10,6 +11,7 @@ from tests.fixtures.steps import CANCELLED, COMPLETED, MATCHING, button_to, subm
 from tests.fixtures.watched import visit
 
 
+@pytest.mark.long
 async def test_operation_can_be_created_without_scripts(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(1_200, queue="email", tags=["acme"])
     await site.enqueue(100, queue="email")
