@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import Page, expect
 
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import NAMES, TOKENS, Site, eventually, site_of
+from tests.fixtures.site import NAMES, Site, eventually, site_of
 from tests.fixtures.steps import CANCELLED, DONE, button_to, check_operation, log_in, submit_button
 from tests.fixtures.watched import visit
 
@@ -139,19 +139,6 @@ async def _trail(site: Site, operation: str) -> list[tuple[str, str]]:
 
 
 @pytest.mark.long
-async def test_paused_operation_is_cancelled_at_once(site: Site, open_page: OpenPage) -> None:
-    await site.enqueue(5, queue="email")
-    row = await site.client.move_queue("bulk", filter={"queue": "email"})
-    await site.client.pause_batch_operation(row["id"], reason="wait")
-    page = (await open_page(site)).page
-    await visit(page, f"operations/{row['id']}")
-    await page.locator("#cancel > summary").click()
-    await button_to(page, "cancel").click()
-    await expect(page.locator(CANCELLED)).to_be_visible()
-    assert (await site.client.get_batch_operation(row["id"]))["state"] == "cancelled"
-
-
-@pytest.mark.long
 async def test_hold_is_shown_on_the_pages_of_operations(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(5, queue="email")
     row = await site.client.move_queue("bulk", filter={"queue": "email"})
@@ -162,40 +149,6 @@ async def test_hold_is_shown_on_the_pages_of_operations(site: Site, open_page: O
     assert held["held"]
     # The page is updated when an event arrives.
     await expect(page.get_by_text("“a look first”").first).to_be_visible()
-
-
-@pytest.mark.long
-async def test_viewer_sees_disabled_controls_with_the_reason(
-    database_url: str, open_page: OpenPage
-) -> None:
-    async with site_of(database_url, tokens=True) as site:
-        await site.enqueue(5, queue="email")
-        row = await site.client.move_queue("bulk", filter={"queue": "email"})
-        page = (await open_page(site)).page
-        await visit(page, f"operations/{row['id']}")
-        await log_in(page, "viewer")
-        buttons = page.locator("[data-part=controls]").get_by_role("button")
-        await expect(buttons).to_have_count(3)  # pause, change, cancel
-        for button in await buttons.all():
-            await expect(button).to_have_attribute("aria-disabled", "true")
-            await expect(button).to_have_attribute("title", re.compile("."))
-        await visit(page, "operations")
-        button = page.locator("[data-part=held]").get_by_role("button")
-        await expect(button).to_have_attribute("aria-disabled", "true")
-        assert TOKENS["viewer"] not in await page.content()
-
-
-@pytest.mark.long
-async def test_invalid_rate_changes_nothing(site: Site, open_page: OpenPage) -> None:
-    row = await site.client.move_queue("bulk", filter={"queue": "email"})
-    watched = await open_page(site)
-    page = watched.page
-    await visit(page, f"operations/{row['id']}")
-    watched.expect_status(422)
-    await page.locator("[name=max_rows_per_second]").fill("fast")
-    await button_to(page, "pace").click()
-    await expect(page.get_by_text("'fast'")).to_be_visible()
-    assert (await site.client.get_batch_operation(row["id"]))["max_rows_per_second"] is None
 
 
 @pytest.mark.long

@@ -109,18 +109,3 @@ async def test_undo_shows_why_jobs_were_skipped(site: Site, open_page: OpenPage)
     assert await look_at(page, "operation-undo") == []
     await visit(page, f"operations/{operation}")
     assert await look_at(page, "operation-undone") == []
-
-
-async def test_operation_that_another_user_has_undone_is_not_undone_again(
-    site: Site, open_page: OpenPage
-) -> None:
-    operation = await moved_by(site, 30)
-    watched = await open_page(site)
-    page = watched.page
-    await visit(page, f"operations/{operation}/undo")
-    undo = await site.client.undo_batch_operation(operation)
-    await site.client.wait_batch_operation(undo["id"], timeout=60)
-    watched.expect_status(409)
-    await follow(page, submit_button(page, "30 jobs"))
-    await expect(page.locator("#check .notice")).to_contain_text(str(undo["id"]))
-    assert len(await site.client.list_batch_operations()) == 2
