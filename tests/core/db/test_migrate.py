@@ -30,7 +30,10 @@ async def test_second_migration_changes_nothing(empty_database_url: str) -> None
         assert first[:2] == ["0001_common", "0001_lanes"]
         assert await migrate(conn) == first
         assert await pending(conn) == []
+        versions = "SELECT oid, xmin FROM pg_proc WHERE pronamespace = 'awa'::regnamespace"
+        before = await (await conn.execute(versions)).fetchall()
         assert await migrate(conn) == []
+        assert await (await conn.execute(versions)).fetchall() == before
         await check_schema(conn)
 
 

@@ -143,10 +143,9 @@ SET LOCAL check_function_bodies = off
 
 
 -- name: is_exposed
--- Returns whether everybody may execute functions with the owner's rights, as after a restore
--- without privileges.
-SELECT bool_or(has_function_privilege('public', p.oid, 'EXECUTE')) FROM pg_proc p
- WHERE p.pronamespace = 'awa'::regnamespace AND p.prosecdef
+-- Returns whether everybody may execute functions that need a right, as after a restore without
+-- privileges.
+SELECT bool_or(has_function_privilege('public', f, 'EXECUTE')) FROM awa.guarded_functions() f
 
 
 -- name: migrations_table
