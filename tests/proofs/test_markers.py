@@ -19,7 +19,6 @@ from awa.batch import webhook
 from awa.toolkit.cli import logs
 from awa.toolkit.http.access import Right, right_of
 from tests.batch.kit import new_runner, operate, rows, value
-from tests.conftest import _database, _url_of
 from tests.proofs.markers import readers
 from tests.proofs.markers.plant import CUSTOMER, SECRET, plant
 
@@ -32,8 +31,8 @@ SETTINGS = awa.Settings(operation_webhook_url="http://localhost/notices")
 
 
 @pytest.fixture(scope="module")
-def original(server_url, template):
-    """The name of the planted database, what is in it, and the logs and notices of its worker."""
+def original(databases):
+    """The URL of the planted database, what is in it, and the logs and notices of its worker."""
     texts = {"text log": io.StringIO(), "JSON log": io.StringIO(), "notices": io.StringIO()}
     handlers = [logging.StreamHandler(texts[name]) for name in ("text log", "JSON log")]
     handlers[0].setFormatter(logs._text_formatter())
@@ -42,14 +41,14 @@ def original(server_url, template):
     def post(_settings, body):
         texts["notices"].write(body.decode())
 
-    with _database(server_url, template) as name, pytest.MonkeyPatch.context() as patch:
-        patch.setenv("AWA_DATABASE_URL", _url_of(server_url, name))
+    with databases.migrated() as url, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWA_DATABASE_URL", url)
         patch.setattr(logging.getLogger("awa"), "handlers", handlers)
         patch.setattr(webhook, "_post", post)
-        planted = asyncio.run(plant(_url_of(server_url, name), SETTINGS))
-        asyncio.run(_send_notices(_url_of(server_url, name)))
+        planted = asyncio.run(plant(url, SETTINGS))
+        asyncio.run(_send_notices(url))
         patch.undo()
-        yield name, planted, {name: text.getvalue() for name, text in texts.items()}
+        yield url, planted, {name: text.getvalue() for name, text in texts.items()}
 
 
 async def _send_notices(url):
@@ -59,9 +58,9 @@ async def _send_notices(url):
 
 
 @pytest.fixture
-def database_url(server_url, original):
-    with _database(server_url, original[0]) as name:
-        yield _url_of(server_url, name)
+def database_url(databases, original):
+    with databases.copy_of(original[0]) as url:
+        yield url
 
 
 @pytest.fixture

@@ -119,9 +119,7 @@ async def test_drain_of_a_large_queue_needs_the_typed_number(
     assert (await queues.stats(world.conn, "email"))[0]["available"] == 0
 
 
-async def test_drain_leaves_out_jobs_that_were_added(
-    console: Visitor, world: World
-) -> None:
+async def test_drain_leaves_out_jobs_that_were_added(console: Visitor, world: World) -> None:
     await world.enqueue(5, queue="email")
     page = await console.get("/queue/drain", name="email")
     await world.enqueue(500, queue="email")
