@@ -214,9 +214,10 @@ def test_an_invalid_list_is_refused_without_repeating_it(args_in: Any) -> None:
     assert "secret" not in str(refused.value)
 
 
-def test_rules_refuse_lists() -> None:
-    with pytest.raises(ValidationError, match="only an operation"):
-        Rule.parse("hold", {}, listing(1))
+def test_rules_refuse_long_and_stored_lists() -> None:
+    for given in {"values": range(101)}, {"values": []}, {"list": f"3-{'a' * 24}"}:
+        with pytest.raises(ValidationError, match="1 to 100 values"):
+            Rule.parse("hold", {}, {"args_in": {"path": "n", **given}})
 
 
 async def test_programs_get_a_long_list_of_ids_back_and_pages_get_its_name(client, console) -> None:

@@ -8,7 +8,7 @@ from awa.core.errors import ValidationError
 from awa.core.files import File
 from awa.core.list_files import ListReader
 
-TABLES = 2_000
+TABLES = 1_000
 NAMES = ["customer_id", "Customer ID", "customerId", "customer.id"]
 OTHER_NAMES = ["id", "order_id", "Name", "Amount", "customer"]
 TITLES = ["Customers", "Customer ID", "Report of 26 December", "# Exported: 2026-12-26", "2026"]

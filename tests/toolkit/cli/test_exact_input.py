@@ -9,6 +9,7 @@ import psycopg
 import pytest
 
 from awa.batch import KINDS, read_repeated
+from awa.batch.pages.form import read_operation
 from awa.core.errors import ValidationError
 from awa.core.times import typed_seconds
 from awa.toolkit.cli.raw_output import safe_to_print
@@ -41,6 +42,13 @@ def test_durations_work_where_a_time_is_taken(awa: Awa) -> None:
     assert timedelta(minutes=50) < wait <= timedelta(hours=1)
     before = awa("batch-ops", "purge", "--before", "30d", "--yes", "--json").document["before"]
     assert (datetime.now(UTC) - datetime.fromisoformat(before)).days == 30
+
+
+def test_the_console_keeps_the_time_of_a_duration_for_the_submission() -> None:
+    now = datetime(2026, 6, 1, tzinfo=UTC)
+    form = read_operation({"op_kind": "reschedule", "reschedule.run_at": "2h"}, now)
+    assert form.spec_texts == {"reschedule.run_at": "2026-06-01T02:00:00+00:00"}
+    assert form.problems == {}
 
 
 def test_an_exclusion_that_excludes_nothing_gets_a_remark(awa: Awa) -> None:
