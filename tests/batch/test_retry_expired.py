@@ -2,6 +2,7 @@
 
 import pytest
 
+from awa.batch.preview import preview
 from tests.batch.kit import add_jobs, operate, pictures, undone
 from tests.batch.test_undo_stacked import WORK
 
@@ -57,3 +58,11 @@ async def test_undo_of_a_cancellation_keeps_the_limit(world, runner):
     await add_jobs(world.conn, 1, metadata=PAST)
     await undone(world.conn, runner, await operate(world.conn, runner, "cancel", {}, WORK))
     assert await limits(world.conn) == [PAST["_awa_expires"]]
+
+
+async def test_preview_of_a_retry_counts_the_expired_jobs(world):
+    for metadata in (PAST, FUTURE):
+        await add_jobs(world.conn, 1, metadata=metadata)
+    await world.finish(await world.claim(), "failed", error={"error": "down"})
+    (warning,) = (await preview(world.conn, "retry", WORK, {}))["warnings"]
+    assert "has passed for 1 job." in warning

@@ -42,7 +42,7 @@ SPEC_VALUES = {
 }
 ITEMS = "SELECT job_id, state, reason FROM awa.batch_operation_items WHERE operation_id = %s"
 EXPIRE = "; ".join(
-    f"""UPDATE awa.{table} SET metadata = metadata || '{{"_awa_expires": {PASSED}}}'
+    f"""UPDATE awa.{table} SET metadata = metadata || '{{"_awa_expires": "{PASSED}"}}'
          WHERE metadata -> '_awa_expires' = '3600'"""
     for table in ("ready_entries", "deferred_jobs", "finished_jobs")
 )

@@ -11,7 +11,7 @@ from tests.batch.kit import rows
 QUEUES = ("alpha", "beta")
 TENANTS = ("a", "b")
 ENDED = {"completed", "failed", "cancelled"}
-PASSED = 1e-9  # as the value of `expires`
+PASSED = "2020-01-01T00:00:00Z"  # as the value of `expires`
 REPLACE = {"by_args": ["n"], "on_conflict": "replace"}
 
 JOBS = """

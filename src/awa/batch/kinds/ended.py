@@ -15,7 +15,7 @@ from awa.batch.kinds.base import (
     register,
     spread_words,
 )
-from awa.batch.kinds.retry import different_errors
+from awa.batch.kinds.retry import retry_warnings
 from awa.batch.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
 from awa.core.checks import check_dlq_reason
 from awa.core.pydantic_errors import checked_by
@@ -104,7 +104,7 @@ class RetryFromDlq(EndedKind):
         return past_warnings(self.run_at, self.spread_seconds)
 
     async def findings(self, read: Read) -> list[str]:
-        return await different_errors(read)
+        return await retry_warnings(read)
 
     def target(self) -> str:
         queue = f" in {self.queue}" if self.queue else ""

@@ -6,16 +6,21 @@ from pydantic import Field
 
 from awa.batch.kinds.base import Kind, MaxAttempts, Read, Spread, register, spread_words
 from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
-from awa.core.formatting import format_span
+from awa.core.formatting import format_span, quantity
 from awa.core.query import variants
 from awa.core.states import JobState
 
 
-async def different_errors(read: Read) -> list[str]:
-    """Return a warning if the matching jobs have several causes or variants."""
+async def retry_warnings(read: Read) -> list[str]:
+    """Warn if the matching jobs have several causes or variants, or have expired."""
     jobs = await read("kinds/last_errors")
     errors = variants.errors_in(jobs, jobs[0]["total"] if jobs else 0)
-    return variants.warning(errors, is_one_cause=len({job["fingerprint"] for job in jobs}) == 1)
+    warnings = variants.warning(errors, is_one_cause=len({job["fingerprint"] for job in jobs}) == 1)
+    if jobs and (expired := jobs[0]["expired"]):
+        warnings.append(
+            f"The time in `expires` has passed for {quantity(expired)}. A retry removes that limit."
+        )
+    return warnings
 
 
 @register
@@ -72,7 +77,7 @@ class Retry(Kind):
         }
 
     async def findings(self, read: Read) -> list[str]:
-        return await different_errors(read)
+        return await retry_warnings(read)
 
     def target(self) -> str:
         limit = "" if self.max_attempts is None else f"with at most {self.max_attempts} attempts"
