@@ -59,6 +59,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "args_in": '{"path": "a", "values": [1]}',
         "ids_in": f'"1-{24 * "0"}"',
         **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), '"a"'),
+        "anywhere": '"a"',
     }
     for name in JobFilter.model_fields:
         lists = name.startswith(("tags_", "kinds", "queues"))

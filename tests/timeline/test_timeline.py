@@ -72,7 +72,7 @@ async def test_events_of_an_operation_outlive_it_and_have_no_personal_data(clien
 
     first = await events(client, subject=str(operation["id"])[:8])
     assert [event["action"].removeprefix("operation.") for event in first] == [
-        "submitted", "paused", "resumed", "cancelled",
+        "submitted", "paused", "resumed", "cancelled", "purged",
     ]  # fmt: skip
     assert first[0]["reason"] == "too slow"
     assert first[0]["description"].endswith(

@@ -47,6 +47,7 @@ EVERYTHING: dict[str, Any] = {
     "dlq_at_lt": "2026-06-02T00:00:00Z",
     "workflow_id": 7,
     "is_workflow": False,
+    "anywhere": "ada@example.org",
 }
 
 
