@@ -163,7 +163,7 @@ WRONG: list[tuple[str, str, str | None]] = [
     ("(tag:a", "(tag:a", None),
     ("+tag:a", "+tag:a", None),
     ("tag!=vip", "tag!=vip", None),
-    ("args.id:5", "args.id:5", "tag:args.id:5"),
+    ("args.id:5", "args.id:5", "in:id=5"),
     ("tag:!vip", "tag:!vip", None),
     ("tag:-vip", "tag:-vip", None),
     ("-tag:a|b", "-tag:a|b", None),

@@ -88,7 +88,7 @@ def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> Search
     is_time = before.word.compared and (word.lower() in _AFTER_TIMES or duration(word))
     if is_time or before.text.endswith(","):
         both = f"{shortened(word, 60)!r} can belong to {before.word.name}: or be free text"
-        raise Unreadable(term.end, f"{both}; write the value without spaces, or with text:")
+        raise Unreadable(term.end, f"{both}; remove the space, or put text: before it")
     return term
 
 
@@ -131,11 +131,14 @@ def _check_free_text(text: str, start: int, end: int) -> None:
     if negated := _NEGATED_TAG.match(text, start):
         meant = f"-{negated[1]}"
         raise Unreadable(negated.end(), f"to exclude a tag, write {meant[:100]}", meant)
+    if argument := re.fullmatch(r"args?\.([\w.]+)[:=]([\w@.,-]+)", written):
+        meant = f"in:{argument[1]}={argument[2]}"
+        raise Unreadable(end, f"to select by an argument, write {meant[:100]}", meant)
     if written.isdecimal() or re.match(r'-\w|["$]', written):
         raise _without_name(written, end)
     if advice := operators.advice_for_word(written):
         literal = f"To search for the text itself, write text:{quoted(shown)}"
-        raise Unreadable(end, f"{shown!r} is no operator of a search; {advice}. {literal}")
+        raise Unreadable(end, f"{shown!r} looks like an operator; {advice}. {literal}")
     if _NOT_FREE_TEXT.search(written) or _FIELD_INSIDE.search(written[:200]):
         raise _without_name(written, end)
 
