@@ -55,15 +55,18 @@ if TYPE_CHECKING:
     from awa.core.states import JobState
     from awa.core.task import CallNext, JobEvent, TaskOptions
     from awa.jobs.client import Transaction
-    from awa.workflows.calls import receive, sleep, step
+    from awa.workflows.calls import receive, sleep
     from awa.workflows.errors import (
         ChildFailed,
         ChildFailure,
         SignalTimedOut,
+        StepFailed,
         WorkflowChanged,
         WorkflowError,
     )
-    from awa.workflows.gather import gather
+    from awa.workflows.gather import first, gather
+    from awa.workflows.markers import OnCancel, continue_as_new, on_cancel, patched
+    from awa.workflows.steps import step
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -103,15 +106,18 @@ else:
             "awa.core.states": ["JobState"],
             "awa.core.task": ["CallNext", "JobEvent", "TaskOptions"],
             "awa.jobs.client": ["Transaction"],
-            "awa.workflows.calls": ["receive", "sleep", "step"],
+            "awa.workflows.calls": ["receive", "sleep"],
             "awa.workflows.errors": [
                 "ChildFailed",
                 "ChildFailure",
                 "SignalTimedOut",
+                "StepFailed",
                 "WorkflowChanged",
                 "WorkflowError",
             ],
-            "awa.workflows.gather": ["gather"],
+            "awa.workflows.gather": ["first", "gather"],
+            "awa.workflows.markers": ["OnCancel", "continue_as_new", "on_cancel", "patched"],
+            "awa.workflows.steps": ["step"],
         },
     )
 
@@ -146,6 +152,7 @@ __all__ = [
     "Node",
     "NotConfirmed",
     "NotFound",
+    "OnCancel",
     "OperationState",
     "PlanDrifted",
     "PlanExpired",
@@ -155,6 +162,7 @@ __all__ = [
     "Settings",
     "SignalTimedOut",
     "Snooze",
+    "StepFailed",
     "TaskOptions",
     "TerminalError",
     "Transaction",
@@ -168,9 +176,13 @@ __all__ = [
     "WorkflowError",
     "before_enqueue",
     "bridge",
+    "continue_as_new",
     "current_job",
+    "first",
     "gather",
     "metrics_registry",
+    "on_cancel",
+    "patched",
     "receive",
     "shared_task",
     "sleep",

@@ -170,23 +170,21 @@ async def test_named_sleep_can_be_added_before_another(app):
     assert [step["key"] for step in steps][:2] == ["sleep#1", "sleep:pause#1"]
 
 
-async def test_step_that_is_no_longer_reached_is_logged(app, caplog):
+async def test_other_path_stops_before_it_has_an_effect(app):
     await app.start(lambda app: app.mail.run("weekday"))
-    assert await app.deploy(lambda app: awa.step(app.note, "weekend")) is None
-    assert "without its recorded step mail#1" in caplog.text
+    error = await app.deploy(lambda app: awa.step(app.note, "weekend"))
+    assert (error.step, app.sent) == ("mail#1", ["weekday"])
+    assert "removed=['mail']" in error.hint
 
 
-@pytest.mark.parametrize("keeps_name", [True, False])
-async def test_renamed_step_runs_again_unless_its_old_name_is_kept(app, keeps_name):
+@pytest.mark.parametrize("name", [None, "note"])
+async def test_renamed_step_stops_unless_it_keeps_its_name(app, name):
     def write_note(text):
         app.sent.append(text)
 
-    def note(text):
-        write_note(text)
-
     await app.start(lambda app: awa.step(app.note, "paid"))
-    assert await app.deploy(lambda _: awa.step(note if keeps_name else write_note, "paid")) is None
-    assert app.sent == ["paid"] * (1 if keeps_name else 2)
+    error = await app.deploy(lambda _: awa.step.options(name=name)(write_note, "paid"))
+    assert (error is None, app.sent) == (name is not None, ["paid"])
 
 
 async def test_retry_after_a_timeout_waits_again(app, client, caplog):

@@ -20,6 +20,8 @@ T = TypeVar("T")
 
 hooks: Final[list[EnqueueHook]] = []
 _fixed: Final[ContextVar[Mapping[str, Any] | None]] = ContextVar("awa_context", default=None)
+# The replay that is running the body of a workflow. None inside an inline step.
+CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
 
 
 def before_enqueue(hook: H) -> H:
@@ -61,3 +63,9 @@ def call_with(context: Mapping[str, Any], function: Callable[..., T], /, *args: 
 def call_from_here(function: Callable[..., T], /, *args: Any) -> T:
     """Call a function that enqueues in another thread, where hooks can't see thread-local data."""
     return call_with(current(), function, *args) if hooks else function(*args)
+
+
+def refuse_in_workflow(action: str = "enqueue jobs", instead: str = "await task.run(…)") -> None:
+    """Stop a workflow whose body does something that each replay would repeat."""
+    if (replay := CURRENT_REPLAY.get()) is not None:
+        replay.refuse_repeated(action, instead)

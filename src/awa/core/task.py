@@ -167,6 +167,7 @@ class Tasks:
         "middleware",
         "process_contexts",
         "process_setup",
+        "step_contexts",
     )
 
     knows_all: ClassVar[bool] = True
@@ -181,6 +182,8 @@ class Tasks:
         self.process_setup: list[Callable[[], object]] = []
         # Entered around each handler in a process of the pool, where middleware doesn't run.
         self.process_contexts: list[ProcessContext] = []
+        # Entered around each plain step of a workflow, in its thread.
+        self.step_contexts: list[Callable[[], AbstractContextManager[object]]] = []
 
     def add(
         self,

@@ -58,6 +58,7 @@ class Ran:
     # From job.follow_up, on_completed or on_failed. For a waiting job, assumes it completes.
     follow_ups: tuple[Following, ...] = ()
     children: tuple[Following, ...] = ()  # that a workflow has started in `run_job`
+    on_cancel: tuple[Following, ...] = ()  # that it has recorded there, and hasn't withdrawn
 
 
 class Recording(Tasks):
@@ -68,6 +69,7 @@ class Recording(Tasks):
     def __init__(self, tasks: Tasks) -> None:
         self._by_kind, self._by_type = tasks._by_kind, tasks._by_type
         self._tasks, self.middleware, self.defaults = tasks, tasks.middleware, tasks.defaults
+        self.step_contexts = tasks.step_contexts
         self.job: Job[Any] | None = None  # as the handler received it
         self.returned: object = None
         self.exception: BaseException | None = None
@@ -184,7 +186,8 @@ async def run_job(
 
     A workflow replays after every step, and its timers expire at once. `children` maps the tasks
     that it runs to a result, an exception, or a function of the arguments; it can also replace the
-    functions of inline steps. `signals` has the payloads that were sent to it, by name.
+    functions of inline steps. A child whose outcome is an `awa.Snooze` never ends. `signals` has
+    the payloads that were sent to it, by name. It continues as new up to 1,000 times.
     """
     if isinstance(given, Job):
         stored = {name: getattr(given, name) for name in JOB_COLUMNS if name in JOB_OPTIONS}
@@ -207,7 +210,8 @@ async def run_job(
         raise kept.exception
     job = kept.job or RunningJob(attempt_, orjson.loads(row.args))
     ran = build_result(attempt_, job, ending, kept)
-    return replace(ran, children=tuple(map(_following, store.started)))
+    on_cancel = tuple(map(_following, store.on_cancel()))
+    return replace(ran, children=tuple(map(_following, store.started)), on_cancel=on_cancel)
 
 
 def memory_ledger() -> HeldAttempts:

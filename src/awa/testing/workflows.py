@@ -3,27 +3,33 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count
-from typing import Any
+from typing import Any, Final
+
+from pydantic_core import from_json, to_json
 
 from awa.core.engine.results import encode_result
 from awa.core.errors import text_of
-from awa.core.outcome import DELAY_MAX_S, Cancel
+from awa.core.outcome import DELAY_MAX_S, Cancel, Snooze
 from awa.core.prepare import NewJob
 from awa.core.task import Tasks
-from awa.workflows.calls import Step
-from awa.workflows.journal import Entry, Journal, Signal
+from awa.workflows.continuation import ResultClasses
+from awa.workflows.exact import classes_of, has_classes
+from awa.workflows.journal import ON_CANCEL, OUTCOME, Entry, Journal, Signal
+from awa.workflows.steps import Step
 from awa.workflows.store import Owner
+
+CONTINUED_MAX_TIMES: Final = 1_000
 
 
 class MemoryStore:
     """Ends each child at once, with the outcome that the test has given. All timers expire."""
 
-    verifies = True
+    verifies = ends_children = True
 
     def __init__(
         self, tasks: Tasks, children: Mapping[Any, object], signals: Mapping[str, object]
@@ -35,7 +41,28 @@ class MemoryStore:
         self._ids = count(2)  # the workflow is job 1
         self._journal = Journal()
         for name, payload in signals.items():
-            self._journal.signals.append(Signal(next(self._ids), name, encode_result(payload), 0))
+            text, classes = encode_result(payload), classes_of(payload)
+            self._journal.signals.append(Signal(next(self._ids), name, text, 0, classes))
+        self._continued = 0
+
+    def continues_at_once(self) -> bool:
+        """Empty the journal, unless the workflow seems to continue forever."""
+        if self._continued >= CONTINUED_MAX_TIMES:
+            return False
+        self._continued += 1
+        self._journal = Journal(signals=self._journal.signals)
+        return True
+
+    def on_cancel(self) -> Iterator[NewJob]:
+        """Yield the jobs that a cancellation would enqueue."""
+        entries = self._journal.entries
+        for key, entry in entries.items():
+            if entry.function == ON_CANCEL and key + OUTCOME not in entries:
+                stored = from_json(entry.value or "")
+                options = stored["options"]
+                if options.get("run_at"):
+                    options["run_at"] = datetime.fromisoformat(options["run_at"])
+                yield NewJob(to_json(stored["args"]), options)
 
     async def load(self, job_id: int, max_bytes: int) -> Journal:
         """Return a copy of the journal."""
@@ -47,12 +74,16 @@ class MemoryStore:
         for entry in entries:
             step_id, ids = next(self._ids), [next(self._ids) for _ in entry.jobs]
             children = f"{{[{ids[0]},{ids[-1] + 1})}}" if ids else None
-            journal.entries[entry.key] = replace(entry, id=step_id, jobs=(), children=children)
-            journal.size += len(entry.value or "")
-            journal.signals = [one for one in journal.signals if one.id != entry.signal_id]
+            value = entry.value.decode() if isinstance(entry.value, bytes) else entry.value
+            journal.add(replace(entry, id=step_id, jobs=(), children=children, value=value))
+            journal.signals = [
+                signal._replace(was_skipped=True) if signal.id == entry.signal_id else signal
+                for signal in journal.signals
+                if signal.id != entry.signal_id or entry.type == "rejected"
+            ]
             for job_id, job in zip(ids, entry.jobs, strict=True):
                 self.started.append(job)
-                self._end(step_id, job_id, await self._outcome_of(entry, job))
+                self._end(step_id, job_id, job, await self._outcome_of(entry, job))
 
     async def _outcome_of(self, entry: Entry, job: NewJob) -> object:
         kind = job.options["kind"]
@@ -69,8 +100,10 @@ class MemoryStore:
         except Exception as error:
             return error
 
-    def _end(self, step_id: int, job_id: int, outcome: object) -> None:
-        if isinstance(outcome, BaseException):
+    def _end(self, step_id: int, job_id: int, job: NewJob, outcome: object) -> None:
+        if isinstance(outcome, Snooze):
+            self._journal.open_steps.add(step_id)
+        elif isinstance(outcome, BaseException):
             self._journal.failures.setdefault(step_id, {})[job_id] = {
                 "state": "cancelled" if isinstance(outcome, Cancel) else "failed",
                 "kind": type(outcome).__name__,
@@ -79,6 +112,14 @@ class MemoryStore:
         elif outcome is not None:
             self._journal.results[job_id] = text = encode_result(outcome)
             self._journal.size += len(text)
+            signature = self._tasks.need(job.options["kind"]).signature
+            # A test may give JSON in place of a class.
+            if (
+                signature
+                and has_classes(outcome)
+                and (of := ResultClasses.of(signature, outcome, text))
+            ):
+                self._journal.classes[job_id] = of.classes
 
     async def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
@@ -90,7 +131,7 @@ class MemoryStore:
             async def replacement(*args: Any, **kwargs: Any) -> object:
                 return await _resolved(outcome, args, kwargs)
 
-            step.function = replacement
+            step.function, step.takes_transaction = replacement, False
         elif step.takes_transaction:
             raise AssertionError(
                 f"step {entry.key} needs a database: pass its function and a result in `children`, "

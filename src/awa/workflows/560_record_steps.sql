@@ -43,20 +43,44 @@ BEGIN
     WITH recorded AS (
         INSERT INTO awa.workflow_steps AS s
                (id, workflow_id, key, type, digest, wake_at, signal_id, child_count, value,
-                children)
+                children, function, classes, compensates)
         SELECT e.id, p_ids[e.attempt], e.key, e.type, e.digest, to_timestamp(e.wake_at_s),
                e.signal_id, e.child_count, CASE WHEN e.has_value THEN e.value END,
-               coalesce(e.children, added ->> e.id::text)::int8multirange
+               coalesce(e.children, added ->> e.id::text)::int8multirange,
+               e.function, e.classes, e.compensates
           FROM ROWS FROM (unnest(step_ids), unnest(p_values), jsonb_to_recordset(p_entries) AS (
                    attempt int, key text, type text, digest bigint, wake_at_s float8,
-                   signal_id bigint, child_count int, has_value boolean, children text))
+                   signal_id bigint, child_count int, has_value boolean, children text,
+                   function text, classes text, compensates boolean))
                e(id, value)
          WHERE e.id <> 0
         RETURNING s.workflow_id, s.id, s.child_count
     )
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta, unread)
     SELECT r.workflow_id, r.id, r.child_count, false FROM recorded r WHERE r.child_count > 0;
+    IF p_entries @> '[{"type": "handled", "function": "awa.first"}]' THEN
+        INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
+        SELECT s.workflow_id, s.id, 'abandon', s.children
+          FROM awa.workflow_steps h CROSS JOIN LATERAL (
+               SELECT x.* FROM awa.workflow_steps x
+                WHERE x.workflow_id = h.workflow_id AND x.key = left(h.key, -1) OFFSET 0) s
+         WHERE h.id = ANY (step_ids) AND h.type = 'handled' AND h.function = 'awa.first';
+    END IF;
     RETURN lost;
+END $$;
+
+-- Returns how many earlier attempts of a job count. A workflow gets them back with each call that it
+-- records.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries of the workflow
+CREATE OR REPLACE FUNCTION awa.counted_attempts(
+    p_job_id bigint, p_attempts smallint, p_claimed_at timestamptz) RETURNS smallint
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE WHEN EXISTS (SELECT FROM awa.workflow_steps s
+                              WHERE s.workflow_id = p_job_id AND s.recorded_at >= p_claimed_at
+                                AND s.type NOT IN ('handled', 'rejected'))
+                THEN 0 ELSE p_attempts END;
 END $$;
 
 -- Inserts children, and returns an object with the ids of each step's children as a multirange.

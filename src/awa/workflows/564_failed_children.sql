@@ -52,8 +52,27 @@ BEGIN ATOMIC
                         WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0);
 END;
 
--- Has the leader cancel the children of these jobs.
--- index: those of awa.with_journal and awa.open_steps
+-- Returns whether an operation or a rule has caused what this transaction cancels.
+CREATE OR REPLACE FUNCTION awa.is_undoable() RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN 'on' IN (current_setting('awa.in_bulk', true),
+                    current_setting('awa.follows_bulk', true)) IS TRUE;
+
+-- Returns the entries of awa.on_cancel whose jobs are neither withdrawn nor enqueued.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries of these workflows
+CREATE OR REPLACE FUNCTION awa.cancel_jobs_of(p_workflows bigint[])
+RETURNS TABLE (workflow_id bigint, id bigint, key text, value json)
+LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT s.workflow_id, s.id, s.key, s.value FROM awa.workflow_steps s
+     WHERE s.workflow_id = ANY (p_workflows) AND s.type = 'step' AND s.function = 'awa.on_cancel'
+       AND NOT EXISTS (SELECT FROM awa.workflow_steps h
+                        WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0);
+END;
+
+-- Has the leader cancel the children of these jobs, and enqueue their jobs of awa.on_cancel.
+-- index: those of awa.with_journal, awa.open_steps and awa.cancel_jobs_of
 CREATE OR REPLACE FUNCTION awa.abandon_children(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -61,8 +80,12 @@ DECLARE
     workflows constant bigint[] := awa.with_journal(p_ids);
 BEGIN
     IF workflows = '{}' THEN RETURN; END IF;
-    INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
-    SELECT s.workflow_id, s.step_id, 'cancel', s.children FROM awa.open_steps(workflows) s;
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children, is_undoable)
+    SELECT s.workflow_id, s.step_id, 'cancel', s.children, awa.is_undoable()
+      FROM awa.open_steps(workflows) s;
+    INSERT INTO awa.workflow_chores (workflow_id, action, is_undoable)
+    SELECT DISTINCT j.workflow_id, 'compensate', awa.is_undoable()
+      FROM awa.cancel_jobs_of(workflows) j;
 END $$;
 
 -- Workers, operators, rules, callbacks and the leader all end jobs. One trigger covers them. The

@@ -1,4 +1,4 @@
--- Returns the signals that a workflow hasn't received yet.
+-- Returns the signals that a workflow hasn't looked at yet. Only these wake it.
 -- index: workflow_signals primary key, workflow_steps (workflow_id, key)
 -- bound: the signals of the workflow, and its entries if it has any signal
 CREATE OR REPLACE FUNCTION awa.unreceived_signals(p_workflow bigint)
@@ -11,12 +11,35 @@ BEGIN ATOMIC
                          WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL);
 END;
 
+-- Returns the signals that a workflow can still receive, including those that it has skipped.
+-- index: workflow_signals primary key, workflow_steps (workflow_id, key)
+-- bound: as awa.unreceived_signals
+CREATE OR REPLACE FUNCTION awa.kept_signals(p_workflow bigint)
+RETURNS TABLE (id bigint, name text, payload json, sent_at timestamptz, sent_by text, classes text,
+               was_skipped boolean)
+LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT g.id, g.name, g.payload, g.sent_at, g.sent_by, g.classes,
+           g.id IN (SELECT s.signal_id FROM awa.workflow_steps s
+                     WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL)
+      FROM awa.workflow_signals g
+     WHERE g.workflow_id = p_workflow
+       AND g.id NOT IN (SELECT s.signal_id FROM awa.workflow_steps s
+                         WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL
+                           AND (s.type = 'signal' OR s.function IS NULL));
+END;
+
+DROP FUNCTION IF EXISTS awa.signal(bigint, text, json, text),
+                        awa.send_signal(bigint, text, json, text);
+
 -- Stores a signal in the caller's transaction. Returns its id, or null and the reason: missing, the
--- state of an ended job, or full. It takes no lock, so the caller can't hold up the workflow.
+-- state of an ended job, or full. It takes no lock, so the caller can't hold up the workflow. For a
+-- known name and idempotency key, it returns the id of the first signal, even after the job's end.
 -- index: those of awa.find_job; workflow_signals primary key
 -- bound: 10,000 signals of the job
 CREATE OR REPLACE FUNCTION awa.send_signal(
-    p_job_id bigint, p_name text, p_payload json, p_by text, OUT signal_id bigint, OUT refused text)
+    p_job_id bigint, p_name text, p_payload json, p_by text, p_idempotency_key text DEFAULT NULL,
+    p_classes text DEFAULT NULL, OUT signal_id bigint, OUT refused text)
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
     state constant text := (SELECT j.state FROM awa.find_job(p_job_id) j);
@@ -27,6 +50,9 @@ BEGIN
     ELSIF length(p_by) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'the name of a sender must have 1 to 200 characters, this one has %',
             length(p_by) USING ERRCODE = '22023';
+    ELSIF length(p_idempotency_key) NOT BETWEEN 1 AND 200 THEN
+        RAISE EXCEPTION 'an idempotency key must have 1 to 200 characters, this one has %',
+            length(p_idempotency_key) USING ERRCODE = '22023';
     ELSIF octet_length(p_payload::text) > 1048576 THEN
         RAISE EXCEPTION 'a payload can have at most 1 MiB, this one has % bytes',
             octet_length(p_payload::text) USING ERRCODE = '22023';
@@ -37,9 +63,21 @@ BEGIN
                     WHEN state IN ('completed', 'failed', 'cancelled') THEN state
                     WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals g
                            WHERE g.workflow_id = p_job_id) THEN 'full' END;
+    IF p_idempotency_key IS NOT NULL THEN
+        INSERT INTO awa.workflow_signal_keys AS k (workflow_id, name, key)
+        SELECT p_job_id, p_name, p_idempotency_key WHERE refused IS NULL
+        ON CONFLICT DO NOTHING RETURNING k.signal_id INTO signal_id;
+        IF NOT FOUND THEN  -- a new statement sees the key of a sender that it has waited for
+            SELECT k.signal_id INTO signal_id FROM awa.workflow_signal_keys k
+             WHERE k.workflow_id = p_job_id AND k.name = p_name AND k.key = p_idempotency_key;
+            IF FOUND THEN refused := NULL; RETURN; END IF;
+        END IF;
+    END IF;
     IF refused IS NOT NULL THEN RETURN; END IF;
-    INSERT INTO awa.workflow_signals AS g (workflow_id, sent_by, name, payload)
-    VALUES (p_job_id, coalesce(p_by, session_user), p_name, coalesce(p_payload, 'null'))
+    INSERT INTO awa.workflow_signals AS g (workflow_id, id, sent_by, name, payload, classes)
+    VALUES (p_job_id, coalesce(signal_id, nextval('awa.workflow_step_ids')),
+            coalesce(p_by, session_user), p_name, coalesce(p_payload, 'null'),
+            left(p_classes, 2000))
     RETURNING g.id INTO signal_id;
     INSERT INTO awa.workflow_inbox (workflow_id) VALUES (p_job_id);
 END $$;
@@ -48,12 +86,13 @@ END $$;
 -- there is no such job, or if it has ended.
 -- index: those of awa.send_signal
 CREATE OR REPLACE FUNCTION awa.signal(
-    job_id bigint, name text, payload json DEFAULT 'null', sent_by text DEFAULT NULL) RETURNS bigint
+    job_id bigint, name text, payload json DEFAULT 'null', sent_by text DEFAULT NULL,
+    idempotency_key text DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     sent record;
 BEGIN
-    SELECT * INTO sent FROM awa.send_signal(job_id, name, payload, sent_by);
+    SELECT * INTO sent FROM awa.send_signal(job_id, name, payload, sent_by, idempotency_key);
     IF sent.refused = 'missing' THEN
         RAISE EXCEPTION 'job % does not exist', job_id USING ERRCODE = 'P0002';
     ELSIF sent.refused = 'full' THEN

@@ -139,11 +139,17 @@ BEGIN
     IF revived = '{}' THEN RETURN; END IF;
     revived := ARRAY(SELECT unnest(revived) EXCEPT
                      SELECT f.job_id FROM awa.finished_jobs f WHERE f.job_id = ANY (revived));
-    INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action)
+    DELETE FROM awa.revived_children r WHERE r.workflow_id = ANY (revived);
+    DELETE FROM awa.workflow_chores c WHERE c.id = ANY (ARRAY(
+        SELECT x.id FROM awa.workflow_chores x
+         WHERE x.workflow_id = ANY (revived) AND x.action = 'compensate' FOR UPDATE SKIP LOCKED));
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at)
     SELECT s.workflow_id, s.step_id, s.children,
            CASE WHEN s.workflow_id IN (SELECT u.id FROM unnest(p_ids, p_changes) u(id, changes)
                                         WHERE coalesce(u.changes, p_changes[1]) -> 'error' = 'null')
-                THEN 'restore' ELSE 'retry' END
+                THEN 'restore' ELSE 'retry' END,
+           (SELECT d.run_at FROM awa.deferred_jobs d
+             WHERE d.job_id = s.workflow_id AND d.state = 'scheduled')
       FROM awa.open_steps(revived) s
      WHERE EXISTS (SELECT FROM awa.finished_jobs f
                     WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);

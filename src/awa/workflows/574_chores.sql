@@ -1,5 +1,5 @@
 -- Does a part of the chores that are due. Returns how many chores and children it has dealt with.
--- It waits for no lock.
+-- It waits for no lock, except in awa.cancel_losers.
 -- moves: those of awa.cancel_children and awa.revive_children
 -- index: both of workflow_chores
 -- bound: p_limit chores, p_limit children, and that of awa.delete_journals
@@ -19,12 +19,17 @@ BEGIN
     IF p_undo_s <> awa.workflow_undo_s() THEN
         INSERT INTO awa.workflow_settings (undo_s) VALUES (p_undo_s)
         ON CONFLICT (only_row) DO UPDATE SET undo_s = excluded.undo_s;
-        UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action = 'wake';
+        UPDATE awa.workflow_chores c SET due_at = c.added_at
+         WHERE c.action IN ('wake', 'compensate');
     END IF;
     SELECT array_agg(k.id) FILTER (WHERE k.action = 'wake') AS wake,
            array_agg(k.id) FILTER (WHERE k.action = 'delete') AS deletions,
-           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete')) AS others INTO due
-      FROM (SELECT c.id, c.action FROM awa.workflow_chores c WHERE c.due_at <= now_
+           array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND NOT k.waits) AS compensations,
+           array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND k.waits) AS undoable,
+           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete', 'compensate'))
+               AS others INTO due
+      FROM (SELECT c.id, c.action, c.is_undoable AND c.added_at + undo > now_ AS waits
+              FROM awa.workflow_chores c WHERE c.due_at <= now_
              ORDER BY c.due_at LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
     IF due.wake IS NOT NULL THEN
         WITH over AS (
@@ -36,6 +41,12 @@ BEGIN
         done := cardinality(due.wake);
     END IF;
     IF due.others IS NOT NULL THEN done := done + awa.follow_workflows(due.others, p_limit); END IF;
+    IF due.undoable IS NOT NULL THEN
+        UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.undoable);
+    END IF;
+    IF due.compensations IS NOT NULL THEN
+        done := done + awa.compensate_workflows(due.compensations);
+    END IF;
     IF due.deletions IS NOT NULL THEN
         done := done + awa.finish_deletions(due.deletions, p_limit);
     END IF;
@@ -54,23 +65,30 @@ DECLARE
     to_cancel bigint[];
     to_revive bigint[];
     to_await bigint[];
+    to_abandon bigint[];
     done int;
 BEGIN
     SELECT array_agg(k.id) AS chores, array_agg(k.job_id) AS jobs, array_agg(k.action) AS actions,
            array_agg(k.workflow_id) FILTER (WHERE k.action = 'cancel') AS workflows,
            array_agg(k.job_id) FILTER (WHERE k.action = 'cancel') AS cancelled,
+           bool_or(k.is_undoable) AS is_undoable,
+           array_agg(k.job_id) FILTER (WHERE k.action = 'abandon') AS abandoned,
            array_agg(k.id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revivals,
            array_agg(k.job_id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revived,
            array_agg(k.job_id) FILTER (WHERE k.action = 'await') AS awaited INTO chunk
-      FROM (SELECT c.id, c.workflow_id, c.action, j.job_id
+      FROM (SELECT c.id, c.workflow_id, c.action, c.is_undoable, j.job_id
               FROM unnest(p_chores) u(id)
              CROSS JOIN LATERAL (SELECT x.* FROM awa.workflow_chores x WHERE x.id = u.id OFFSET 0) c
              CROSS JOIN LATERAL (
                    SELECT generate_series(lower(r), upper(r) - 1) AS job_id
                      FROM unnest(c.children - int8multirange(int8range(0, c.after + 1))) r) j
              LIMIT p_limit) k;
+    IF chunk.abandoned IS NOT NULL THEN to_abandon := awa.cancel_losers(chunk.abandoned); END IF;
     IF chunk.cancelled IS NOT NULL THEN
+        -- Children that are workflows wait with their compensation while an undo can restore them.
+        PERFORM set_config('awa.follows_bulk', CASE WHEN chunk.is_undoable THEN 'on' END, true);
         to_cancel := awa.cancel_children(chunk.workflows, chunk.cancelled);
+        PERFORM set_config('awa.follows_bulk', '', true);
     END IF;
     IF chunk.revived IS NOT NULL THEN
         to_revive := awa.revive_children(chunk.revivals, chunk.revived);
@@ -89,6 +107,7 @@ BEGIN
           FROM (SELECT k.id, k.job_id,
                        CASE k.action WHEN 'cancel' THEN k.job_id IN (SELECT unnest(to_cancel))
                                      WHEN 'await' THEN k.job_id IN (SELECT unnest(to_await))
+                                     WHEN 'abandon' THEN k.job_id IN (SELECT unnest(to_abandon))
                                      ELSE k.job_id IN (SELECT unnest(to_revive)) END AS stays
                   FROM unnest(chunk.chores, chunk.jobs, chunk.actions) k(id, job_id, action)) u
          GROUP BY u.id
@@ -162,6 +181,11 @@ BEGIN
         ON CONFLICT (workflow_id, job_id) DO UPDATE
            SET finalized_at = excluded.finalized_at, before = excluded.before;
     END IF;
+    -- Their workers check the attempts now, and learn that they should stop.
+    PERFORM pg_notify('awa_control', json_build_object('cancelled', json_agg(k.lane_seq))::text)
+       FROM (SELECT a.lane_seq, (row_number() OVER () - 1) / 300 AS part
+               FROM awa.running_attempts(locked.rest) a) k
+      GROUP BY k.part;
     RETURN later || ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
                            WHERE e.reason IN ('claimed', 'locked'));
 END $$;
@@ -185,14 +209,21 @@ BEGIN
                      WHERE f.job_id = ANY (ARRAY(SELECT unnest(ended) EXCEPT
                                                  SELECT unnest(awa.listed_jobs(ended, NULL))))
                      ORDER BY f.job_id FOR UPDATE SKIP LOCKED);
-    SELECT array_agg(k.id) AS ids, array_agg(k.changes) AS changes INTO chosen
+    SELECT array_agg(k.id) AS ids, array_agg(k.changes) AS changes,
+           array_agg(k.retried) AS retried INTO chosen
       FROM (SELECT DISTINCT ON (u.id) u.id,
+                   CASE WHEN c.action = 'retry' THEN c.workflow_id END AS retried,
                    -- Keeping the error makes a child that is a workflow retry its own children.
                    CASE WHEN c.action = 'restore' THEN b.before
+                        -- A retry that is spread over a period starts them with their workflow.
+                        WHEN c.run_at > greatest(clock_timestamp(),
+                                                 (b.before ->> 'run_at')::timestamptz)
+                             AND b.before ->> 'callback_id' IS NULL
+                        THEN jsonb_build_object('state', 'scheduled', 'run_at', c.run_at)
                         ELSE coalesce(b.before - 'error', jsonb_build_object(
                                  'state', 'available', 'run_at', clock_timestamp())) END AS changes
               FROM unnest(p_chores, p_ids) u(chore, id)
-             CROSS JOIN LATERAL (SELECT x.workflow_id, x.action, x.added_at
+             CROSS JOIN LATERAL (SELECT x.workflow_id, x.action, x.added_at, x.run_at
                                    FROM awa.workflow_chores x WHERE x.id = u.chore OFFSET 0) c
              CROSS JOIN LATERAL (SELECT x.finalized_at FROM awa.finished_jobs x
                                   WHERE x.job_id = u.id AND x.state <> 'completed' OFFSET 0) f
@@ -213,9 +244,20 @@ BEGIN
              ORDER BY u.id, c.action DESC) k;
     ended := ARRAY(SELECT unnest(ended) EXCEPT SELECT unnest(locked));
     IF chosen.ids IS NULL THEN RETURN ended; END IF;
-    RETURN ended || ARRAY(SELECT c.job_id
-                            FROM awa.change_jobs(chosen.ids, NULL, NULL, NULL, chosen.changes) c
-                           WHERE c.outcome = 'locked');
+    WITH changed AS MATERIALIZED (
+        SELECT c.* FROM awa.change_jobs(chosen.ids, NULL, NULL, NULL, chosen.changes) c
+    ), noted AS (
+        INSERT INTO awa.revived_children AS r (workflow_id, job_id, attempt, before)
+        SELECT u.workflow_id, c.job_id, c.attempt, c.before
+          FROM changed c FULL JOIN unnest(chosen.ids, chosen.retried) u(id, workflow_id)
+            ON u.id = c.job_id
+         WHERE (c.outcome = 'moved' AND u.workflow_id IS NOT NULL) IS TRUE
+        ON CONFLICT (workflow_id, job_id) DO UPDATE
+           SET revived_at = excluded.revived_at, attempt = excluded.attempt,
+               before = excluded.before
+    )
+    SELECT ended || ARRAY(SELECT c.job_id FROM changed c WHERE c.outcome = 'locked') INTO ended;
+    RETURN ended;
 END $$;
 
 CREATE OR REPLACE TRIGGER wake_leader AFTER INSERT ON awa.workflow_chores

@@ -56,8 +56,8 @@ DECLARE
     deleted int;
     total int := 0;
 BEGIN
-    FOREACH name IN ARRAY '{workflow_steps,workflow_values,workflow_signals,workflow_inbox,'
-                          'cancelled_children}'::text[] LOOP
+    FOREACH name IN ARRAY '{workflow_steps,workflow_values,workflow_signals,workflow_signal_keys,'
+                          'workflow_inbox,cancelled_children,revived_children}'::text[] LOOP
         EXECUTE format('DELETE FROM awa.%1$I WHERE ctid = ANY (ARRAY(SELECT ctid FROM awa.%1$I '
                        'WHERE workflow_id = ANY ($1) LIMIT $2))', name) USING p_workflows, p_limit;
         GET DIAGNOSTICS deleted = ROW_COUNT;
@@ -69,7 +69,8 @@ END $$;
 -- Deletes a part of the journals of these locked chores. Returns the number of rows.
 -- index: both of workflow_chores; those of awa.delete_journals
 -- bound: p_limit rows of each table
--- It waits until the children are cancelled or have ended, so that none adds its result later.
+-- It waits until the children are cancelled or have ended, so that none adds its result later,
+-- and until the jobs of awa.on_cancel are enqueued.
 CREATE OR REPLACE FUNCTION awa.finish_deletions(p_chores bigint[], p_limit int) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -80,7 +81,8 @@ BEGIN
       FROM awa.workflow_chores c
      WHERE c.id = ANY (p_chores)
        AND NOT EXISTS (SELECT FROM awa.workflow_chores o
-                        WHERE o.workflow_id = c.workflow_id AND o.action = 'cancel' OFFSET 0);
+                        WHERE o.workflow_id = c.workflow_id
+                          AND (o.action = 'cancel' OR o.action = 'compensate') OFFSET 0);
     UPDATE awa.workflow_chores c SET due_at = clock_timestamp() + interval '1 s'
      WHERE c.id = ANY (ARRAY(SELECT unnest(p_chores) EXCEPT SELECT unnest(ready.chores)));
     deleted := awa.delete_journals(ready.workflows, p_limit);

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
 from copy import deepcopy
 from datetime import UTC, datetime
 from time import monotonic
@@ -14,15 +14,15 @@ from awa.core import tracing
 from awa.core.errors import AwaError
 from awa.core.job import Job
 from awa.core.logs import Log
-from awa.core.outcome import DELAY_MAX_S, Snooze, TerminalError, decision_in
+from awa.core.outcome import DELAY_MAX_S, Snooze
 from awa.core.prepare import WORKFLOW_KEY
-from awa.core.task import is_async
-from awa.workflows.calls import Step
 from awa.workflows.children import NOT_DETERMINISTIC
-from awa.workflows.definition import AWAITS_KEY, CURRENT_REPLAY, Workflow
-from awa.workflows.errors import WorkflowChanged, WorkflowError
-from awa.workflows.journal import Entry
+from awa.workflows.continuation import Continued
+from awa.workflows.definition import AWAITS_KEY, Workflow
+from awa.workflows.errors import WorkflowChanged
+from awa.workflows.journal import Entry, Journal
 from awa.workflows.replay import Replay
+from awa.workflows.steps import Step
 from awa.workflows.store import Owner, Store
 
 # A workflow that awaits children or signals replays after this time, even if nothing wakes it.
@@ -37,6 +37,8 @@ async def run_workflow(workflow: Workflow, job: Job[Any]) -> object:
 
 
 class _Attempt:
+    """The host of the replays in one attempt."""
+
     def __init__(self, workflow: Workflow, job: Any) -> None:
         self._workflow, self._job = workflow, job
         self._attempt = attempt = job._attempt
@@ -47,6 +49,7 @@ class _Attempt:
         )
         self._due_s = 0.0 if self._store.now is None else self._store.now.timestamp()
         self._recorded: set[str] = set()
+        self.verifies, self.holds_timers = self._store.verifies, False
 
     def _clock(self) -> float:
         """Return the time of the database."""
@@ -57,39 +60,59 @@ class _Attempt:
         # With these changes, the job also gets a row when it completes, and its journal lives as
         # long as that row.
         self._note({WORKFLOW_KEY: True, AWAITS_KEY: None} | self._trace())
-        args = deepcopy(self._job.args) if self._store.verifies else None
-        followers = self._attempt.followers
+        attempt, is_probed = self._attempt, False
+        args = deepcopy(self._job.args) if self.verifies else None
+        followers, reports = attempt.followers, (attempt.changes, attempt.progress)
         while True:
-            journal = await self._store.load(self._owner.job_id, self._workflow.max_bytes)
             before = set(self._recorded)
-            replay = Replay(
-                self._workflow,
-                self._job,
-                journal,
-                self._clock,
-                run_step=self._run_step,
-                due_s=self._due_s,
-            )
-            await replay.run()
-            self._log_unreached(replay)
-            if replay.error is not None:
-                with suppress(AwaError):  # the first error is the one to report
-                    await self._record(replay)
-                raise replay.error
-            # After a stop, later branches haven't had their turn.
-            if replay.outcome != "stopped" and (missed := before - replay.reached):
-                problem = "is no longer reached when the workflow replays"
-                raise WorkflowChanged.at(min(missed), problem, hint=NOT_DETERMINISTIC)
-            await self._record(replay)
-            if not self._store.verifies or self._recorded == before:
-                return self._result(replay) if replay.outcome == "returned" else self._wait(replay)
+            replay = await self._replay(is_probed=is_probed)
+            if replay.outcome == "probed":
+                is_probed, (attempt.changes, attempt.progress) = True, reports
+            elif replay.outcome in ("returned", "continued"):
+                if not self.verifies or self._recorded == before:
+                    if replay.outcome == "returned":
+                        return self._result(replay)
+                    if not self._store.continues_at_once():
+                        return Continued(replay.result)
+                    attempt.row.args, args = replay.result.args_json.decode(), None
+                    self._recorded.clear()
+            elif replay.outcome == "waiting" and self._recorded == before:
+                return self._wait(replay)
             # The next replay must find what a new attempt would.
-            self._job.args.update(deepcopy(args))
-            self._attempt.followers = followers
+            fresh = deepcopy(args) or attempt.read_args(attempt.tasks.need(self._job.kind))
+            self._job.args.update(fresh)
+            attempt.followers = followers
+
+    async def _replay(self, *, is_probed: bool) -> Replay:
+        """Replay, and record the new entries. Raises the error of the replay."""
+        replay = Replay(
+            self._workflow,
+            self._job,
+            self._attempt.tasks,
+            await self.load(),
+            self._clock,
+            host=self,
+            due_s=self._due_s,
+            is_probed=is_probed,
+        )
+        await replay.run()
+        self._log_unreached(replay)
+        if replay.error is not None:
+            with suppress(AwaError):  # the first error is the one to report
+                await self.record(list(replay.new.values()))
+            raise replay.error
+        # After a stop, later branches haven't had their turn.
+        missed = self._recorded & replay.unreached.entries.keys()
+        if missed and replay.outcome not in ("stopped", "probed"):
+            problem = "is no longer reached when the workflow replays"
+            raise WorkflowChanged.at(min(missed), problem, hint=NOT_DETERMINISTIC)
+        await self.record(list(replay.new.values()))
+        return replay
 
     def _log_unreached(self, replay: Replay) -> None:
         """Warn of changed code or conditions, unless the workflow only goes on waiting."""
-        if replay.outcome == "stopped" or (replay.outcome == "waiting" and not replay.has_added):
+        is_idle = replay.outcome == "waiting" and not replay.has_added
+        if replay.outcome in ("stopped", "probed") or is_idle:
             return
         job = self._job
         if keys := replay.unreached.remaining():
@@ -101,7 +124,7 @@ class _Attempt:
                 keys[0],
                 f" and {len(keys) - 1} more" if keys[1:] else "",
             )
-        for key in replay.unreached.taken_over.values():
+        for key in replay.unreached.taken_over:
             message = "job %d (%s) uses its recorded step %s for a named call with other arguments"
             log.warning(message, job.id, job.kind, key)
 
@@ -120,52 +143,39 @@ class _Attempt:
             metadata: dict[str, Any] = options.get("metadata", {})
             return metadata
 
-    async def _record(self, replay: Replay) -> None:
-        if entries := replay.new:
-            replay.new = []
+    async def load(self) -> Journal:
+        return await self._store.load(self._owner.job_id, self._workflow.max_bytes)
+
+    async def record(self, entries: Sequence[Entry]) -> None:
+        if entries:
             await self._store.record(self._owner, entries)
-            if self._store.verifies:
-                self._recorded.update(one.key for one in entries if one.type != "rejected")
+            self._note_recorded(entries)
 
-    async def _run_step(self, replay: Replay, entry: Entry, step: Step[Any]) -> Any:
-        """Run an inline step. All earlier entries are committed first, because its effects may
-        depend on their values.
-        """
-        value = None
+    def _note_recorded(self, entries: Sequence[Entry]) -> None:
+        if self._attempt.row.attempt > 1 and any(entry.is_progress for entry in entries):
+            self._attempt.row.attempt = 1  # as in awa.counted_attempts
+        if self.verifies:
+            self._recorded.update(entry.key for entry in entries)
+            if not self._store.ends_children and any(entry.jobs for entry in entries):
+                self.holds_timers = True
 
-        async def call(*transaction: object) -> None:
-            nonlocal value
-            result = await _call(step, transaction)
-            if (decision := decision_in(result)) is not None:
-                raise decision
-            try:
-                entry.value, value = step.reader.write_step(result)
-            except ValueError as problem:
-                replay.refuse(
-                    f"the result of step {entry.key} can't be stored: {problem}",
-                    "return a JSON value or an id, or annotate the result with its type",
-                )
-
-        token = CURRENT_REPLAY.set(None)
-        try:
-            await self._record(replay)
-            with tracing.step(entry.key):
-                await self._store.run(self._owner, entry, step, call)
-        except Exception as problem:
-            if isinstance(problem, TerminalError) and not isinstance(problem, WorkflowError):
-                raise
-            with suppress(AttributeError):  # a frozen dataclass
-                problem.add_note(f"in step {entry.key}")
-            replay.stop(problem)
-        finally:
-            with suppress(ValueError):  # the garbage collector closes it in another context
-                CURRENT_REPLAY.reset(token)
-        replay.add(entry)
-        if self._store.verifies:
-            replay.stop(None)
+    async def run_step(
+        self, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
+    ) -> None:
+        await self._store.run(self._owner, entry, step, call)
         if step.takes_transaction:
-            replay.new.remove(entry)
-        return value
+            self._note_recorded([entry])
+
+    async def call_in_thread(self, function: Callable[[], Any]) -> Any:
+        """Call a plain step as the framework of the tasks calls a plain handler."""
+
+        def call() -> Any:
+            with ExitStack() as stack:
+                for context in self._attempt.tasks.step_contexts:
+                    stack.enter_context(context())
+                return function()
+
+        return await asyncio.to_thread(call)
 
     def _result(self, replay: Replay) -> object:
         if (key := next(iter(replay.unawaited), None)) is not None:
@@ -185,11 +195,4 @@ class _Attempt:
             awaits["until"] = datetime.fromtimestamp(replay.wake_at_s, UTC).isoformat()
             until_s = min(until_s, replay.wake_at_s)
         self._note({AWAITS_KEY: awaits})
-        return Snooze(min(max(until_s - now_s, 0.0), DELAY_MAX_S))
-
-
-async def _call(step: Step[Any], transaction: tuple[object, ...]) -> object:
-    if is_async(step.function):
-        return await step.function(*transaction, *step.args, **step.kwargs)
-    result = await asyncio.to_thread(step.function, *transaction, *step.args, **step.kwargs)
-    return await result if inspect.isawaitable(result) else result
+        return Snooze(min(max(min(until_s, replay.replay_at_s) - now_s, 0.0), DELAY_MAX_S))

@@ -1,59 +1,42 @@
-"""`awa.step`, `awa.sleep` and `awa.receive`."""
+"""`awa.sleep` and `awa.receive`, and what all calls have in common."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Generator, Mapping
+from collections.abc import Coroutine, Generator, Mapping
 from datetime import timedelta
-from math import inf
-from typing import Any, Concatenate, Generic, NoReturn, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Final, Generic, NoReturn, TypeVar, cast, overload
 
 from pydantic_core import to_json
 
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError
 from awa.core.logs import Log
-from awa.core.outcome import DELAY_MAX_S, TerminalError
-from awa.core.task import is_async
-from awa.workflows.children import NOT_DETERMINISTIC
+from awa.core.outcome import DELAY_MAX_S
 from awa.workflows.errors import SignalTimedOut
-from awa.workflows.journal import OUTCOME, Entry
-from awa.workflows.replay import NEW_NAME, UNHANDLED, Replay, current_replay
-from awa.workflows.values import (
-    Reader,
-    combined,
-    describe,
-    digest_of,
-    read_error,
-    reader_of,
-    unwrapped,
-    write_error,
-)
+from awa.workflows.events import RECORDED_S, Wait
+from awa.workflows.journal import OUTCOME, RECEIVE, Entry, Signal
+from awa.workflows.replay import UNHANDLED, Replay, current_replay
+from awa.workflows.values import Reader, reader_of
 
-P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-Tx = TypeVar("Tx", bound="_Transaction")
+
+# A signal that can't be read is tried again after a tenth of its age, within these limits.
+REREAD_MIN_S: Final = 30.0
+REREAD_MAX_S: Final = 3_600.0
 
 log = Log("awa.worker")
 
 
-class _Transaction(Protocol):
-    """`awa.Transaction`, which belongs to a higher layer."""
-
-    _turn: Any
-
-    async def insert_many(self, jobs: Any) -> Any: ...
-
-
-class Call(Generic[T_co]):
+class Call(Wait, Generic[T_co]):
     """A call in a workflow. Like that of a task, it has its key before it is awaited."""
 
-    __slots__ = ("__weakref__", "key", "name")
+    __slots__ = ("__weakref__", "name")
 
     def __init__(self, replay: Replay, name: str) -> None:
-        self.key = f"{replay.branch.path}{name}#{replay.branch.next_number(name)}"
+        super().__init__(f"{replay.branch.path}{name}#{replay.branch.next_number(name)}")
         self.name = name
-        replay.reached.add(self.key)
+        replay.unreached.entries.pop(self.key, None)
         replay.expect_await(self.key, self)
 
     def __bool__(self) -> NoReturn:  # noqa: PLE0304 -- a call as a condition lacks its `await`
@@ -71,97 +54,21 @@ class Call(Generic[T_co]):
     async def _result(self, replay: Replay) -> T_co:
         raise NotImplementedError
 
-
-class Step(Call[T_co]):
-    """A function that runs in the workflow's attempt."""
-
-    __slots__ = ("args", "digest", "failed", "function", "kwargs", "reader", "takes_transaction")
-
-    def __init__(self, function: Any, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
-        replay = current_replay("awa.step")
-        inner = unwrapped(function)
-        super().__init__(replay, getattr(inner, "__name__", type(inner).__name__))
-        if not callable(function):
-            if isinstance(function, Coroutine):
-                function.close()
-            remedy = "write awa.step(function, argument), not awa.step(function(argument))"
-            replay.refuse(f"step {self.key} is not a function", remedy)
-        self.function: Callable[..., Any] = function
-        self.args, self.kwargs = args, kwargs
-        self.digest = combined([digest_of((args, kwargs) if kwargs else args)])
-        self.failed: Entry | None = None
-        try:
-            self.reader, self.takes_transaction = describe(function, replay.workflow)
-        except ValueError as problem:
-            remedy = "annotate its result with a type that exists at run time and fits JSON"
-            replay.refuse(f"the result of step {self.key} can't be stored: {problem}", remedy)
-        if self.takes_transaction and not is_async(inner):
-            replay.refuse(f"step {self.key} takes a transaction", "define it with `async def`")
-
-    async def _result(self, replay: Replay) -> T_co:
-        entry = replay.find(self.key, "step", "failed_step") or self.failed
-        cause = None
-        if entry is None:
-            entry = Entry(self.key, "step", self.digest)
-            replay.check_room(self.key)
-            if replay.unreached.may_have_twins():
-                replay.refuse_repeat(self.key, [(self.name, self.digest)])
-            if replay.run_step is None:
-                replay.add(entry)
-                replay.suspend()
-            try:
-                value: T_co = await replay.run_step(replay, entry, self)
-                return value
-            except TerminalError as error:
-                cause = error
-                entry = Entry(self.key, "failed_step", self.digest, write_error(error))
-                self.failed = entry
-        elif entry.digest != self.digest:
-            hint = f"{NOT_DETERMINISTIC}; {NEW_NAME}"
-            replay.changed(self.key, "has other arguments than when it ran", hint)
-        replay.branch.get_past(entry)
-        if entry.value is None:  # a replay that runs no steps has met it before
-            replay.suspend()
-        try:
-            if entry.type == "step":
-                return cast("T_co", self.reader.read_step(entry.value))
-            failure = read_error(entry.value)
-        except ValueError as problem:
-            hint = "deploy code that accepts the stored value"
-            replay.changed(self.key, f"has a value that can't be read, because {problem}", hint)
-        replay.note_failure([entry])
-        raise failure from cause
-
-
-@overload
-def step(
-    function: Callable[Concatenate[Tx, P], Coroutine[Any, Any, T]],
-    /,
-    *args: P.args,
-    **kwargs: P.kwargs,
-) -> Coroutine[None, None, T]: ...
-@overload
-def step(
-    function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
-) -> Coroutine[None, None, T]: ...
-@overload
-def step(
-    function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
-) -> Coroutine[None, None, T]: ...
-def step(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """Run a function inside a workflow and record its result, which later replays get instead.
-
-    A plain function runs in a thread. If the first parameter is an `awa.Transaction`, its writes
-    commit with the record, exactly once. Other steps run at least once. An exception retries the
-    workflow's attempt and can't be caught, unless it is a `TerminalError`.
-    """
-    return Step(function, args, kwargs)
+    def _skip_unhandled(self, replay: Replay) -> None:
+        """Take a new key for each time that this call has failed its workflow."""
+        entries, own, retries = replay.journal.entries, self.key, 0
+        while (end := entries.get(self.key + OUTCOME)) is not None and end.value == UNHANDLED:
+            if end.type == "signal":  # its payload
+                return
+            retries += 1
+            self.key = f"{own}/{self.name}#{retries}"
+            replay.unreached.entries.pop(self.key, None)
 
 
 class _Sleep(Call[None]):
     """The digest of its entry is its duration in milliseconds."""
 
-    __slots__ = ("_follows", "_seconds")
+    __slots__ = ("_seconds", "_until_s")
 
     def __init__(self, duration: float | timedelta, step: str | None) -> None:
         replay = current_replay("awa.sleep")
@@ -170,34 +77,23 @@ class _Sleep(Call[None]):
             check_kind(self.name if step is None else step, field="step")
         except ValidationError as problem:
             replay.refuse(f"a sleep has an invalid name: {problem}", "correct the call")
-        self._follows = replay.branch.latest
-        self._seconds = _seconds(replay, self.key, duration)
+        self._seconds = seconds_of(replay, self.key, duration)
+        self._until_s: float | None = None
 
     async def _result(self, replay: Replay) -> None:
         millis = round(self._seconds * 1000)
         if (entry := replay.find(self.key, "sleep")) is None:
-            replay.refuse_repeat(self.key, [(self.name, millis)])
+            if replay.unreached.entries:
+                replay.unreached.note_new(self.key, [(self.name, millis)])
             entry = Entry(self.key, "sleep", millis, wake_at_s=replay.clock() + self._seconds)
             replay.add(entry)
-        elif entry.digest is not None and millis > entry.digest:
-            self._refuse_shorter(replay, entry, millis)
-        if not replay.is_due(entry.wake_at_s):
-            replay.suspend(entry.wake_at_s)
-        replay.branch.get_past(entry)
+        elif millis > (entry.digest or 0):
+            replay.unreached.longer_sleeps.add(self.key.rpartition("#")[0])
+        self._until_s = entry.wake_at_s
+        await replay.events.wait_for([self])
 
-    def _refuse_shorter(self, replay: Replay, entry: Entry, millis: int) -> None:
-        """Stop if the entry is that of another sleep. The duration alone doesn't show that, because
-        it may be computed from the current time.
-        """
-        stem, _, number = self.key.rpartition("#")
-        following = replay.journal.entries.get(f"{stem}#{int(number) + 1}")
-        if (entry.id or inf) < self._follows or (following and following.digest == millis):
-            replay.changed(
-                self.key,
-                f"lasts {self._seconds:g} s, but would end with an earlier sleep of "
-                f"{(entry.digest or 0) / 1000:g} s",
-                "keep awa.sleep(0) in place of a removed sleep until open workflows have ended",
-            )
+    def due_s(self, replay: Replay) -> float | None:
+        return self._until_s
 
 
 def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[None, None, None]:
@@ -208,7 +104,8 @@ def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[
     return cast("Coroutine[None, None, None]", _Sleep(duration, step))
 
 
-def _seconds(replay: Replay, key: str, duration: object) -> float:
+def seconds_of(replay: Replay, key: str, duration: object) -> float:
+    """Return a duration in seconds, or stop the workflow."""
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if not isinstance(seconds, int | float) or not seconds <= DELAY_MAX_S:
         remedy = "pass seconds or a timedelta of at most ten years"
@@ -217,13 +114,19 @@ def _seconds(replay: Replay, key: str, duration: object) -> float:
 
 
 class _Receive(Call[T_co]):
-    __slots__ = ("_name", "_reader", "_timeout_s")
+    """It takes its signal only when it ends, so one that loses a race takes none."""
+
+    __slots__ = ("_end", "_is_timed_out", "_name", "_reader", "_timeout_s", "_unread", "_until_s")
 
     def __init__(self, name: str, payload_type: Any, timeout: float | timedelta | None) -> None:
         replay = current_replay("awa.receive")
         super().__init__(replay, f"receive:{name}")
         self._name = name
-        self._timeout_s = None if timeout is None else _seconds(replay, self.key, timeout)
+        self._timeout_s = None if timeout is None else seconds_of(replay, self.key, timeout)
+        self._until_s: float | None = None
+        self._end: Entry | None = None
+        self._is_timed_out = False  # in the recorded order
+        self._unread: dict[int, Signal] = {}
         try:
             check_kind(name, field="name")
             self._reader: Reader = reader_of(payload_type)
@@ -232,61 +135,98 @@ class _Receive(Call[T_co]):
             replay.refuse(f"step {self.key} can't receive a signal: {problem}", remedy)
 
     async def _result(self, replay: Replay) -> T_co:
-        key, retries = self.key, 0
-        while True:
-            began = replay.find(key, "receive")
-            entry = replay.find(key + OUTCOME, "signal", "timeout") or self._end(replay, key, began)
-            if entry.type != "timeout" or entry.value != UNHANDLED:
-                break
-            retries += 1
-            key = f"{self.key}/{self.name}#{retries}"
-            replay.reached.add(key)
-        replay.branch.get_past(entry)
-        if entry.type == "timeout":
-            replay.note_failure([entry])
+        if not self.has_ended and not self.waiters:
+            self._skip_unhandled(replay)
+            began = replay.find(self.key, "receive")
+            self._until_s = None if began is None else began.wake_at_s
+            self._end = replay.find(self.key + OUTCOME, "signal", "timeout")
+            if began is None and self._end is None:
+                self._begin(replay)
+        if not await replay.events.wait_for([self]):
+            return cast("T_co", replay.guessed())
+        assert self._end is not None
+        if self._end.type == "timeout":
+            replay.note_failure([self._end])
             raise SignalTimedOut(f"step {self.key} got no signal {self._name!r} in time")
         try:
-            payload: T_co = self._reader.read(entry.value or "null")
+            # An older release has passed on whatever the type made of a payload.
+            classes = self._end.classes if self._end.function else None
+            payload: T_co = self._reader.read_payload(
+                self._end.value or "null", classes, is_new=False
+            )
         except ValueError as problem:
             hint = "deploy code that accepts the payload"
             replay.changed(self.key, f"has a payload that can't be read, because {problem}", hint)
         return payload
 
-    def _end(self, replay: Replay, key: str, began: Entry | None) -> Entry:
-        """Add the entry for the signal, return a new one for the timeout, or wait."""
-        if began is None:
-            replay.refuse_repeat(key, [(self.name, None)])
-        until_s = None if began is None else began.wake_at_s
-        entry = self._take(replay, key, until_s)
-        if entry is None:
-            if began is None:
-                until_s = None if self._timeout_s is None else replay.clock() + self._timeout_s
-                replay.add(Entry(key, "receive", wake_at_s=until_s))
-            if not replay.is_due(until_s):
-                replay.awaited_signals[self._name] = None
-                replay.suspend(until_s)
-            return Entry(key + OUTCOME, "timeout")
-        replay.add(entry)
-        return entry
+    def _begin(self, replay: Replay) -> None:
+        if replay.unreached.entries:
+            replay.unreached.note_new(self.key, [(self.name, None)])
+        if len(replay.branches.open) > 1 or self._signal(replay) is None:
+            self._until_s = None if self._timeout_s is None else replay.clock() + self._timeout_s
+            replay.add(Entry(self.key, "receive", wake_at_s=self._until_s))
+        else:
+            replay.check_room(self.key)
 
-    def _take(self, replay: Replay, key: str, until_s: float | None) -> Entry | None:
-        """Return the entry for the oldest valid signal that was sent in time."""
-        signals = replay.journal.signals
-        for signal in [one for one in signals if one.name == self._name]:
-            if until_s is not None and signal.sent_at_s > until_s:
+    def _signal(self, replay: Replay) -> Signal | None:
+        """Return the oldest valid signal that was sent in time."""
+        for signal in replay.journal.signals:
+            is_late = self._until_s is not None and signal.sent_at_s > self._until_s
+            if signal.name != self._name or is_late or signal.id in self._unread:
                 continue
-            signals.remove(signal)
             try:
-                self._reader.read_exactly(signal.payload)
+                self._reader.read_payload(signal.payload, signal.classes, is_new=True)
             except ValueError as problem:  # a sender's mistake must not block the workflow
-                own, why = f"{key}{OUTCOME}{signal.id}", to_json(str(problem))
-                replay.add(Entry(own, "rejected", value=why, signal_id=signal.id))
-                if replay.run_step is not None:
-                    message = "job %d skips signal %d in step %s, because %s"
-                    log.warning(message, replay.job.id, signal.id, self.key, problem)
-                continue
-            return Entry(key + OUTCOME, "signal", value=signal.payload, signal_id=signal.id)
+                self._note_unread(replay, signal, problem)
+            else:
+                return signal
         return None
+
+    def _note_unread(self, replay: Replay, signal: Signal, problem: ValueError) -> None:
+        self._unread[signal.id] = signal
+        if not signal.was_skipped:
+            signals, why = replay.journal.signals, to_json(str(problem))
+            signals[signals.index(signal)] = signal._replace(was_skipped=True)
+            key = f"{self.key}{OUTCOME}{signal.id}"
+            replay.add(Entry(key, "rejected", value=why, signal_id=signal.id, function=RECEIVE))
+            if replay.host is not None:
+                message = "job %d skips signal %d in step %s, and keeps it for later, because %s"
+                log.warning(message, replay.job.id, signal.id, self.key, problem)
+
+    def due_s(self, replay: Replay) -> float | None:
+        if self._end is not None:
+            return RECORDED_S
+        signal = self._signal(replay)
+        return self._until_s if signal is None else min(signal.sent_at_s, replay.clock())
+
+    def entry_id(self, replay: Replay) -> int:
+        return super().entry_id(replay) if self._end is None else self._end.id
+
+    def rank(self, replay: Replay, ranks: Mapping[str, int]) -> int | None:
+        if self._end is not None and self._end.type == "signal":
+            return ranks.get(self.key)
+        self._is_timed_out = self.key + OUTCOME in ranks
+        return ranks.get(self.key + OUTCOME)
+
+    def end(self, replay: Replay) -> str:
+        key = self.key + OUTCOME
+        if self._end is None and (self._is_timed_out or (signal := self._signal(replay)) is None):
+            self._end = Entry(key, "timeout")
+        elif self._end is None:
+            assert signal is not None
+            replay.journal.signals.remove(signal)
+            self._end = Entry(key, "signal", value=signal.payload, signal_id=signal.id)
+            self._end.function, self._end.classes = RECEIVE, signal.classes
+            replay.add(self._end)
+        return key if self._end.type == "timeout" else self.key
+
+    def note_awaited(self, replay: Replay) -> None:
+        replay.awaited_signals[self._name] = None
+        replay.wake_at(self._until_s)
+        now_s = max(replay.clock(), replay.due_s)
+        for signal in self._unread.values():  # newer code may be able to read it
+            pause_s = min(max((now_s - signal.sent_at_s) / 10, REREAD_MIN_S), REREAD_MAX_S)
+            replay.replay_at_s = min(replay.replay_at_s, now_s + pause_s)
 
 
 @overload
@@ -301,7 +241,7 @@ def receive(name: str, payload_type: Any = Any, *, timeout: float | timedelta | 
     """Wait in a workflow for the next signal with this name, and return its payload.
 
     Signals that were sent earlier are kept. One that doesn't fit `payload_type`, or has a field
-    that it lacks, is logged and skipped. Raises SignalTimedOut after `timeout`, in seconds or as a
-    timedelta.
+    that it lacks, is logged and skipped, and stays for code that can read it. Raises SignalTimedOut
+    after `timeout`, in seconds or as a timedelta.
     """
     return _Receive(name, payload_type, timeout)

@@ -16,7 +16,7 @@ from awa.core.job import job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.task import Task, Tasks
 from awa.workflows.definition import Workflow
-from awa.workflows.journal import Journal, load_journals
+from awa.workflows.journal import MARKERS, Journal, load_journals
 from awa.workflows.replay import Replay
 
 BATCH_JOBS: Final = 50
@@ -96,12 +96,14 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
         for job in jobs:
             remarks = [Remark("missing", detail="the client has no workflow of this kind")]
             if job["id"] in known:
-                remarks = await _replay(*known[job["id"]], job, journals.pop(job["id"]))
+                remarks = await _replay(tasks, *known[job["id"]], job, journals.pop(job["id"]))
             report.add(job, remarks)
         yield len(batch)
 
 
-async def _replay(task: Task[Any], workflow: Workflow, row: Row, journal: Journal) -> list[Remark]:
+async def _replay(
+    tasks: Tasks, task: Task[Any], workflow: Workflow, row: Row, journal: Journal
+) -> list[Remark]:
     try:
         job = job_from_row(row | {"args": task.decode(row["args"])})
     except Exception as problem:  # validators may raise anything
@@ -109,7 +111,7 @@ async def _replay(task: Task[Any], workflow: Workflow, row: Row, journal: Journa
     has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
     try:
         async with asyncio.timeout(REPLAY_MAX_S):
-            replay = await Replay(workflow, job, journal, lambda: row["now_s"]).run()
+            replay = await Replay(workflow, job, tasks, journal, lambda: row["now_s"]).run()
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
     return list(_remarks(replay, has_begun=has_begun))
@@ -128,9 +130,14 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
             yield Remark("error", detail=detail, hint=hint)
             return
         yield Remark("would_fail", detail=detail)
-    yield from (Remark("not_reached", key) for key in replay.unreached.remaining())
-    for key in replay.unreached.taken_over.values():
+    steps = [step.new_entry() for step in replay.runner.steps]
+    new = [*replay.new.values(), *steps]
+    unreached, new = replay.before_probe or (replay.unreached.remaining(), new)
+    yield from (Remark("not_reached", key) for key in unreached)
+    for key in replay.unreached.taken_over:
         yield Remark("not_reached", key, "a named call with other arguments takes its place")
     if has_begun:  # every workflow starts its first steps
         calls = ("step", "children", "sleep", "receive")
-        yield from (Remark("would_start", one.key) for one in replay.new if one.type in calls)
+        for entry in new:
+            if entry.type in calls and entry.function not in MARKERS:
+                yield Remark("would_start", entry.key)

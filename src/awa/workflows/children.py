@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Any, Final, Generic, NamedTuple, NoReturn, TypeVar
-from weakref import WeakKeyDictionary
+from typing import Any, Final, Generic, NoReturn, TypeVar
 
 from pydantic_core import from_json, to_json
 
@@ -13,25 +13,27 @@ from awa.core.checks import check_tags
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.options import Options
 from awa.core.prepare import NewJob
-from awa.core.signature import Signature
 from awa.core.task import Task
 from awa.workflows.definition import CHILDREN_MAX_JOBS, PARENT_KEY
 from awa.workflows.errors import ChildFailed, ChildFailure, WorkflowError
-from awa.workflows.journal import OUTCOME, Entry
-from awa.workflows.replay import NEW_NAME, Replay, current_replay
-from awa.workflows.unreached import likeness_of
-from awa.workflows.values import Reader, combined, digest_of, result_reader
+from awa.workflows.events import ENDED_S, Wait
+from awa.workflows.exact import EXACT_HINT
+from awa.workflows.journal import FIRST, OUTCOME, Entry
+from awa.workflows.replay import Replay, current_replay
+from awa.workflows.unreached import NEW_NAME, name_of, repeat_error
+from awa.workflows.values import ClassChanged, Reader, combined, digest_of, task_reader
 
 T_co = TypeVar("T_co", covariant=True)
 
 # The children of a larger fan-out get traces of their own, with a link.
 TRACED_MAX_CHILDREN: Final = 100
+# After this many calls, a fan-out lets the event loop run.
+CHUNK_CALLS: Final = 1_000
+_GIVEN_UP: Final = {"state": "cancelled", "kind": "Cancelled", "error": "it is no longer awaited"}
 NOT_DETERMINISTIC: Final = (
     "get times, random values and outside data with awa.step; if the code has changed, deploy "
     "code that passes the same arguments"
 )
-
-_readers: WeakKeyDictionary[Signature, Reader] = WeakKeyDictionary()
 
 
 class Child(Generic[T_co]):
@@ -58,8 +60,6 @@ class Child(Generic[T_co]):
         self.place = replay.covering(self.name, self.number)
         for alias in () if self.is_named else task.aliases:
             self.place = self.place or replay.covering(path + alias, self.number)
-        if self.place is not None:
-            replay.reached.add(self.place[1].key)
         digests = replay.digests.setdefault(self.name, [])
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
@@ -86,26 +86,81 @@ class Child(Generic[T_co]):
     async def _result(self) -> T_co:
         replay = current_replay(f"{self.task.kind}.run")
         replay.enter(self.key)
-        if self.place is None:
-            start(replay, [self])
-        if not have_ended(replay, [self]):
-            replay.suspend()
-        (result,) = results_of(replay, [self])
+        (result,) = await run_children(replay, [self])
         if isinstance(result, ChildFailed):
             raise result
         value: T_co = result
         return value
 
 
-class _Ended(NamedTuple):
-    """The children of an entry, which have all ended."""
+class _Children(Wait):
+    """The jobs of an entry. Their failure is another event than their success, because an operator
+    can retry them until the workflow has handled it.
+    """
 
-    ids: list[int]
-    failures: dict[int, dict[str, Any]]
-    handled: Entry | None  # to add if the workflow goes on after a failure
+    __slots__ = ("entry", "failures", "handled", "ids")
+
+    def __init__(self, entry: Entry) -> None:
+        super().__init__(entry.key)
+        self.entry = entry
+        self.ids: list[int] = []
+        self.failures: Mapping[int, dict[str, Any]] | None = {}  # None: all were given up
+        self.handled: Entry | None = None  # to add if the workflow goes on after a failure
+
+    def due_s(self, replay: Replay) -> float | None:
+        journal = replay.journal
+        if (handled := journal.entries.get(self.key + OUTCOME)) is not None:
+            # If they have lost a race, the replay gives them up again before this counts.
+            return replay.clock() if handled.function == FIRST else ENDED_S
+        return ENDED_S if self.entry.id and self.entry.id not in journal.open_steps else None
+
+    def _event(self, replay: Replay) -> str:
+        journal = replay.journal
+        has_failed = self.entry.id in journal.failures or self.key + OUTCOME in journal.entries
+        return self.key + OUTCOME if has_failed else self.key
+
+    def rank(self, replay: Replay, ranks: Mapping[str, int]) -> int | None:
+        return None if self.due_s(replay) is None else ranks.get(self._event(replay))
+
+    def end(self, replay: Replay) -> str:
+        self.ids = self.entry.child_ids()
+        if (handled := replay.find(self.key + OUTCOME, "handled")) is not None:
+            # The recorded failures count, whatever has happened to their jobs since.
+            stored = {failure["job_id"]: failure for failure in from_json(handled.value or "[]")}
+            self.failures = None if handled.function == FIRST else stored
+        elif failures := replay.journal.failures.get(self.entry.id):
+            value = to_json([failure | {"job_id": job_id} for job_id, failure in failures.items()])
+            self.failures = failures
+            self.handled = Entry(self.key + OUTCOME, "handled", value=value)
+        return self._event(replay)
+
+    def note_left(self, replay: Replay) -> None:
+        """Cancel the jobs, or don't start them."""
+        self.has_ended, self.failures, self.ids = True, None, self.entry.child_ids()
+        if self.key in replay.new and not self.entry.is_kept:
+            del replay.new[self.key], replay.journal.entries[self.key]
+        else:
+            given_up = Entry(self.key + OUTCOME, "handled", value="[]", function=FIRST)
+            replay.given_up.append(given_up)
+
+    def note_awaited(self, replay: Replay) -> None:
+        replay.awaited_steps[self.key] = None
 
 
-def start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
+async def run_children(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
+    """Start the calls, and return the result or the ChildFailed of each when all have ended."""
+    _start(replay, calls)
+    if not await replay.events.wait_for(_waits_of(replay, calls)):
+        return [replay.guessed()] * len(calls)
+    results: list[Any] = []
+    for first in range(0, len(calls), CHUNK_CALLS):
+        if first:
+            await asyncio.sleep(0)
+        results += _results_of(replay, calls[first : first + CHUNK_CALLS])
+    return results
+
+
+def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
     """Add entries for the calls that have none: one for all consecutive calls of a task."""
     for series in _consecutive([call for call in calls if call.place is None]):
         first = series[0]
@@ -117,17 +172,22 @@ def start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             )
         _reader(replay, first)  # before the job runs in vain
         try:
-            jobs = _as_children(replay, [call.job for call in series if call.job is not None])
+            given = [call.job for call in series if call.job is not None]
+            jobs = as_children(replay, given, link={PARENT_KEY: replay.job.id})
         except ValidationError as problem:
             remedy = "children inherit the tags of their workflow, so use fewer"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
         entry.digest = None if first.is_named else _digest(replay, first, first.number, len(series))
-        if not first.is_named and replay.unreached.may_have_twins():
+        entry.function, entry.compensates = first.task.kind, replay.is_compensating()
+        if not first.is_named and (replay.unreached.entries or replay.unreached.displaced):
             each = replay.digests[first.name][first.number - 1 : series[-1].number]
             digests = {entry.digest, *(combined([one]) for one in each)}
             names = (first.task.kind, *first.task.aliases)
-            replay.refuse_repeat(first.key, [(name, one) for name in names for one in digests])
+            signatures = [(name, digest) for name in names for digest in digests]
+            for recorded in filter(None, map(replay.unreached.displaced.get, signatures)):
+                replay.stop(repeat_error(first.key, recorded))
+            replay.unreached.note_new(first.key, signatures)
         replay.add(entry)
         place = first.number, entry
         for call in series:
@@ -149,9 +209,9 @@ def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:
         yield series
 
 
-def _as_children(replay: Replay, jobs: list[NewJob]) -> list[NewJob]:
+def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) -> list[NewJob]:
     """Add what children inherit. Neighbours with equal options share one object."""
-    tags, link = replay.job.tags, {PARENT_KEY: replay.job.id}
+    tags = replay.job.tags
     children: list[NewJob] = []
     distinct: list[Options] = []
     previous = None
@@ -162,7 +222,7 @@ def _as_children(replay: Replay, jobs: list[NewJob]) -> list[NewJob]:
             if tags:
                 distinct[-1]["tags"] = check_tags([*tags, *previous.get("tags", ())])
         children.append(NewJob(job.args_json, distinct[-1]))
-    if replay.run_step is not None:
+    if replay.host is not None:
         with tracing.producer("send", distinct, len(jobs) if jobs[TRACED_MAX_CHILDREN:] else 1):
             pass
     return children
@@ -172,31 +232,34 @@ def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
     return combined(replay.digests[call.name][first - 1 : first - 1 + count])
 
 
-def have_ended(replay: Replay, calls: Sequence[Child[Any]]) -> bool:
-    """Return whether the jobs of all calls have ended. Otherwise the workflow awaits the others."""
-    ended, previous, taken_over = True, None, replay.unreached.taken_over
+def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
+    waits: dict[_Children, None] = {}
+    previous = None
     for call in calls:
         assert call.place is not None
         first, entry = call.place
-        if taken_over and not call.is_named and entry.key in taken_over.values():
+        if not call.is_named and entry.key in replay.unreached.taken_over:
             replay.changed(entry.key, "is shared by a named call and an unnamed one", NEW_NAME)
         if entry is previous:
             continue
         previous = entry
         if entry.key not in replay.children:
-            _check_arguments(replay, call, first, entry)
-            replay.children[entry.key] = _how_ended(replay, entry)
-        if replay.children[entry.key] is None:
-            replay.awaited_steps[entry.key], ended = None, False
-    return ended
+            _check_call(replay, call, first, entry)
+            replay.children[entry.key] = _Children(entry)
+        waits[replay.children[entry.key]] = None
+    return list(waits)
 
 
-def _check_arguments(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
+def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
+    if entry.function not in (None, call.task.kind, *call.task.aliases):
+        problem = f"has started {entry.function}, but now calls {call.task.kind}"
+        replay.changed(entry.key, problem, f"keep an old kind in `aliases`; {NEW_NAME}")
     count = entry.child_count or 0
     if entry.digest is None or _digest(replay, call, first, count) == entry.digest:
         return
     if call.is_named:
-        replay.unreached.taken_over[likeness_of(entry)] = entry.key
+        replay.unreached.displaced[name_of(entry.key), entry.digest] = entry.key
+        replay.unreached.taken_over[entry.key] = None
         return
     made = min(len(replay.digests[call.name]) - first + 1, count)
     problem = "has other arguments than when it started"
@@ -205,51 +268,40 @@ def _check_arguments(replay: Replay, call: Child[Any], first: int, entry: Entry)
     replay.changed(entry.key, problem, f"{NOT_DETERMINISTIC}; {NEW_NAME}")
 
 
-def _how_ended(replay: Replay, entry: Entry) -> _Ended | None:
-    journal = replay.journal
-    if (handled := replay.find(entry.key + OUTCOME, "handled")) is not None:
-        # The recorded failures count, whatever has happened to their jobs since.
-        stored = from_json(handled.value or "[]")
-        return _Ended(entry.child_ids(), {one["job_id"]: one for one in stored}, None)
-    if not entry.id or entry.id in journal.open_steps:
-        return None
-    if not (failures := journal.failures.get(entry.id)):
-        return _Ended(entry.child_ids(), {}, None)
-    value = to_json([failure | {"job_id": job_id} for job_id, failure in failures.items()])
-    return _Ended(entry.child_ids(), failures, Entry(entry.key + OUTCOME, "handled", value=value))
-
-
-def results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
-    """Return the result of each ended call, or its ChildFailed."""
+def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
     results: list[Any] = []
     unhandled: dict[str, Entry | None] = {}
-    previous = None
     for call in calls:
         assert call.place is not None
         first, entry = call.place
-        if entry is not previous:
-            replay.branch.get_past(previous := entry)
-        ended: _Ended = replay.children[entry.key]
-        job_id = ended.ids[call.number - first]
-        if (failure := ended.failures.get(job_id)) is not None:
+        ended: _Children = replay.children[entry.key]
+        job_id = ended.ids[call.number - first] if ended.ids else 0
+        failure = _GIVEN_UP if ended.failures is None else ended.failures.get(job_id)
+        if failure is not None:
             state, kind, error = map(failure.get, ("state", "kind", "error"))
             found = ChildFailure(call.key, job_id, state or "failed", kind, error)
             results.append(ChildFailed([found]))
             unhandled[entry.key] = ended.handled
+        elif (text := replay.journal.results.get(job_id)) is None:
+            results.append(None)
         else:
-            text = replay.journal.results.get(job_id)
-            results.append(None if text is None else _read(replay, call, text))
+            # An older release has passed on whatever the annotation made of a result.
+            classes = replay.journal.classes.get(job_id) if entry.function else None
+            results.append(_read(replay, call, text, classes))
     if unhandled:
         replay.note_failure(filter(None, unhandled.values()))
     return results
 
 
-def _read(replay: Replay, call: Child[Any], text: str | bytes) -> Any:
+def _read(replay: Replay, call: Child[Any], text: str | bytes, classes: str | None) -> Any:
     if not text:
         problem = f"the result of step {call.key} was erased"
         replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
     try:
-        return _reader(replay, call).read(text)
+        return _reader(replay, call).read_as(text, classes)
+    except ClassChanged as problem:
+        remedy = f"annotate {call.task.kind} with the class that it returns; {EXACT_HINT}"
+        replay.refuse(f"the result of step {call.key} can't be restored: {problem}", remedy)
     except ValueError as problem:
         hint = f"give {call.task.kind} a return annotation that accepts the stored result"
         replay.changed(call.key, f"has a result that can't be read, because {problem}", hint)
@@ -258,10 +310,8 @@ def _read(replay: Replay, call: Child[Any], text: str | bytes) -> Any:
 def _reader(replay: Replay, call: Child[Any]) -> Reader:
     signature = call.task.signature
     assert signature is not None
-    if (reader := _readers.get(signature)) is None:
-        try:
-            reader = _readers[signature] = result_reader(signature.function, signature.names)
-        except ValueError as problem:
-            remedy = f"annotate {signature.name} with a type that exists at run time and fits JSON"
-            replay.refuse(f"the result of step {call.key} can't be stored: {problem}", remedy)
-    return reader
+    try:
+        return task_reader(signature)
+    except ValueError as problem:
+        remedy = f"annotate {signature.name} with a type that exists at run time and fits JSON"
+        replay.refuse(f"the result of step {call.key} can't be stored: {problem}", remedy)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextvars import ContextVar
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
@@ -22,11 +21,9 @@ CHILDREN_MAX_JOBS: Final = 1_000_000
 # `signals` and the time (`until`) that it waits for.
 AWAITS_KEY: Final = "_awa_awaits"
 PARENT_KEY: Final = "_awa_parent"  # of a child: the id of its workflow
+CONTINUED_KEY: Final = "_awa_continued"  # how often the workflow has continued as new
 
 _ATTEMPT: Final = "awa.workflows.attempt"
-
-# The replay that is running the body of a workflow. None inside an inline step.
-CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -36,6 +33,7 @@ class Workflow:
     signature: Signature
     max_steps: int = STEPS_MAX
     max_bytes: int = VALUES_MAX_BYTES
+    removed: Sequence[str] = ()
     steps: dict[object, Any] = field(default_factory=dict, repr=False)  # see `values.describe`
 
     is_workflow: ClassVar[bool] = True
@@ -52,6 +50,8 @@ class Workflow:
             raise invalid_field("executor", "is not an option of a workflow", hint=hint)
         check_whole_number(self.max_steps, "max_steps", 1, 1_000_000)
         check_whole_number(self.max_bytes, "max_bytes", 1, 16 * VALUES_MAX_BYTES)
+        if isinstance(self.removed, str) or not all(type(name) is str for name in self.removed):
+            raise invalid_field("removed", f"expected a list of names, got {self.removed!r}")
 
     def __call__(self, job: Job[Any]) -> Awaitable[object]:
         run_workflow: Callable[..., Awaitable[object]] = lazy.load(_ATTEMPT, "run_workflow")

@@ -8,6 +8,7 @@ from typing import Any, Self
 
 from awa.core.errors import AwaError
 from awa.core.outcome import TerminalError
+from awa.core.prepare import NewJob
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,14 @@ class SignalTimedOut(WaitFailed):
     """The signal that `awa.receive` waited for wasn't sent in time."""
 
 
+class StepFailed(WaitFailed):
+    """A step has used up its own `max_attempts`. `error_kind` is the name of its last exception."""
+
+    def __init__(self, step: str, attempts: int, error_kind: str, error: str) -> None:
+        super().__init__(f"step {step} failed in attempt {attempts}: {error_kind}: {error}")
+        self.step, self.attempts, self.error_kind, self.error = step, attempts, error_kind, error
+
+
 class WorkflowChanged(AwaError):
     """A workflow's code doesn't fit its journal at `step`.
 
@@ -83,8 +92,16 @@ class WorkflowError(AwaError, TerminalError):
 
 
 class Suspended(BaseException):
-    """The branch has to wait. It isn't an Exception, so `except Exception` lets it pass."""
+    """All branches have to wait. It isn't an Exception, so `except Exception` lets it pass."""
 
 
 class Stopped(BaseException):
     """The whole replay ends, for the reason that it has noted."""
+
+
+class Continuing(BaseException):
+    """`awa.continue_as_new` ends the function. `job` has the new arguments."""
+
+    def __init__(self, job: NewJob) -> None:
+        super().__init__()
+        self.job = job

@@ -1,26 +1,25 @@
-"""`awa.gather`: fan out to calls and branches, and fan in when all have ended."""
+"""`awa.gather` and `awa.first`: run calls and branches side by side."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Coroutine, Iterable
-from typing import Any, Final, Literal, TypeVar, overload
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextvars import copy_context
+from functools import partial
+from typing import Any, Literal, TypeVar, overload
 
-from awa.core.outcome import Decision
+from awa.core.context import CURRENT_REPLAY
+from awa.workflows.branches import Branch
 from awa.workflows.calls import Call
-from awa.workflows.children import Child, have_ended, results_of, start
-from awa.workflows.definition import CURRENT_REPLAY
-from awa.workflows.errors import ChildFailed, Suspended
-from awa.workflows.journal import Entry
-from awa.workflows.replay import Branch, Replay, current_replay
+from awa.workflows.children import CHUNK_CALLS, Child, run_children
+from awa.workflows.errors import ChildFailed
+from awa.workflows.journal import FIRST, Entry
+from awa.workflows.replay import Replay, current_replay
 
 A = TypeVar("A")
 B = TypeVar("B")
 C = TypeVar("C")
 D = TypeVar("D")
-
-# After this many calls, a fan-out lets the event loop run.
-CHUNK_CALLS: Final = 1_000
 
 
 @overload
@@ -71,93 +70,141 @@ def gather(*calls: Any, return_exceptions: bool = False) -> Any:
     several arguments. Raises ChildFailed with all failures, or the first other exception of a
     coroutine. With `return_exceptions`, the exceptions are returned in place of results.
     """
+    return _call("gather", calls, partial(_gather, return_exceptions=return_exceptions))
+
+
+@overload
+async def first(calls: Iterable[Awaitable[A]], /) -> tuple[int, A]: ...
+@overload
+async def first(a: Awaitable[A], b: Awaitable[B], /) -> tuple[int, A | B]: ...
+@overload
+async def first(a: Awaitable[A], b: Awaitable[B], c: Awaitable[C], /) -> tuple[int, A | B | C]: ...
+@overload
+async def first(
+    a: Awaitable[A], b: Awaitable[B], c: Awaitable[C], d: Awaitable[D], /
+) -> tuple[int, A | B | C | D]: ...
+@overload
+async def first(*calls: Awaitable[A]) -> tuple[int, A]: ...
+def first(*calls: Any) -> Any:
+    """Run calls or coroutines side by side in a workflow, until one has ended.
+
+    Returns its index and its result, or raises its exception. The others are cancelled, with their
+    children and steps. A `receive` that loses consumes no signal.
+    """
+    return _call("first", calls, _first)
+
+
+def _call(name: str, calls: tuple[Any, ...], run: Callable[..., Awaitable[Any]]) -> Any:
     replay: Replay | None = CURRENT_REPLAY.get()
-    key = f"{replay.branch.path}gather#{replay.branch.next_number('#gather')}" if replay else ""
-    gathering: Any = _gather(key, calls, return_exceptions)
-    gathering.__name__ = gathering.__qualname__ = "gather"  # inside another, it names a branch
+    key = f"{replay.branch.path}{name}#{replay.branch.next_number('#' + name)}" if replay else ""
+    running: Any = _with_items(name, key, calls, run)
+    running.__name__ = running.__qualname__ = name  # inside another, it names a branch
     if replay is not None:
-        replay.expect_await(key, gathering)
-    return gathering
+        replay.expect_await(key, running)
+    return running
 
 
-async def _gather(key: str, calls: tuple[Any, ...], return_exceptions: bool) -> Any:
+async def _with_items(
+    name: str, key: str, calls: tuple[Any, ...], run: Callable[..., Awaitable[Any]]
+) -> Any:
     is_iterable = len(calls) == 1 and not isinstance(calls[0], Awaitable)
     items: list[Any] = [] if is_iterable else list(calls)
     try:
-        replay = current_replay("awa.gather")
-        replay.enter("gather")
+        replay = current_replay(f"awa.{name}")
+        replay.enter(name)
         replay.unawaited.pop(key, None)
         for item in calls[0] if is_iterable else ():
             items.append(item)
             if len(items) % CHUNK_CALLS == 0:
                 await asyncio.sleep(0)
-        results, errors = await _run(replay, items)
+        result = await run(replay, key, items)
     finally:
         for item in [*items, *(calls[0] if is_iterable and type(calls[0]) is list else ())]:
             if type(item) is not Child and isinstance(item, Coroutine):
-                item.close()  # it hasn't started if the replay was stopped
+                item.close()  # it hasn't started if it has lost, or if the replay was stopped
+    return result if is_iterable else tuple(result)
+
+
+async def _gather(
+    replay: Replay, key: str, items: list[Any], *, return_exceptions: bool
+) -> list[Any]:
+    children = [item for item in items if type(item) is Child]
+    if len(children) == len(items):
+        results = await run_children(replay, children)
+        errors: list[Any] = [result for result in results if type(result) is ChildFailed]
+    else:
+        results, errors = await _with_branches(replay, key, items, children)
     if errors and not return_exceptions:
         for error in errors:
             if not isinstance(error, ChildFailed):
                 raise error
         raise ChildFailed([failure for error in errors for failure in error.failures], results)
-    return results if is_iterable else tuple(results)
+    return results
 
 
-async def _run(replay: Replay, items: list[Any]) -> tuple[list[Any], list[Any]]:
+async def _with_branches(
+    replay: Replay, key: str, items: list[Any], children: list[Child[Any]]
+) -> tuple[list[Any], list[Any]]:
     """Return the result or the exception of each item, and the exceptions."""
-    children = [item for item in items if type(item) is Child]
-    others = {n: item for n, item in enumerate(items) if type(item) is not Child}
-    branches = {n: _branch(replay, item) for n, item in others.items()}
-    start(replay, children)
-    waits = not have_ended(replay, children)
-    values: dict[int, Any] = {}
-    errors: list[Exception] = []
-    unhandled: list[Entry] = []
-    for n, branch in branches.items():
-        try:
-            values[n] = await replay.run_branch(branch, _awaited(others[n]))
-        except Suspended:
-            waits = True
-        except Decision as decision:
-            replay.stop(decision)
-        except Exception as error:
-            values[n] = error
-            errors.append(error)
-            unhandled += branch.unhandled
-        if (n + 1) % CHUNK_CALLS == 0:
-            await asyncio.sleep(0)
-    if waits:
-        replay.suspend()
-    replay.branch.unhandled += unhandled
-    replay.branch.latest = max(one.latest for one in (replay.branch, *branches.values()))
-    results: list[Any] = []
-    for first in range(0, len(children), CHUNK_CALLS):
-        if first:
-            await asyncio.sleep(0)
-        results += results_of(replay, children[first : first + CHUNK_CALLS])
-    errors = [result for result in results if type(result) is ChildFailed] + errors
-    if others:
-        of_children = iter(results)
-        results = [values[n] if n in others else next(of_children) for n in range(len(items))]
-    return results, errors
+    others = {n: _branch(replay, item) for n, item in enumerate(items) if type(item) is not Child}
+    fan_out = _new_branch(replay, replay.branch.path, run_children(replay, children))
+    branches = [fan_out, *others.values()]
+    await replay.branches.run_group(key, branches, is_race=False)
+    replay.branch.unhandled += [entry for branch in branches for entry in branch.unhandled]
+    for branch in branches:
+        if branch.error is not None and not isinstance(branch.error, Exception):
+            raise branch.error
+    errors = [result for result in fan_out.result if type(result) is ChildFailed]
+    errors += [branch.error for branch in others.values() if branch.error is not None]
+    of_children = iter(fan_out.result)
+    return [
+        next(of_children) if n not in others else _outcome(others[n]) for n in range(len(items))
+    ], errors
 
 
-def _branch(replay: Replay, item: object) -> Branch:
+def _outcome(branch: Branch) -> Any:
+    return branch.result if branch.error is None else branch.error
+
+
+async def _first(replay: Replay, key: str, items: list[Any]) -> tuple[int, Any]:
+    if not items:
+        replay.refuse(f"step {key} has nothing to wait for", "pass at least one call")
+    recorded = replay.find(key, "step")
+    branches = [_branch(replay, item) for item in items]
+    group = await replay.branches.run_group(key, branches, is_race=True)
+    assert group.winner is not None
+    index = branches.index(group.winner)
+    if recorded is None and replay.before_probe is not None:
+        replay.stop(None)  # a probe can't know the winner
+    if recorded is not None and recorded.digest != index:
+        problem = f"was won by its call {recorded.digest}, but now by {index}"
+        replay.changed(key, problem, "keep the order of its calls until open workflows have ended")
+    # If the winner's failure fails the workflow, a retry continues the race.
+    entry = Entry(key, "step", index, str(index), function=FIRST)
+    ends = [end for branch in branches for end in branch.unhandled]
+    replay.note_failure([*ends, *replay.take_given_up(), entry])
+    for branch in (group.winner, *branches):  # a loser can fail while it cleans up
+        is_cancelled = isinstance(branch.error, asyncio.CancelledError)
+        if branch.error is not None and (branch is group.winner or not is_cancelled):
+            raise branch.error
+    replay.enter(key)
+    return index, group.winner.result
+
+
+def _branch(replay: Replay, item: Any) -> Branch:
     """Return a new branch, named after the function of a coroutine."""
-    if isinstance(item, Call):
-        return Branch(replay.branch.path, latest=replay.branch.latest)
-    if not isinstance(item, Coroutine):
-        place = replay.branch.path.rstrip("/") or replay.job.kind
+    path = replay.branch.path
+    if isinstance(item, Coroutine):
+        name = getattr(item, "__name__", "branch")
+        path = f"{path}{name}#{replay.branch.next_number(name + '()')}/"
+    elif not isinstance(item, Call | Child):
         replay.refuse(
-            f"awa.gather in {place} got a value of type {type(item).__name__}",
+            f"awa.gather or awa.first in {path.rstrip('/') or replay.job.kind} got a value of "
+            f"type {type(item).__name__}",
             "pass calls such as task.run(…), or coroutines",
         )
-    name = getattr(item, "__name__", "branch") + "()"
-    path = f"{replay.branch.path}{name[:-2]}#{replay.branch.next_number(name)}/"
-    replay.unreached.expect(path)
-    return Branch(path, latest=replay.branch.latest)
+    return _new_branch(replay, path, replay.run_branch(lambda: item))
 
 
-async def _awaited(item: Awaitable[A]) -> A:
-    return await item
+def _new_branch(replay: Replay, path: str, body: Coroutine[Any, Any, Any]) -> Branch:
+    return Branch(path, body, copy_context(), is_compensating=replay.is_compensating())

@@ -17,7 +17,14 @@ from awa.core.prepare import NewJob
 
 # Appended to the key of an entry, for the entry that concludes it.
 OUTCOME: Final = "!"
+# What the calls record as their function that are no function of the application.
+FIRST: Final = "awa.first"
+ON_CANCEL: Final = "awa.on_cancel"
+PATCHED: Final = "awa.patched"
+RECEIVE: Final = "awa.receive"
+MARKERS: Final = (FIRST, ON_CANCEL, PATCHED, RECEIVE)
 _NUMBER: Final = re.compile(r"\d+")
+_ROUND: Final = re.compile(r"#\d+!")
 
 
 @dataclass(slots=True)
@@ -32,8 +39,22 @@ class Entry:
     child_count: int | None = None
     children: str | None = None  # the text of a multirange
     id: int = 0  # until it is recorded
+    function: str | None = None  # see `identity`; None in the entries of older releases
+    classes: str | None = None  # see `exact`
+    compensates: bool = False
+    is_kept: bool = False  # it may have been recorded, or its step has run
     signal_id: int | None = None  # of a new entry
     jobs: Sequence[NewJob] = ()  # the children of a new entry
+
+    @property
+    def is_round(self) -> bool:
+        """Whether its value lists events in the order in which the workflow saw them."""
+        return self.type == "handled" and _ROUND.fullmatch(self.key) is not None
+
+    @property
+    def is_progress(self) -> bool:
+        """Whether recording it gives the workflow its attempts back."""
+        return self.type not in ("handled", "rejected")
 
     def child_ids(self) -> list[int]:
         """Return the ids of the children, in the order of their calls."""
@@ -50,6 +71,8 @@ class Signal(NamedTuple):
     name: str
     payload: str | bytes
     sent_at_s: float
+    classes: str | None = None
+    was_skipped: bool = False
 
 
 @dataclass(slots=True)
@@ -59,9 +82,30 @@ class Journal:
     entries: dict[str, Entry] = field(default_factory=dict)
     open_steps: set[int] = field(default_factory=set)
     results: dict[int, str | bytes] = field(default_factory=dict)  # by child
+    classes: dict[int, str] = field(default_factory=dict)  # by child; see `exact`
     failures: dict[int, dict[int, dict[str, Any]]] = field(default_factory=dict)  # by step, child
     signals: list[Signal] = field(default_factory=list)  # in the order in which they were sent
     size: int = 0  # of all values, including results that weren't read
+    rounds: int = 0
+    order: list[str] = field(default_factory=list)  # the events of all rounds
+
+    def add(self, entry: Entry) -> None:
+        """Add a recorded entry. Rounds have to come in order."""
+        if entry.is_round:
+            self.rounds = int(entry.key[1:-1])
+            self.order += from_json(entry.value or "[]")
+        else:
+            self.entries[entry.key] = entry
+            self.size += len(entry.value or "")
+
+    def refresh(self, loaded: Journal) -> None:
+        """Take over what has happened outside the workflow. Its own entries must be recorded."""
+        self.open_steps, self.failures = loaded.open_steps, loaded.failures
+        self.results, self.classes, self.signals = loaded.results, loaded.classes, loaded.signals
+        self.size = max(self.size, loaded.size)
+        for key, recorded in loaded.entries.items():
+            if recorded.type == "children" and (entry := self.entries.get(key)) is not None:
+                entry.id, entry.children = recorded.id, recorded.children
 
 
 async def load_journals(
@@ -74,23 +118,31 @@ async def load_journals(
         "max_bytes": int8_array(list(max_bytes.values())),
         "now": now,
     }
-    rows = await run.frequent_tuples(conn, "awa.load_journals", params)
-    for workflow_id, kind, row_id, key, number, time_s, value, count, children in rows:
+    rounds: list[tuple[Journal, Entry]] = []
+    rows = await run.frequent_tuples(conn, "awa.read_journals", params)
+    for workflow_id, kind, row_id, key, number, time_s, value, count, children, *more in rows:
         journal = journals[workflow_id]
         if kind == "result":
             journal.results[number] = value or ""  # empty if it was erased
             journal.size += len(value or "")
+            if more[1] is not None:
+                journal.classes[number] = more[1]
         elif kind == "open":
             journal.open_steps.add(row_id)
         elif kind == "failure":
             journal.failures.setdefault(row_id, {})[number] = from_json(value)
         elif kind == "pending":
-            journal.signals.append(Signal(row_id, key, value, time_s))
+            journal.signals.append(Signal(row_id, key, value, time_s, more[1], more[2]))
         elif kind == "too_large":
             journal.size += number
         else:
-            journal.entries[key] = Entry(key, kind, number, value, time_s, count, children, row_id)
-            journal.size += len(value or "")
+            entry = Entry(key, kind, number, value, time_s, count, children, row_id, *more)
+            if entry.is_round:
+                rounds.append((journal, entry))
+            else:
+                journal.add(entry)
+    for journal, entry in sorted(rounds, key=lambda pair: pair[1].id):
+        journal.add(entry)
     for journal in journals.values():
         journal.signals.sort()
     return journals

@@ -8,15 +8,41 @@ SELECT awa.record_steps(
 
 
 -- name: add_children
--- Inserts a part of a large fan-out. Returns the ids of its jobs as the text of a multirange.
--- params: step, and the others of awa.add_children
-SELECT awa.add_children(array_fill(%(step)s::bigint, ARRAY[%(jobs)s::int]), %(args)b::json[],
-                        %(options)s::jsonb, %(option_nos)b::int[]) ->> %(step)s::bigint::text
+-- Inserts a part of many children. Returns the ids of each step's jobs as the text of a multirange.
+-- params: those of awa.add_children
+SELECT awa.add_children(%(steps)b::bigint[], %(args)b::json[], %(options)s::jsonb,
+                        %(option_nos)b::int[])
 
 
--- name: new_step_id
--- Returns an id for an entry whose children are inserted first.
-SELECT nextval('awa.workflow_step_ids')
+-- name: new_step_ids
+-- Returns ids for entries whose children are inserted first.
+SELECT ARRAY(SELECT nextval('awa.workflow_step_ids') FROM generate_series(1, %(count)s::int))
+
+
+-- name: continue
+-- Gives workflows that have just snoozed new arguments and an empty journal.
+-- params: those of awa.continue_workflows
+SELECT awa.continue_workflows(%(ids)b::bigint[], %(args)b::json[], %(shapes)s::jsonb)
+
+
+-- name: note_classes
+-- Adds their classes to the results of children.
+-- index: workflow_values (job_id)
+-- params: ids, classes
+WITH noted AS (
+    UPDATE awa.workflow_values v SET classes = u.classes
+      FROM unnest(%(ids)b::bigint[], %(classes)s::text[]) u(id, classes)
+     WHERE v.job_id = u.id AND v.job_id = ANY (%(ids)b::bigint[]) RETURNING v.job_id
+)
+SELECT count(*) FROM noted
+
+
+-- name: cancelled
+-- Returns those of these workflows that are cancelled.
+-- index: finished_jobs primary key
+-- params: ids
+SELECT ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+              WHERE f.job_id = ANY (%(ids)b::bigint[]) AND nullif(f.state, 'cancelled') IS NULL)
 
 
 -- name: advance
@@ -31,4 +57,20 @@ SELECT awa.advance_workflows(%(ids)b::bigint[]), set_config('synchronous_commit'
 -- params: those of awa.send_signal; payload is an array with one document
 SELECT s.signal_id, s.refused
   FROM awa.send_signal(%(job_id)s::bigint, %(name)s::text, (%(payload)b::json[])[1],
-                       %(by)s::text) s
+                       %(by)s::text, %(idempotency_key)s::text, %(classes)s::text) s
+
+
+-- name: remove_signal
+-- Marks a signal that hasn't been received as removed. Returns its name.
+-- bound: as awa.kept_signals
+-- params: job_id, signal_id, why
+-- The signal stays in its table, because a running attempt may be about to record it.
+WITH signal AS (
+    SELECT g.id, g.name FROM awa.kept_signals(%(job_id)s) g WHERE g.id = %(signal_id)s
+), removed AS (
+    INSERT INTO awa.workflow_steps (id, workflow_id, key, type, signal_id, value)
+    SELECT nextval('awa.workflow_step_ids'), %(job_id)s,
+           'receive:' || g.name || '#0!' || g.id, 'rejected', g.id, to_json(%(why)s::text)
+      FROM signal g ON CONFLICT DO NOTHING
+)
+SELECT g.name FROM signal g

@@ -290,7 +290,7 @@ async def send_as_operator(
     async with conn.transaction():
         wait = (await waits(conn, [engine.check_job_id(job_id)])).get(job_id)
         signal_id = await send_signal(conn, job_id, name, payload, by=actor)
-        change = {"job_id": job_id, "change": f"signalled “{name}”", "actor": actor}
+        change = {"job_id": job_id, "change": f"signalled {_quoted(conn, name)}", "actor": actor}
         await run.rows(conn, "awa.record_change", change)
     warnings = []
     if wait is None or name not in wait["signals"]:
@@ -299,3 +299,9 @@ async def send_as_operator(
             f"Job {job_id} doesn't wait for this signal now, but keeps it for later.{now}"
         )
     return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}
+
+
+def _quoted(conn: Connection, name: str) -> str:
+    """Other encodings may lack the typographic marks."""
+    is_unicode = conn.info.parameter_status("server_encoding") == "UTF8"
+    return f"“{name}”" if is_unicode else f'"{name}"'

@@ -1,69 +1,55 @@
-"""Run the function of a workflow from the top, until it returns or has to wait.
+"""Run the function of a workflow from the top, until it returns or all its branches have to wait.
 
-A replay writes nothing. It collects new entries, and leaves inline steps to its `run_step`.
-Without one, it only notes which steps would run.
+A replay collects new entries, and leaves writing them to its host. Without a host, it only notes
+which steps would run.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
+import sys
 from bisect import bisect
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Iterable
 from math import inf
 from operator import itemgetter
-from typing import Any, Final, Literal, NoReturn, TypeAlias
+from typing import Any, Final, Literal, NoReturn
 from weakref import ref
 
+from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
-from awa.core.outcome import TerminalError
-from awa.workflows.definition import CURRENT_REPLAY, Workflow
-from awa.workflows.errors import Stopped, Suspended, WaitFailed, WorkflowChanged, WorkflowError
-from awa.workflows.journal import Entry, Journal
-from awa.workflows.unreached import Likeness, Unreached
+from awa.core.outcome import Decision, TerminalError
+from awa.core.task import Tasks
+from awa.workflows.branches import Branch, waits_in_line
+from awa.workflows.definition import Workflow
+from awa.workflows.errors import (
+    Continuing,
+    Stopped,
+    Suspended,
+    WaitFailed,
+    WorkflowChanged,
+    WorkflowError,
+)
+from awa.workflows.events import Events
+from awa.workflows.journal import OUTCOME, Entry, Journal
+from awa.workflows.runner import Host, Runner
+from awa.workflows.unreached import Unavailable, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
+PROBE_MAX_CALLS: Final = 1_000  # more than the journal has
 RETRY_HINT: Final = "then retry the workflow, which continues from this step"
-NEW_NAME: Final = (
-    'give a new call a new name, with task.options(step="…"), awa.sleep(…, step="…") or another '
-    "function for awa.step"
-)
-# The value of a timeout that has failed its workflow. A retry waits again.
+# The value that concludes a failure which has failed its workflow. A retry makes the call again.
 UNHANDLED: Final = '"unhandled"'
 
 _USE_GATHER: Final = "use awa.gather instead of asyncio.gather, create_task or a TaskGroup"
 _NOT_A_COROUTINE: Final = re.compile(r"a coroutine was expected, got <step (.+)>")
 
-# Receives the replay, the new entry and the call. Adds the entry, and returns the step's value.
-RunStep: TypeAlias = Callable[["Replay", Entry, Any], Awaitable[Any]]
-
-
-@dataclass(slots=True)
-class Branch:
-    """The function of a workflow, or a coroutine that was passed to `gather`."""
-
-    path: str = ""  # the beginning of its keys
-    counts: dict[str, int] = field(default_factory=dict)
-    # Entries for the failures that were raised in it. They are added if the branch goes on.
-    unhandled: list[Entry] = field(default_factory=list)
-    is_suspended: bool = False
-    latest: float = 0  # the highest id of the entries that it has got past; infinite for a new one
-
-    def get_past(self, entry: Entry) -> None:
-        """Note that the call of this entry has ended."""
-        self.latest = max(self.latest, entry.id or inf)
-
-    def next_number(self, name: str) -> int:
-        """Count a call with this name."""
-        self.counts[name] = number = self.counts.get(name, 0) + 1
-        return number
-
 
 class Replay:
     """One run of a workflow's function. It uses up its journal.
 
-    Afterwards, `outcome` is returned (with `result`), raised (with `error`), waiting, or stopped
+    Afterwards, `outcome` is returned (with `result`), continued (with a `NewJob` as `result`),
+    raised (with `error`), waiting, probed (the code fits, and has to replay again), or stopped
     (with an `error` that the function couldn't catch). `new` has the entries that aren't recorded.
     `clock` returns the database's time in seconds, and timers up to `due_s` count as expired.
     """
@@ -72,90 +58,160 @@ class Replay:
         self,
         workflow: Workflow,
         job: Job[Any],
+        tasks: Tasks,
         journal: Journal,
         clock: Callable[[], float],
         *,
-        run_step: RunStep | None = None,
+        host: Host | None = None,
         due_s: float = 0.0,
+        is_probed: bool = False,
     ) -> None:
-        self.workflow = workflow
-        self.job = job
-        self.journal = journal
-        self.clock = clock
-        self.run_step = run_step
-        self.due_s = due_s
-        self.branch = Branch()
-        self.outcome: Literal["returned", "raised", "waiting", "stopped"] | None = None
-        self.result: object = None
+        self.workflow, self.job, self.tasks, self.journal = workflow, job, tasks, journal
+        self.clock, self.due_s, self.host = clock, due_s, host
+        self.events = Events(self, journal)
+        self.branches = self.events.branches
+        self.runner = Runner(self)
+        self.outcome: (
+            Literal["returned", "continued", "raised", "waiting", "probed", "stopped"] | None
+        ) = None
+        self.result: Any = None
         self.error: BaseException | None = None
-        self.new: list[Entry] = []
-        self.reached: set[str] = set()  # the keys of the entries that the function has used
+        self.new: dict[str, Entry] = {}
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
-        self.children: dict[str, Any] = {}  # how the children of entries ended, by key
+        self.children: dict[str, Any] = {}  # the waits for the children of entries, by key
         self.unawaited: dict[str, ref[Any]] = {}  # calls that were made, but haven't started
-        self.unreached = Unreached(journal.entries.values(), self.reached)
+        # Entries that cancel children. They count once the workflow goes on without them.
+        self.given_up: list[Entry] = []
+        self.unreached = Unreached(journal.entries.values(), workflow.removed)
         self.has_added = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
-        self._task = asyncio.current_task()
+        self.replay_at_s = inf  # without a timer
+        # What was unreached and what would start, once the replay has turned into a probe.
+        self.before_probe: tuple[list[str], list[Entry]] | None = None
+        self._is_probed = is_probed
+        self._outer_error = sys.exception()
         self._dropped: list[ref[Any]] = []
-        self._unrecorded: dict[str, list[Likeness]] = {}  # new calls in branches, by key
         self._fan_outs: dict[str, list[tuple[int, Entry]]] = {}
         for entry in journal.entries.values():
             if (entry.child_count or 0) > 1:
                 self._index(entry)
 
+    @property
+    def branch(self) -> Branch:
+        """The branch whose turn it is."""
+        return self.branches.current
+
     async def run(self) -> Replay:
         """Run the function, and return this replay."""
-        token = CURRENT_REPLAY.set(self)
+        token, root = CURRENT_REPLAY.set(self), self.branches.root
+        root.body = self.run_branch(lambda: self.workflow.signature.call(self.job))
         try:
-            self._check_size("its results")
-            self.result = await self.run_branch(self.branch, self.workflow.signature.call(self.job))
-            self.outcome = "returned"
-        except Suspended:
-            self.outcome = "waiting"
-        except Stopped:
-            pass
-        except Exception as problem:
-            self.outcome, self.error = "raised", problem
-            if isinstance(problem, TerminalError):
-                self._prepare_retry(problem)
+            try:
+                self._check_size("its results")
+                await self.runner.run()
+            except Stopped:
+                pass
+            except (Exception, asyncio.CancelledError) as problem:
+                self.outcome = "stopped"
+                await self.runner.cancel()
+                await self.branches.close(
+                    Stopped if isinstance(problem, Exception) else type(problem)
+                )
+                raise
+            self._conclude(root)
+            await self.branches.close(Suspended if self.outcome == "waiting" else Stopped)
         finally:
             if CURRENT_REPLAY.get() is self:  # not if the garbage collector closes it
                 CURRENT_REPLAY.reset(token)
-        self._stop_at_repeats()
-        if isinstance(self.error, WorkflowChanged):  # code that doesn't fit starts nothing more
-            self.new = [one for one in self.new if one.type not in ("children", "sleep", "receive")]
+        self._keep_what_counts()
         return self
 
-    def _prepare_retry(self, error: TerminalError) -> None:
-        """Record the timeouts that fail the workflow, and note whether a retry can help."""
+    def _conclude(self, root: Branch) -> None:
+        if self.outcome is not None:
+            return
+        if not root.has_ended:
+            self.outcome = "waiting"
+            for wait in self.events.parked:
+                wait.note_awaited(self)
+        elif root.error is None or isinstance(root.error, Continuing):
+            self.outcome = "returned" if root.error is None else "continued"
+            self.result = root.result if root.error is None else root.error.job
+            if (error := self.unreached.error(is_certain=True)) is not None:
+                self.outcome, self.error = "stopped", error
+        else:
+            self.outcome, self.error = "raised", root.error
+            if isinstance(root.error, TerminalError):
+                self._prepare_retry(root, root.error)
+
+    def _prepare_retry(self, root: Branch, error: TerminalError) -> None:
+        """Record which failures fail the workflow, and note whether a retry can help."""
         known = self.journal.entries
-        unhandled = {one.key: one for one in self.branch.unhandled if one.key not in known}
-        for entry in unhandled.values():
+        unhandled = {
+            entry.key: entry
+            for entry in root.unhandled
+            if entry.key not in known or known[entry.key].type == "failed_step"
+        }
+        for key, entry in unhandled.items():
             if entry.type == "timeout":
-                entry.value = UNHANDLED
-                self.new.append(entry)
+                self.new[key] = Entry(key, "timeout", value=UNHANDLED)
+            elif entry.type == "failed_step" and key + OUTCOME not in known:
+                self.new[key + OUTCOME] = Entry(key + OUTCOME, "handled", value=UNHANDLED)
         if isinstance(error, WaitFailed):
             error.is_final = not unhandled
 
-    def _stop_at_repeats(self) -> None:
-        """Stop if a new call has moved out of a branch that ran after its own."""
-        if self.outcome == "stopped":
-            return
-        for entry in self.new:
-            for likeness in self._unrecorded.get(entry.key, ()):
-                if (twin := self.unreached.twin(likeness)) is not None:
-                    self.outcome, self.error = "stopped", _repeat(entry.key, twin)
-                    return
+    def _keep_what_counts(self) -> None:
+        """Leave the entries to record in `new`."""
+        if self.before_probe is not None:
+            self.new = {key: entry for key, entry in self.new.items() if entry.is_kept}
+        elif self.outcome == "stopped" and self.error is not None:
+            # Nothing more starts. What code that doesn't fit has decided isn't kept either.
+            fits = not isinstance(self.error, WorkflowChanged)
+            self.new = {
+                key: entry
+                for key, entry in self.new.items()
+                if entry.is_kept or (fits and entry.type != "children")
+            }
+            if fits:
+                self.add_round()
+        elif self.new or self.outcome not in ("returned", "continued"):
+            self.add_round()
 
-    def refuse_repeat(self, key: str, likenesses: list[Likeness]) -> None:
-        """Stop if a new call is recorded under a key that the function no longer uses."""
-        for likeness in likenesses:
-            if (twin := self.unreached.twin(likeness)) is not None:
-                self.stop(_repeat(key, twin))
-        self._unrecorded[key] = likenesses
+    def add_round(self) -> None:
+        """Add the events that have led to the new entries."""
+        if (entry := self.events.take_round()) is not None:
+            self.new[entry.key] = entry
+
+    async def probe(self, steps: Iterable[Entry]) -> None:
+        """Stop, unless the function has used all recorded calls that have to precede new ones."""
+        if self._is_probed or not self.unreached.entries or not self.unreached.suspects():
+            return
+        blocked = [branch.path for branch in self.branches.open if waits_in_line(branch)]
+        self.before_probe = self.unreached.remaining(), [*self.new.values(), *steps]
+        root, left = self.branches.root, len(self.journal.entries) + PROBE_MAX_CALLS
+        events, unstarted = self.events, self.runner.steps
+        try:
+            while left > 0 and self.unreached.entries and not root.has_ended:
+                if not await events.deliver_recorded(iter(unstarted)):
+                    is_due = not unstarted and events.deliver_due(self.clock())
+                    left -= 1 if is_due else events.guess([*(unstarted or events.parked)]) or left
+                    unstarted.clear()
+                await self.branches.run()
+                if self.outcome is not None or not self.unreached.suspects():
+                    break
+        except Stopped:
+            pass
+        is_certain = self.outcome is None and (
+            root.error is None or isinstance(root.error, Continuing)
+        )
+        self.error = self.unreached.error(is_certain=is_certain, blocked=blocked)
+        self.outcome = "probed" if self.error is None else "stopped"
+        raise Stopped
+
+    def guessed(self) -> Any:
+        """Return the result of a call that a probe has passed. Using it ends the probe."""
+        return Unavailable(lambda: self.stop(None))
 
     def expect_await(self, key: str, call: object) -> None:
         """Note a call that must be awaited before its last reference is dropped."""
@@ -176,48 +232,53 @@ class Replay:
         self.branch.unhandled += unhandled
         self.unawaited.clear()
 
-    async def run_branch(self, branch: Branch, body: Coroutine[Any, Any, Any]) -> Any:
-        """Return the result of a branch. A wait or a stop counts even if its code has caught it."""
-        outer, self.branch = self.branch, branch
-        self.unreached.begin(branch.path)
+    def take_given_up(self) -> list[Entry]:
+        """Return the entries that cancel the children for which no branch waits any more."""
+        entries, self.given_up = self.given_up, []
+        return entries
+
+    def is_compensating(self) -> bool:
+        """Return whether the branch is handling an exception."""
+        return self.branch.is_compensating or sys.exception() is not self._outer_error
+
+    async def run_branch(self, body: Callable[[], Awaitable[Any]]) -> Any:
+        """Return the result of a branch. A stop counts even if its code has caught it."""
         try:
-            try:
-                result = await body
-            except (Exception, BaseExceptionGroup) as error:
-                self._raise_again()
-                if step := _given_to_asyncio(error):
-                    self.refuse(f"step {step} can't be an asyncio task", _USE_GATHER)
-                self._refuse_dropped()
-                self.unawaited.clear()
-                raise
-            self.enter()
-            return result
-        finally:
-            self.branch = outer
+            result = await body()
+        except (Exception, BaseExceptionGroup) as error:
+            self._raise_again()
+            if step := _given_to_asyncio(error):
+                self.refuse(f"step {step} can't be an asyncio task", _USE_GATHER)
+            if isinstance(error, Decision) and self.branch.group is not None:
+                self.stop(error)
+            self._refuse_dropped()
+            self.unawaited.clear()
+            raise
+        self.enter()
+        return result
 
     def enter(self, step: str = "") -> None:
         """Begin a call. The branch goes on, so it has handled its failures."""
-        if asyncio.current_task() is not self._task:
+        if asyncio.current_task() is not self.branches.task:
             problem = WorkflowError(
                 f"step {step} was awaited in another asyncio task than its workflow",
                 hint=_USE_GATHER,
             )
-            if self.outcome is None:
-                self.outcome, self.error = "stopped", problem
+            self.note_stop(problem)
             raise problem
         self._raise_again()
         if self._dropped:
             self._refuse_dropped()
-        while self.branch.unhandled:
-            if (entry := self.branch.unhandled.pop(0)).key not in self.journal.entries:
-                self.add(entry)
+        if unhandled := self.branch.unhandled:
+            self.branch.unhandled = []
+            for entry in unhandled:
+                if entry.key not in self.journal.entries:
+                    self.add(entry)
 
     def _raise_again(self) -> None:
         """Keep `finally` blocks from starting anything while the workflow unwinds."""
-        if self.outcome == "stopped":
-            raise Stopped
-        if self.branch.is_suspended:
-            raise Suspended
+        if self.outcome is not None:
+            raise Suspended if self.outcome == "waiting" else Stopped
 
     def find(self, key: str, *types: str) -> Entry | None:
         """Return the entry with this key, which must have one of these types."""
@@ -225,7 +286,7 @@ class Replay:
         if entry is not None:
             if entry.type not in types:
                 self.changed(key, f"is recorded as another kind of call ({entry.type})")
-            self.reached.add(key)
+            self.unreached.entries.pop(key, None)
         return entry
 
     def covering(self, name: str, number: int) -> tuple[int, Entry] | None:
@@ -233,6 +294,7 @@ class Replay:
         if fan_outs := self._fan_outs.get(name):
             first, entry = fan_outs[bisect(fan_outs, number, key=itemgetter(0)) - 1]
             if first <= number < first + (entry.child_count or 0):
+                self.unreached.entries.pop(entry.key, None)
                 return first, entry
         found = self.find(f"{name}#{number}", "children")
         return None if found is None else (number, found)
@@ -244,22 +306,21 @@ class Replay:
 
     def check_room(self, key: str) -> None:
         """Stop unless the journal can take another entry."""
-        if len(self.journal.entries) >= self.workflow.max_steps:
+        if len(self.journal.entries) + len(self.runner.steps) >= self.workflow.max_steps:
             self.refuse(
                 f"step {key} exceeds the limit of {self.workflow.max_steps} steps",
-                "pass the calls of a loop to awa.gather, continue in a child workflow, or raise "
+                "pass the calls of a loop to awa.gather, call awa.continue_as_new, or raise "
                 "max_steps in @client.workflow",
             )
         if len(key.encode()) > KEY_MAX_BYTES:
             self.refuse(f"step {key[:200]}… is nested too deeply", "use a child workflow")
 
     def add(self, entry: Entry) -> None:
-        """Add a new entry."""
-        self.check_room(entry.key)
-        self.journal.entries[entry.key] = entry
-        self.reached.add(entry.key)
-        self.new.append(entry)
-        self.branch.latest, self.has_added = inf, True
+        """Add a new entry. One that concludes a call, or whose step has run, always has room."""
+        if not entry.is_kept and not entry.key.endswith(OUTCOME):
+            self.check_room(entry.key)
+        self.journal.entries[entry.key] = self.new[entry.key] = entry
+        self.has_added = True
         if (entry.child_count or 0) > 1:
             self._index(entry)
         if entry.value is not None:  # it is kept even if it is too much, because the step has run
@@ -276,39 +337,41 @@ class Replay:
 
     def is_due(self, at_s: float | None) -> bool:
         """Return whether a timer has expired."""
-        return at_s is not None and at_s <= max(self.clock(), self.due_s)
+        return at_s is not None and (at_s <= self.due_s or at_s <= self.clock())
 
-    def suspend(self, until_s: float | None = None) -> NoReturn:
-        """Leave the branch until the next replay."""
-        if until_s is not None and (self.wake_at_s is None or until_s < self.wake_at_s):
-            self.wake_at_s = until_s
-        self.branch.is_suspended = True
-        self.unawaited.clear()  # those in its variables are dropped with it
-        raise Suspended
+    def wake_at(self, at_s: float | None) -> None:
+        """Have the workflow replay at this time, or earlier."""
+        if at_s is not None and (self.wake_at_s is None or at_s < self.wake_at_s):
+            self.wake_at_s = at_s
+
+    def note_stop(self, error: BaseException | None) -> None:
+        """End the replay at the next occasion. Without an error, it restarts."""
+        if self.outcome is None or (self.outcome == "stopped" and self.error is None):
+            self.outcome, self.error, self.branches.is_stopped = "stopped", error, True
 
     def stop(self, error: BaseException | None) -> NoReturn:
-        """End the replay in a way that the function can't catch. Without an error, it restarts."""
-        if self.outcome is None:
-            self.outcome, self.error = "stopped", error
+        """End the replay in a way that the function can't catch."""
+        self.note_stop(error)
         raise Stopped
 
     def refuse(self, problem: str, remedy: str) -> NoReturn:
         """Stop because of a mistake that another attempt would repeat."""
         self.stop(WorkflowError(problem, hint=f"{remedy}; {RETRY_HINT}"))
 
+    def refuse_repeated(self, action: str, instead: str) -> None:
+        """Stop because of an effect outside of a step. The caller may be in another thread."""
+        problem = WorkflowError(
+            f"the workflow {self.job.kind} would {action} again in each replay",
+            hint=f"{instead}, or do it in an awa.step; {RETRY_HINT}",
+        )
+        self.note_stop(problem)
+        raise problem
+
     def changed(self, key: str, problem: str, hint: str | None = None) -> NoReturn:
         """Stop because the function doesn't fit the journal."""
         self.stop(
             WorkflowChanged.at(key, problem, hint=hint or "deploy code that fits the journal")
         )
-
-
-def _repeat(key: str, twin: str) -> WorkflowChanged:
-    return WorkflowChanged.at(
-        key,
-        f"would repeat the recorded step {twin}, whose call has moved or lost its name",
-        hint=f"leave recorded calls in their branch until open workflows have ended; {NEW_NAME}",
-    )
 
 
 def _given_to_asyncio(error: BaseException) -> str | None:

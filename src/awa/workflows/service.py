@@ -6,6 +6,7 @@ from collections.abc import Collection
 from datetime import datetime
 from typing import Any, Final
 
+from awa.core import context
 from awa.core.checks import check_actor, check_kind
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
@@ -15,8 +16,10 @@ from awa.core.engine.results import encode_result
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
+from awa.workflows.exact import classes_of, has_classes
 
 ADVANCE_MAX_ROWS: Final = 1_000
+KEY_MAX_CHARS: Final = 200
 
 
 async def send_signal(
@@ -26,12 +29,19 @@ async def send_signal(
     payload: object = None,
     *,
     by: str | None = None,
+    idempotency_key: str | None = None,
 ) -> int:
     """Store a signal in the caller's transaction, and return its id.
 
     Raises ValidationError, NotFound, and Conflict if the job has ended. None of them aborts the
     transaction.
     """
+    if idempotency_key is None:
+        context.refuse_in_workflow("send a signal", "pass an idempotency_key")
+    elif type(idempotency_key) is not str or not 0 < len(idempotency_key) <= KEY_MAX_CHARS:
+        raise invalid_field("idempotency_key", f"expected text of 1 to {KEY_MAX_CHARS} characters")
+    elif not idempotency_key.isprintable():
+        raise invalid_field("idempotency_key", "must not contain control characters")
     job_id = job.id if isinstance(job, Job) else check_job_id(job)
     try:
         text = encode_result(payload)
@@ -43,17 +53,25 @@ async def send_signal(
         "name": check_kind(name, field="name"),
         "payload": json_array([text]),
         "by": None if by is None else check_actor(by, field="by"),
+        "idempotency_key": idempotency_key,
+        "classes": classes_of(payload) if has_classes(payload) else None,
     }
     ((signal_id, refused),) = await run.tuples(conn, "workflows/signal", params)
     if refused == "missing":
         raise NotFound(f"job {job_id} does not exist")
     if refused == "full":
-        hint = "continue in a new workflow"
+        hint = "call awa.continue_as_new in the workflow"
         raise Conflict(f"job {job_id} has 10000 signals, which is the limit", hint=hint)
     if refused is not None:
         message = f"job {job_id} is {refused} and receives no signals"
         raise Conflict(message, details={"state": refused})
     return int(signal_id)
+
+
+async def cancelled(conn: Connection, workflow_ids: Collection[int]) -> set[int]:
+    """Return those of these workflows that are cancelled."""
+    params = {"ids": int8_array(list(workflow_ids))}
+    return set(await run.value(conn, "workflows/cancelled", params))
 
 
 async def advance(conn: Connection, workflow_ids: Collection[int]) -> None:

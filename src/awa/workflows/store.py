@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from contextvars import Context
 from copy import deepcopy
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 from uuid import UUID
@@ -28,8 +29,8 @@ from awa.core.errors import AwaError, Conflict
 from awa.core.options import Options
 from awa.core.prepare import NewJob
 from awa.core.waiting import Backoff
-from awa.workflows.calls import Step
 from awa.workflows.journal import Entry, Journal, load_journals
+from awa.workflows.steps import Step
 
 Q = TypeVar("Q")
 R = TypeVar("R")
@@ -42,6 +43,7 @@ CALL_MAX_TRIES: Final = 12
 PAUSE_FIRST_S: Final = 0.05
 PAUSE_MAX_S: Final = 5.0
 _OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")
+_OF_CALLS: Final = ("function", "classes", "compensates")
 
 
 class Owner(NamedTuple):
@@ -61,6 +63,11 @@ class Store(Protocol):
     """Timers up to this time count as expired."""
     verifies: bool
     """Replay after every step, to find code that isn't deterministic."""
+    ends_children: bool
+    """Children end as soon as they are recorded."""
+
+    def continues_at_once(self) -> bool:
+        """Empty the journal if `continue_as_new` goes on in the same attempt, and return that."""
 
     async def load(self, job_id: int, max_bytes: int) -> Journal: ...
 
@@ -131,6 +138,8 @@ def _may_pass(problem: Exception) -> bool:
 class DatabaseStore:
     """The journals in a database. `transaction` opens an `awa.Transaction` on a connection."""
 
+    ends_children = False
+
     def __init__(
         self,
         pool: Pool,
@@ -144,6 +153,10 @@ class DatabaseStore:
         self._transaction = transaction
         self._loads = _Batches(self._load_all, lambda request: 0)
         self._records = _Batches(self._record_all, lambda request: _weight(request[1]))
+
+    def continues_at_once(self) -> bool:
+        """Return False: the end of the attempt replaces the journal."""
+        return False
 
     async def load(self, job_id: int, max_bytes: int) -> Journal:
         """Return the journal of a workflow."""
@@ -161,9 +174,7 @@ class DatabaseStore:
         jobs = [job for entry in entries for job in entry.jobs]
         if len(jobs) > BATCH_MAX_CHILDREN or _weight(entries) > 1:
             async with connection(self._pool) as conn, conn.transaction():
-                for entry in entries:
-                    await _add_children(conn, entry)
-                await _record_last(conn, owner, entries)
+                await _record_last(conn, owner, await _with_children(conn, entries))
         elif not await self._records.ask((owner, entries)):
             raise _not_owned(owner)
         for queue, count in Counter(job.options["queue"] for job in jobs).items() if jobs else ():
@@ -210,23 +221,29 @@ def _not_owned(owner: Owner) -> Conflict:
     )
 
 
-async def _add_children(conn: Connection, entry: Entry) -> None:
-    """Insert the children of an entry in parts, ahead of the entry."""
-    if not entry.jobs:
-        return
-    entry.id = await run.value(conn, "workflows/new_step_id")
-    ranges = []
-    for jobs in chunks(entry.jobs, lambda job: len(job.args_json)):
-        params = {"step": entry.id, "jobs": len(jobs), **_children(jobs)}
-        ranges.append((await run.value(conn, "workflows/add_children", params)).strip("{}"))
-    entry.children = "{" + ",".join(ranges) + "}"
+async def _with_children(conn: Connection, entries: Sequence[Entry]) -> list[Entry]:
+    """Insert children in parts, ahead of their entries. Returns the entries with their ids."""
+    ids = await run.value(conn, "workflows/new_step_ids", {"count": len(entries)})
+    ranges: dict[int, list[str]] = {step: [] for step in ids}
+    children = [(step, job) for step, entry in zip(ids, entries, strict=True) for job in entry.jobs]
+    for chunk in chunks(children, lambda child: len(child[1].args_json)):
+        params = _children([job for _, job in chunk])
+        params["steps"] = int8_array([step for step, _ in chunk])
+        for step, added in (await run.value(conn, "workflows/add_children", params)).items():
+            ranges[int(step)].append(added.strip("{}"))
+    return [
+        replace(entry, id=step, children="{" + ",".join(ranges[step]) + "}")
+        if entry.jobs
+        else entry
+        for step, entry in zip(ids, entries, strict=True)
+    ]
 
 
 def _children(jobs: Sequence[NewJob]) -> dict[str, Any]:
     options: list[Options] = []
     numbers = []
     for job in jobs:
-        if not options or job.options is not options[-1]:
+        if not options or (job.options is not options[-1] and job.options != options[-1]):
             options.append(job.options)
         numbers.append(len(options))
     return {
@@ -250,6 +267,8 @@ async def record_steps(
             values.append(value.encode() if isinstance(value, str) else value or b"0")
             if value is not None:
                 row["has_value"] = True
+            if entry.function is not None:
+                row |= {name: getattr(entry, name) for name in _OF_CALLS if getattr(entry, name)}
             if entry.type != "step":
                 row |= {name: getattr(entry, name) for name in _OPTIONAL}
             if entry.children is not None:

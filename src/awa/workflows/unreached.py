@@ -1,76 +1,148 @@
-"""Recorded calls that a replay hasn't come to, and that a new call must not repeat."""
+"""Recorded calls that a replay hasn't come to.
+
+Before a new call starts, they may still lie ahead of it, or on a path that the code has left. A
+*probe* finds out: the replay goes on without starting anything, and is then thrown away.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import Final, TypeAlias
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NoReturn, TypeAlias
 
-from awa.workflows.journal import OUTCOME, Entry
+from awa.workflows.errors import WorkflowChanged
+from awa.workflows.journal import MARKERS, PATCHED, Entry
 
 # The name of a function and the digest of its arguments.
-Likeness: TypeAlias = tuple[str, int | None]
+CallSignature: TypeAlias = tuple[str, int | None]
 
-_PART: Final = re.compile(r".+?#\d+(?:/|$)")
+NEW_NAME: Final = (
+    'give a new call a new name, with task.options(step="…"), awa.step.options(name="…") or '
+    'awa.sleep(…, step="…")'
+)
+_PART: Final = re.compile(r"(.+?)#\d+(?:/|$)")
+_OUTCOME: Final = re.compile(r"!\d*$")
+_EFFECTS: Final = ("step", "failed_step", "children")
+_OPERATORS: Final = (
+    "bool str format bytes int float index hash len iter contains getitem setitem call getattr "
+    "eq ne lt le gt ge neg abs round add radd sub rsub mul rmul truediv rtruediv mod or and"
+)
+
+
+class Unavailable:
+    """Stands for a value that isn't known. Any use of it calls `on_use`."""
+
+    def __init__(self, on_use: Callable[[], NoReturn]) -> None:
+        self._on_use = on_use
+
+    def __repr__(self) -> str:
+        return "<unavailable>"
+
+    def _use(self, *args: Any, **kwargs: Any) -> NoReturn:
+        self._on_use()
+
+
+for _name in _OPERATORS.split():
+    setattr(Unavailable, f"__{_name}__", Unavailable._use)
 
 
 class Unreached:
-    """Finds a recorded call that has moved to another key.
+    """The recorded calls by their keys, until the function makes them."""
 
-    A call in a branch that hasn't had its turn doesn't count, because the branch may still make it.
-    """
+    def __init__(self, entries: Iterable[Entry], removed: Sequence[str]) -> None:
+        self.entries: dict[str, Entry] = {}
+        self.displaced: dict[object, str] = {}  # calls whose entry another call has taken
+        self.taken_over: dict[str, None] = {}  # by a named call with other arguments
+        self.longer_sleeps: set[str] = set()  # the keys without their count
+        self._repeats: dict[str, str] = {}  # new calls, by the recorded call that they equal
+        self._by_signature: dict[CallSignature, list[str]] | None = None
+        for entry in entries:
+            key = _OUTCOME.sub("", entry.key) if "!" in entry.key else entry.key
+            if entry.type not in ("handled", "rejected") and not (
+                removed and any(name in removed for name in _names(key))
+            ):
+                self.entries.setdefault(key, entry)
 
-    def __init__(self, entries: Iterable[Entry], reached: set[str]) -> None:
-        self.taken_over: dict[Likeness, str] = {}  # by named calls with other arguments
-        self._recorded = list(entries)
-        self._reached = reached
-        self._by_likeness: dict[Likeness, list[str]] | None = None
-        self._later: dict[str, list[tuple[Likeness, str]]] = {}  # by the path of their branch
+    def note_new(self, key: str, signatures: Iterable[CallSignature]) -> None:
+        """Note a new call, which may be a recorded one that has moved."""
+        if self._by_signature is None:
+            self._by_signature = {}
+            for recorded, entry in self.entries.items():
+                signature = name_of(recorded), entry.digest
+                self._by_signature.setdefault(signature, []).append(recorded)
+        for signature in signatures:
+            for recorded in self._by_signature.pop(signature, ()):
+                self._repeats[recorded] = key
 
     def remaining(self) -> list[str]:
-        """Return the keys of the entries that the replay hasn't used."""
-        unused = [entry for entry in self._recorded if entry.key not in self._reached]
-        return [entry.key for entry in unused if entry.type != "rejected"]
+        """Return the keys of the calls that the function hasn't made."""
+        return [key for key, entry in self.entries.items() if entry.function != PATCHED]
 
-    def expect(self, path: str) -> None:
-        """Note a branch that runs later in this replay."""
-        self._later[path] = []
+    def suspects(self) -> list[str]:
+        """Return the keys of the calls that the function has to reach.
 
-    def begin(self, path: str) -> None:
-        """Note that it is the turn of a branch."""
-        for likeness, key in self._later.pop(path, ()):
-            self._index().setdefault(likeness, []).append(key)
+        An older release let workflows go on without their effects, so its entries don't count.
+        """
+        return [
+            key
+            for key, entry in self.entries.items()
+            if self._is_evident(key) or (entry.type in _EFFECTS and _has_effect(entry))
+        ]
 
-    def may_have_twins(self) -> bool:
-        """Return whether `twin` can find anything."""
-        return bool(self._index() or self.taken_over or self._later)
+    def _is_evident(self, key: str) -> bool:
+        is_shifted = key.rpartition("#")[0] in self.longer_sleeps
+        return is_shifted or key in self._repeats or self.entries[key].compensates
 
-    def twin(self, likeness: Likeness) -> str | None:
-        """Return the key of such a call that no call of this replay stands for."""
-        keys = self._index().get(likeness)
-        while keys:
-            if (key := keys[-1]) not in self._reached:
-                path = ""
-                for part in _PART.findall(key):
-                    if (path := path + part) in self._later:
-                        self._later[path].append((likeness, key))
-                        break
-                else:
-                    return key
-            keys.pop()
-        return self.taken_over.get(likeness)
+    def error(self, *, is_certain: bool, blocked: Sequence[str] = ()) -> WorkflowChanged | None:
+        """Return the error for a call that isn't reached.
 
-    def _index(self) -> dict[Likeness, list[str]]:
-        if self._by_likeness is None:
-            self._by_likeness = {}
-            for entry in self._recorded:
-                key = entry.key.removesuffix(OUTCOME)
-                if key not in self._reached and (entry.digest or entry.type == "signal"):
-                    self._by_likeness.setdefault(likeness_of(entry), []).append(key)
-        return self._by_likeness
+        If the function may still come to it, only evidence counts. `blocked` are the paths of
+        branches that wait for a lock.
+        """
+        keys = self.suspects()
+        if not is_certain:
+            paths = tuple(blocked)
+            keys = [key for key in keys if self._is_evident(key) and not key.startswith(paths)]
+        if not keys:
+            return None
+        key = min(keys, key=lambda key: (key not in self._repeats, self.entries[key].id))
+        if key in self._repeats:
+            return repeat_error(self._repeats[key], key)
+        problem, name = "is no longer reached", name_of(key)
+        hint = (
+            "get times, random values and outside data with awa.step, and put new paths behind "
+            f"awa.patched; if the call was removed on purpose, pass removed=[{name!r}] to "
+            "@client.workflow"
+        )
+        if self.entries[key].type == "sleep":
+            problem += ", and a longer sleep has taken the place of an earlier one"
+            hint = "keep awa.sleep(0) in place of a removed sleep until open workflows have ended"
+        elif self.entries[key].compensates:
+            problem += ", although it ran after an exception"
+            hint = f"cancel the workflow, which has acted on that exception; otherwise {hint}"
+        return WorkflowChanged.at(key, problem, hint=hint)
 
 
-def likeness_of(entry: Entry) -> Likeness:
-    """Return the function and the arguments of an entry, without its branch and its count."""
-    own: str = _PART.findall(entry.key.removesuffix(OUTCOME))[-1]
-    return own.rpartition("#")[0], entry.digest
+def name_of(key: str) -> str:
+    """Return the name of a call, without its branches and its count."""
+    name: str = _PART.findall(key)[-1]
+    return name
+
+
+def _has_effect(entry: Entry) -> bool:
+    return entry.function is not None and entry.function not in MARKERS
+
+
+def _names(key: str) -> list[str]:
+    """Return the names of a call and its branches, also without a prefix such as `receive:`."""
+    names = _PART.findall(key)
+    return [*names, *(name.partition(":")[2] for name in names)]
+
+
+def repeat_error(key: str, recorded: str) -> WorkflowChanged:
+    """Return the error for a new call that equals a recorded one."""
+    return WorkflowChanged.at(
+        key,
+        f"would repeat the recorded step {recorded}, whose call has moved or lost its name",
+        hint=f"leave recorded calls in their place until open workflows have ended; {NEW_NAME}",
+    )

@@ -15,20 +15,20 @@ from operator import itemgetter
 from types import SimpleNamespace, UnionType
 from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
+from weakref import WeakKeyDictionary
 
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
 from awa.core.engine.results import encode_result
-from awa.core.errors import text_of
 from awa.core.job import Job
-from awa.core.json import bounded
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.core.pydantic_errors import field_problems
+from awa.core.signature import Signature
 from awa.workflows.definition import Workflow
+from awa.workflows.exact import CHANGED, classes_of, in_zone, is_same, names_in
 
 CACHED_MAX_FUNCTIONS: Final = 2_048
-ERROR_MAX_CHARS: Final = 4_000
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _SEQUENCES: Final = (list, tuple)
 _MAPPINGS: Final = (dict, Mapping)  # the first is much faster to check
@@ -94,15 +94,18 @@ class Reader:
     """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
 
     def __init__(self, hint: Any) -> None:
+        members = []
         if get_origin(hint) in (Union, UnionType) or hint in _OUTCOMES:
-            kinds = [one for one in get_args(hint) or [hint] if one not in _OUTCOMES]
-            hint = Union[tuple(kinds)] if kinds else Any  # noqa: UP007 -- built at run time
+            members = [one for one in get_args(hint) or [hint] if one not in _OUTCOMES]
+            hint = Union[tuple(members)] if members else Any  # noqa: UP007 -- built at run time
         self._is_typed = hint is not Any
+        self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
-            self._validator = pydantic.TypeAdapter(hint).validator
+            self._adapter = pydantic.TypeAdapter(hint)
         except pydantic.PydanticUserError:
             raise ValueError(f"the type {self._name} has no JSON form") from None
+        self._validator = self._adapter.validator
 
     def read(self, text: str | bytes) -> Any:
         """Return the value of this JSON."""
@@ -113,34 +116,78 @@ class Reader:
             said = "; ".join(f"{one.field}: {one.message}".removeprefix(": ") for one in found[:3])
             raise ValueError(f"it isn't a valid {self._name}: {said}") from None
 
-    def read_exactly(self, text: str | bytes) -> Any:
-        """As `read`, but reject a field that the type would leave out."""
+    def _readings(self, text: str | bytes) -> Iterator[Any]:
+        """Yield the value of this JSON, and then its value as each member of a union."""
+        yield self.read(text)
+        for member in self._members:
+            with suppress(ValueError):
+                yield reader_of(member).read(text)
+
+    def read_as(self, text: str | bytes, classes: str | None) -> Any:
+        """Return the value that consists of these classes; see `classes_for`."""
+        if classes is None:
+            return self.read(text)
+        for reading in self._readings(text):
+            if classes_of(value := in_zone(reading, classes)) == classes:
+                return value
+        how = f"as {self._name}" if self._is_typed else "without a return annotation"
+        raise ClassChanged(f"{how}, its {classes.split()[0]} would change in JSON")
+
+    def classes_for(self, value: object, text: bytes) -> str | None:
+        """Return what `read_as` needs besides the JSON to return this value, or to refuse it."""
+        with suppress(ValueError):
+            if is_same(value, self.read(text)):
+                return None
+        classes = classes_of(value)
+        with suppress(ValueError):
+            if not is_same(value, self.read_as(text, classes)):
+                return f"{classes} {CHANGED}"
+        return classes
+
+    def read_payload(self, text: str | bytes, classes: str | None, *, is_new: bool) -> Any:
+        """Return a signal's payload. The sender may use other classes, but none of this type's
+        becomes another. A new one must not have a field that the type would leave out.
+        """
         value = self.read(text)
-        if self._is_typed and (name := next(_unknown(from_json(text), value), None)) is not None:
+        if classes is not None and self._is_typed:
+            own = set(classes.split()) & names_in(self._adapter.core_schema)
+            readings = (in_zone(reading, classes) for reading in self._readings(text))
+            for value in readings:
+                if own <= set(classes_of(value).split()):
+                    break
+            else:
+                raise ValueError(f"as {self._name}, its {min(own)} would change in JSON")
+        if is_new and self._is_typed and (name := next(_unknown(from_json(text), value), None)):
             raise ValueError(f"it isn't a valid {self._name}: {name[:100]!r} is not a field")
         return value
 
-    def read_step(self, text: str | bytes) -> Any:
+    def read_step(self, text: str | bytes, classes: str | None = None) -> Any:
         """Return the value that `write_step` has written."""
-        value = self.read(text)
-        if not self._is_typed and type(value) is dict and value.get(_TAG) in _TAGGED:
-            return reader_of(_TAGGED[value[_TAG]]).read(to_json(value["value"]))
-        return value
+        if not self._is_typed:
+            value = self.read(text)
+            if type(value) is dict and value.get(_TAG) in _TAGGED:
+                return reader_of(_TAGGED[value[_TAG]]).read_as(to_json(value["value"]), classes)
+            return value
+        return self.read_as(text, classes)
 
-    def write_step(self, value: object) -> tuple[bytes, Any]:
-        """Return the JSON of a step's value, and the value as each replay will read it."""
+    def write_step(self, value: object) -> tuple[bytes, str | None, Any]:
+        """Return the JSON and the classes of a step's value, and what each replay will read."""
         is_tagged = not self._is_typed and type(value) in _TAGGED.values()
         tagged = {_TAG: type(value).__name__, "value": value} if is_tagged else value
         try:
             text = encode_result(tagged)
         except TerminalError as problem:
             raise ValueError(str(problem).partition(": ")[2].partition("; ")[0]) from None
-        read = self.read_step(text)
-        if not self._is_typed and read != value:
-            raise ValueError(
-                f"without a return annotation, its {type(value).__name__} would change in JSON"
-            )
-        return text, read
+        if is_same(value, read := self.read_step(text)):
+            return text, None, read
+        if is_same(value, read := self.read_step(text, classes := classes_of(value))):
+            return text, classes, read
+        how = f"as {self._name}" if self._is_typed else "without a return annotation"
+        raise ValueError(f"{how}, its {type(value).__name__} would change in JSON")
+
+
+class ClassChanged(ValueError):
+    """A stored value is valid, but isn't the one that was returned."""
 
 
 def _unknown(given: Any, value: Any) -> Iterator[str]:
@@ -242,32 +289,11 @@ def result_reader(function: Any, names: Mapping[str, Any]) -> Reader:
     return Reader(hints["it"])
 
 
-def write_error(error: TerminalError) -> bytes:
-    """Return a step's error as JSON, with those of its attributes that are plain values."""
-    attributes = {name: item for name, item in vars(error).items() if _is_json(item)}
-    text = bounded(text_of(error), ERROR_MAX_CHARS)
-    kind = type(error)
-    stored = {"kind": kind.__qualname__, "module": kind.__module__, "error": text}
-    return to_json(stored | {"attributes": attributes})
+_task_readers: WeakKeyDictionary[Signature, Reader] = WeakKeyDictionary()
 
 
-def _is_json(value: object) -> bool:
-    try:
-        return bool(from_json(encode_result(value)) == value)
-    except TerminalError:
-        return False
-
-
-def read_error(text: str | bytes) -> TerminalError:
-    """Return the error that `write_error` has written. Raises ValueError if its class is gone."""
-    stored = from_json(text)
-    kinds = [TerminalError]
-    for kind in kinds:
-        kinds += kind.__subclasses__()
-    named = [kind for kind in kinds if kind.__qualname__ == stored["kind"]]
-    if not named:
-        raise ValueError(f"no TerminalError is named {stored['kind']}")
-    kind = max(reversed(named), key=lambda one: one.__module__ == stored["module"])
-    error = kind.__new__(kind, stored["error"])
-    vars(error).update(stored["attributes"])
-    return error
+def task_reader(signature: Signature) -> Reader:
+    """Return the reader for the results of a task. Raises ValueError."""
+    if (reader := _task_readers.get(signature)) is None:
+        reader = _task_readers[signature] = result_reader(signature.function, signature.names)
+    return reader

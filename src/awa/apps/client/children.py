@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from awa.core import lazy
+from awa.core import context, lazy
 from awa.core.errors import invalid_field
 from awa.core.job import Job
 from awa.core.options import JobOptions
 from awa.core.prepare import Call, NewJob, prepare
 from awa.core.signature import Signature
 from awa.core.task import Task
-from awa.workflows.definition import CURRENT_REPLAY
 
 if TYPE_CHECKING:
     from awa.workflows.children import Child
@@ -78,9 +77,6 @@ class ChildCalls(Generic[P, R]):
 
     def _refuse_in_workflow(self, verb: str = "enqueue") -> None:
         """Stop a workflow whose body enqueues or calls the task, which each replay would repeat."""
-        if (replay := CURRENT_REPLAY.get()) is not None:
+        if context.CURRENT_REPLAY.get() is not None:
             kind = self._task.kind
-            replay.refuse(
-                f"the workflow {replay.job.kind} would {verb} {kind} again in each replay",
-                f"await {kind}.run(…), or {verb} it in an awa.step",
-            )
+            context.refuse_in_workflow(f"{verb} {kind}", f"await {kind}.run(…)")

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, overload
 
 from awa.apps.client.tasks import FunctionTask, TaskMethods
 from awa.core import lazy
+from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
 from awa.core.signature import Signature, refuse_method
 from awa.core.task import TaskOptions
@@ -18,10 +20,12 @@ if TYPE_CHECKING:
     from awa.bridge import at_once
     from awa.bridge.recognise import bridged
     from awa.workflows.service import send_signal
+    from awa.workflows.steps import signal_once
 else:
     at_once = lazy.name("awa.bridge", "at_once")
     bridged = lazy.name("awa.bridge.recognise", "bridged")
     send_signal = lazy.name("awa.workflows.service", "send_signal")
+    signal_once = lazy.name("awa.workflows.steps", "signal_once")
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -48,6 +52,7 @@ class WorkflowMethods(TaskMethods):
         *,
         max_steps: int = ...,
         max_bytes: int = ...,
+        removed: Sequence[str] = ...,
         **options: Unpack[TaskOptions[Any]],
     ) -> WorkflowDecorator: ...
     def workflow(
@@ -56,19 +61,21 @@ class WorkflowMethods(TaskMethods):
         *,
         max_steps: int = STEPS_MAX,
         max_bytes: int = VALUES_MAX_BYTES,
+        removed: Sequence[str] = (),
         **options: Unpack[TaskOptions[Any]],
     ) -> Any:
         """Turn the decorated `async def` into a workflow, which is enqueued like a task.
 
         It can await `task.run`, `awa.step`, `awa.gather`, `awa.sleep` and `awa.receive`. After each
         wait it runs again from the top, and finished calls return their recorded values.
-        `max_steps` (10,000) and `max_bytes` (64 MiB) limit its journal. The other options are those
+        `max_steps` (10,000) and `max_bytes` (64 MiB) limit its journal. `removed` names the calls
+        that open workflows have recorded, but no longer have to reach. The other options are those
         of `task`.
         """
 
         def register(function: Callable[..., Any]) -> FunctionTask[..., Any]:
             refuse_method(function)
-            workflow = Workflow(Signature(function), max_steps, max_bytes)
+            workflow = Workflow(Signature(function), max_steps, max_bytes, removed)
             workflow.check(options)
             task = self.tasks.add(dict, workflow, workflow.signature, **options)
             return FunctionTask(self, task, workflow.signature)
@@ -83,26 +90,30 @@ class WorkflowMethods(TaskMethods):
         *,
         connection: object = None,
         by: str | None = None,
+        idempotency_key: str | None = None,
     ) -> int:
         """Send a signal to a workflow, which keeps it until `awa.receive`. Returns the signal's id.
 
         With `connection`, the signal becomes part of its transaction. It is an `awa.Transaction`,
-        or a connection or session that `awa.bridge` accepts. `by` names the sender. Raises
-        ValidationError, NotFound, and Conflict if the workflow has ended.
+        or a connection or session that `awa.bridge` accepts. `by` names the sender. Of the signals
+        with the same name and `idempotency_key`, a workflow gets only the first, whose id is
+        returned. Raises ValidationError, NotFound, and Conflict if the workflow has ended.
         """
+        options = {"by": by, "idempotency_key": idempotency_key}
         if connection is None:
-            return await self._signal(job, name, payload, by)
+            send = partial(self._signal, job, name, payload, options)
+            return await (send() if CURRENT_REPLAY.get() is None else signal_once(name, send))
         if isinstance(connection, Transaction):
             async with connection._turn:
-                return await send_signal(connection.connection, job, name, payload, by=by)
-        return await send_signal(bridged(connection, blocking=False), job, name, payload, by=by)
+                return await send_signal(connection.connection, job, name, payload, **options)
+        return await send_signal(bridged(connection, blocking=False), job, name, payload, **options)
 
     @in_job_database()
     async def _signal(
-        self, job_id: Job[Any] | int, name: str, payload: object, by: str | None
+        self, job_id: Job[Any] | int, name: str, payload: object, options: dict[str, str | None]
     ) -> int:
         async with self.connection() as conn:
-            return await send_signal(conn, job_id, name, payload, by=by)
+            return await send_signal(conn, job_id, name, payload, **options)
 
 
 def signal_sync(connection: object, *args: Any, **options: Any) -> int:

@@ -78,6 +78,7 @@ class Attempt:
         "ending",
         "followers",
         "if_failed",
+        "is_unwanted",
         "ledger",
         "progress",
         "recorded",
@@ -103,6 +104,7 @@ class Attempt:
         self.ended = False  # the end is decided; later results of the handler are ignored
         self.why: StopReason | None = None
         self.saw_stop = False  # should_stop() or is_cancelled() has returned True
+        self.is_unwanted = False  # its workflow is cancelled
         self.stopped_s = 0.0  # monotonic clock, when `why` was set
         self.runner: asyncio.Task[None] | None = None  # only while the handler runs
         self.thread_id: int | None = None  # of a plain handler

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import pydantic
 
-from awa.apps.worker.attempt import COMPLETED, RETURNED, Attempt, AttemptResult, StopReason
+from awa.apps.worker.attempt import COMPLETED, RETURNED, Attempt, AttemptResult, StopReason, Writes
 from awa.apps.worker.exceptions import (
     ERROR_MAX_CHARS,
     is_from_outside,
@@ -42,7 +42,11 @@ from awa.core.options import EXPIRES_KEY
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback, decision_in
 from awa.core.pydantic_errors import field_problems
 from awa.core.task import Middleware, Task, Tasks
+from awa.workflows.continuation import Continued, ResultClasses
+from awa.workflows.definition import PARENT_KEY
 
+# How long the child of a cancelled workflow waits after it has stopped early.
+UNWANTED_S: Final = 10.0
 _NO_ATTEMPT_LEFT: Final = {
     "error": "the handler returned RetryAfter in the last attempt",
     "kind": "RetryAfter",
@@ -88,6 +92,9 @@ async def run_attempt(
         # The garbage collector closes an abandoned attempt in another context.
         if current is not None and CURRENT_JOB.get(None) is job:
             CURRENT_JOB.reset(current)
+    if attempt.is_unwanted and attempt.saw_stop and attempt.why is None:
+        # It may have returned early, so an undo must not find a result. The leader cancels it.
+        return AttemptResult("snoozed", delay_s=UNWANTED_S), monotonic() - began_s
     if task is None:
         if isinstance(result, UnknownJobKind):
             return return_job(attempt.row, result), monotonic() - began_s
@@ -157,11 +164,20 @@ def _ended(
             ending = ending._replace(error=_NO_ATTEMPT_LEFT)
         if task is None or job is None:
             return ending
+        if ending.value is not None and (classes := _classes(attempt, task, result, ending.value)):
+            ending = ending._replace(writes=classes)
         if ending.exception is not None and not is_retried(ending.exception, task.autoretry_for):
             ending = ending._replace(outcome="failed")
         return _with_follow_ups(attempt, task, job, ending)
     except Exception as problem:  # for example, a proxy object whose class can't be read
         return _failed(problem)
+
+
+def _classes(attempt: Attempt, task: Task[Any], result: object, text: bytes) -> Writes | None:
+    """Return what the workflow of a child needs to get its result as it was returned."""
+    if task.signature is None or PARENT_KEY not in (attempt.row.metadata or ()):
+        return None
+    return ResultClasses.of(task.signature, result, text)
 
 
 def _unreadable(problem: BaseException) -> BaseException:
@@ -185,7 +201,8 @@ def decide(result: object) -> AttemptResult:
         case RetryAfter(seconds):
             return AttemptResult("retried", delay_s=float(seconds))
         case Snooze(seconds):
-            return AttemptResult("snoozed", delay_s=float(seconds))
+            writes = result.writes if isinstance(result, Continued) else None
+            return AttemptResult("snoozed", delay_s=float(seconds), writes=writes)
         case Expired(reason):
             return AttemptResult("cancelled", error={"error": reason, "kind": "Expired"})
         case Cancel(reason):

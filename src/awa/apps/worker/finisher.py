@@ -20,7 +20,7 @@ from time import monotonic
 from typing import Final
 from uuid import UUID
 
-from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
+from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts, Writes
 from awa.apps.worker.endings import (
     UNSTORABLE,
     as_ascii,
@@ -308,7 +308,11 @@ async def _send_with_results(
         lost, states = await _send_endings(conn, ledger, endings)
         ours = {row.job_id: ending for row, ending in results if row.lane_seq not in lost}
         await store_results(conn, {job: e.value for job, e in ours.items() if e.value})
-        if writes := {job: e.writes for job, e in ours.items() if e.writes}:
+        by_class: dict[type[Writes], dict[int, Writes]] = {}
+        for job_id, ending in ours.items():
+            if ending.writes:
+                by_class.setdefault(type(ending.writes), {})[job_id] = ending.writes
+        for writes in by_class.values():
             await next(iter(writes.values())).write_all(conn, writes)
     return lost, states
 

@@ -23,6 +23,7 @@ from awa.apps.worker.cancellation import drop
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.pacing import Retry
 from awa.apps.worker.stacks import stack_of_handler
+from awa.apps.worker.workflows import note_unwanted
 from awa.core.db import run
 from awa.core.db.errors import is_unstorable
 from awa.core.db.pool import connection
@@ -123,6 +124,7 @@ class Heartbeat:
                 reports = reports.without_data()
                 response = await reports.send(conn, ledger.runtime_id, open_since)
             await self._report_trouble(conn, ledger.runtime_id)
+            await note_unwanted(conn, older)
         if ledger.dead:
             return
         await self._answered(ledger, older, reports, response)

@@ -69,8 +69,9 @@ class RunningJob(Job[A]):
         return self._attempt.why is not None and self.should_stop()
 
     def should_stop(self) -> bool:
-        if self._attempt.why is not None or self._attempt.ledger.stopping:
-            self._attempt.saw_stop = True
+        attempt = self._attempt
+        if attempt.why is not None or attempt.ledger.stopping or attempt.is_unwanted:
+            attempt.saw_stop = True
             return True
         return False
 

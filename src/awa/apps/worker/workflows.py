@@ -16,7 +16,7 @@ from awa.core.logs import Log
 from awa.core.task import Tasks
 from awa.jobs.client import Transaction
 from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
-from awa.workflows.service import advance
+from awa.workflows.service import advance, cancelled
 from awa.workflows.store import DatabaseStore
 
 log = Log("awa.worker")
@@ -43,10 +43,8 @@ async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
     """Wake the workflows that can continue, now that the ends of these attempts are committed."""
     ids = set()
     for attempt in ended:
-        if (metadata := attempt.row.metadata) is not None:
-            parent = metadata.get(PARENT_KEY)  # any program can write metadata
-            if type(parent) is int and 0 < parent <= JOB_ID_MAX:
-                ids.add(parent)
+        if attempt.row.metadata is not None and (parent := _parent_of(attempt)):
+            ids.add(parent)
         if attempt.changes is not None and attempt.changes.get(AWAITS_KEY):
             ids.add(attempt.row.job_id)
     if ids:
@@ -55,3 +53,17 @@ async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
                 await advance(conn, ids)
         except AwaError as problem:
             log.warning("waking workflows failed and is left to the leader: %s", problem)
+
+
+async def note_unwanted(conn: Connection, attempts: Iterable[Attempt]) -> None:
+    """Tell the children of cancelled workflows that they should stop."""
+    if parents := {attempt: parent for attempt in attempts if (parent := _parent_of(attempt))}:
+        ended = await cancelled(conn, set(parents.values()))
+        for attempt, parent in parents.items():
+            # One that has seen it may be stopping, even if the cancellation was undone since.
+            attempt.is_unwanted = parent in ended or (attempt.is_unwanted and attempt.saw_stop)
+
+
+def _parent_of(attempt: Attempt) -> int | None:
+    parent = (attempt.row.metadata or {}).get(PARENT_KEY)  # any program can write metadata
+    return parent if type(parent) is int and 0 < parent <= JOB_ID_MAX else None

@@ -134,6 +134,7 @@ class DjangoClient(AsyncClient):
     set_job_priority, set_job_priority_sync = _for_views(AsyncClient.set_job_priority)
     reschedule_job, reschedule_job_sync = _for_views(AsyncClient.reschedule_job)
     move_job, move_job_sync = _for_views(AsyncClient.move_job)
+    signal, signal_sync = _for_views(AsyncClient.signal)
 
     def _load_tasks(self) -> None:
         import_related(app.name for app in apps.get_app_configs() if app.name != __package__)

@@ -25,11 +25,8 @@ def closing_connections(task: Task[Any]) -> Task[Any]:
     close = sync_to_async(_close_old)
 
     def run(job: Job[Any]) -> object:
-        _close_old()
-        try:
+        with closing_in_thread():
             return handler(job)
-        finally:
-            _close_old()
 
     async def run_async(job: Job[Any]) -> object:
         thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
@@ -45,6 +42,16 @@ def closing_connections(task: Task[Any]) -> Task[Any]:
             SyncToAsync.thread_sensitive_context.reset(token)
 
     return replace(task, handler=wraps(handler)(run_async if task.is_async else run))
+
+
+@contextmanager
+def closing_in_thread() -> Iterator[None]:
+    """Close old connections around a plain handler or step."""
+    _close_old()
+    try:
+        yield
+    finally:
+        _close_old()
 
 
 @contextmanager

@@ -17,7 +17,11 @@ from django.utils import timezone
 
 from awa.apps.worker.exceptions import is_from_outside
 from awa.contrib.django.backend import AwaBackend, named_queues
-from awa.contrib.django.connections import closing_connections, closing_in_process
+from awa.contrib.django.connections import (
+    closing_connections,
+    closing_in_process,
+    closing_in_thread,
+)
 from awa.contrib.django.library import (
     TaskContext,
     TaskResultStatus,
@@ -51,6 +55,7 @@ class DjangoTasks(Tasks):
         self.process_setup.append(_set_up_django)
         self._found: dict[str, Task[Any]] = {}
         self.process_contexts.append(closing_in_process)
+        self.step_contexts.append(closing_in_thread)
 
     def get(self, kind: str) -> Task[Any] | None:
         """Return the task of a kind. Raises ImportError for an unknown path, TerminalError if it

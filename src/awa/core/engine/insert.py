@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import psycopg
 
-from awa.core import json, tracing
+from awa.core import context, json, tracing
 from awa.core.engine import metrics, unique
 from awa.core.engine.enqueue import (
     Inserted,
@@ -42,6 +42,7 @@ async def insert_job(
 
     Raises ValidationError and UniqueConflict. The job is not inserted then.
     """
+    context.refuse_in_workflow()
     new = prepare(args, options, tasks)
     with tracing.producer("send", [new.options], 1) as span:
         inserted = await enqueue_one(conn, new, alone=alone)
@@ -66,6 +67,7 @@ async def insert_jobs(
 
     Raises ValidationError and UniqueConflict. No job is inserted then.
     """
+    context.refuse_in_workflow()
     given = list(jobs)
     if (alike := prepare_alike(given, options, tasks)) is not None:
         if isinstance(given[0], Call):

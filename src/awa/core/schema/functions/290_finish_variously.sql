@@ -44,13 +44,13 @@ BEGIN
           FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
           JOIN given g ON g.lane_id = o.lane_id AND g.claim_no = o.claim_no AND o.own @> g.lane_seq
     ), job AS MATERIALIZED (
-        SELECT o.claim_no, o.claimed_at, o.callback_id, o.error, r.*, l.queue, l.priority,
+        SELECT o.claim_no, o.claimed_at, o.callback_id, o.error, r.*, n.counted, l.queue, l.priority,
                l.enqueue_shard,
                CASE WHEN o.outcome = 'waiting' THEN o.expires_at
                     WHEN o.outcome IN ('retried', 'snoozed')
                     THEN now_ + make_interval(secs => coalesce(o.delay_s,
-                        awa.backoff_s(r.attempt + 1))) END AS next_at,
-               CASE WHEN o.outcome = 'retried' AND r.attempt + 1 >= r.max_attempts THEN 'failed'
+                        awa.backoff_s(n.counted + 1))) END AS next_at,
+               CASE WHEN o.outcome = 'retried' AND n.counted + 1 >= r.max_attempts THEN 'failed'
                     -- A key that outlives completion needs a row, so that retention can release it.
                     WHEN o.outcome = 'completed' AND (o.new_metadata IS NOT NULL
                                                       OR a.metadata IS NOT NULL
@@ -61,7 +61,7 @@ BEGIN
                awa.with_error(r.errors, jsonb_strip_nulls(jsonb_build_object(
                    'duration_s', round(extract(epoch FROM now_ - o.claimed_at), 3), 'runtime_id',
                    p_runtime)) || o.error,
-                   r.attempt + 1, now_, keep_errors) AS new_errors,
+                   n.counted + 1, now_, keep_errors) AS new_errors,
                CASE WHEN o.new_metadata IS NULL AND a.lane_seq IS NULL THEN r.metadata
                     ELSE awa.with_progress(coalesce(r.metadata, '{}') || coalesce(a.metadata, '{}'),
                                            a.progress)
@@ -75,6 +75,11 @@ BEGIN
                               WHERE e.slot = o.slot AND e.lane_id = o.lane_id
                                 AND e.lane_seq >= o.lane_seq AND e.lane_seq < o.lane_seq + 1
                               ORDER BY e.lane_seq OFFSET 0) r
+         CROSS JOIN LATERAL (
+               SELECT CASE WHEN r.attempt > 0 AND o.outcome <> 'completed'
+                                AND r.metadata ? '_awa_workflow'
+                           THEN awa.counted_attempts(r.job_id, r.attempt, o.claimed_at)
+                           ELSE r.attempt END OFFSET 0) n(counted)
           JOIN awa.lanes l ON l.lane_id = o.lane_id
           LEFT JOIN awa.attempts a ON a.lane_seq = o.lane_seq AND a.claim_no = o.claim_no
     ), closed AS MATERIALIZED (
@@ -88,8 +93,8 @@ BEGIN
                 route_shard, state, queue,
                 kind, args, tags, metadata, errors, kept_columns, callback_id, unknown_until)
         SELECT j.job_id, j.created_at, j.next_at, now_, j.priority,
-               CASE WHEN j.outcome = 'snoozed' THEN j.attempt
-                   ELSE j.attempt + 1 END, j.max_attempts, j.route_shard,
+               CASE WHEN j.outcome = 'snoozed' THEN j.counted
+                   ELSE j.counted + 1 END, j.max_attempts, j.route_shard,
                CASE j.outcome WHEN 'retried' THEN 'retryable' WHEN 'snoozed' THEN 'scheduled'
                    ELSE 'waiting_external' END, j.queue,
                j.kind, j.args, j.tags, j.merged, j.new_errors, j.kept_columns, j.callback_id,
@@ -104,7 +109,7 @@ BEGIN
                (job_id, created_at, run_at, attempted_at, finalized_at, priority, attempt,
                 max_attempts, route_shard,
                 state, queue, kind, args, tags, metadata, errors, kept_columns)
-        SELECT j.job_id, j.created_at, j.run_at, j.claimed_at, now_, j.priority, j.attempt + 1,
+        SELECT j.job_id, j.created_at, j.run_at, j.claimed_at, now_, j.priority, j.counted + 1,
                j.max_attempts,
                j.route_shard, CASE WHEN j.outcome = 'recorded' THEN 'completed'
                    ELSE j.outcome::text END, j.queue,
@@ -125,7 +130,7 @@ BEGIN
                 route_shard, kind, args, tags, metadata, errors, kept_columns)
         SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.ready_at, k.created_at, k.run_at,
                k.lane_id,
-               (SELECT g.current_slot FROM awa.ring g), k.attempt, k.max_attempts, k.route_shard,
+               (SELECT g.current_slot FROM awa.ring g), k.counted, k.max_attempts, k.route_shard,
                k.kind, k.args,
                k.tags, k.merged, k.errors, k.kept_columns
           FROM (SELECT * FROM job j WHERE j.outcome = 'returned' ORDER BY j.lane_seq OFFSET 0) k

@@ -1,0 +1,67 @@
+-- Returns those of these workflows whose jobs of awa.on_cancel have been enqueued.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries of these workflows
+CREATE OR REPLACE FUNCTION awa.compensated(p_workflows bigint[]) RETURNS bigint[]
+LANGUAGE sql STABLE
+    RETURN ARRAY(SELECT DISTINCT s.workflow_id FROM awa.workflow_steps s
+                  WHERE s.workflow_id = ANY (p_workflows)
+                    AND s.type = 'handled' AND s.function = 'awa.on_cancel');
+
+-- Enqueues the jobs of awa.on_cancel for these locked chores, unless the workflow has been revived.
+-- Returns how many workflows it has dealt with.
+-- moves: nothing -> available | scheduled
+-- index: the primary keys of workflow_chores and finished_jobs; those of awa.cancel_jobs_of
+-- bound: the entries of the workflows
+-- The lock on a workflow delays its retry or undo, which then sees the new entries.
+CREATE OR REPLACE FUNCTION awa.compensate_workflows(p_chores bigint[]) RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    workflows constant bigint[] := ARRAY(SELECT DISTINCT c.workflow_id FROM awa.workflow_chores c
+                                          WHERE c.id = ANY (p_chores));
+    ended bigint[];
+    busy bigint[];
+    due record;
+BEGIN
+    ended := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                    WHERE f.job_id = ANY (workflows) AND nullif(f.state, 'cancelled') IS NULL
+                      FOR SHARE SKIP LOCKED);
+    PERFORM awa.pause_point('compensate.after_locks');
+    busy := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
+                   WHERE f.job_id = ANY (workflows) AND nullif(f.state, 'cancelled') IS NULL
+                  EXCEPT SELECT unnest(ended));
+    ended := ended || awa.gone_jobs(ARRAY(SELECT unnest(workflows) EXCEPT SELECT unnest(ended)));
+    SELECT array_agg(j.workflow_id ORDER BY j.id) AS workflows,
+           array_agg(j.key ORDER BY j.id) AS keys,
+           array_agg(j.value -> 'args' ORDER BY j.id) AS args,
+           jsonb_agg((j.value -> 'options')::jsonb ORDER BY j.id) AS options
+      INTO due FROM awa.cancel_jobs_of(ended) j;
+    IF due.workflows IS NOT NULL THEN
+        INSERT INTO awa.workflow_steps (workflow_id, key, type, function, value, children)
+        SELECT u.workflow_id, u.key || '!', 'handled', 'awa.on_cancel', '[]',
+               int8multirange(int8range(e.job_id, e.job_id + 1))
+          FROM unnest(due.workflows, due.keys) WITH ORDINALITY u(workflow_id, key, ord)
+          JOIN awa.enqueue_many(due.args, due.options) e ON e.ord = u.ord;
+    END IF;
+    DELETE FROM awa.workflow_chores c WHERE c.id = ANY (p_chores) AND c.workflow_id <> ALL (busy);
+    RETURN cardinality(workflows) - cardinality(busy);
+END $$;
+
+-- Cancels the children of steps that have lost a race. Returns those to examine again.
+-- moves: available | scheduled | retryable | waiting_external | running -> cancelled
+-- index: those of awa.cancel_running, awa.lock_waiting_set and awa.change_jobs
+-- bound: the given rows
+-- It waits for the claims of running children, so the caller must not have locked jobs yet.
+CREATE OR REPLACE FUNCTION awa.cancel_losers(p_ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    reason constant text := 'its workflow no longer waits for it';
+    locked record;
+BEGIN
+    PERFORM awa.cancel_running(p_ids, reason);
+    SELECT * INTO locked FROM awa.lock_waiting_set(p_ids, NULL, NULL, NULL);
+    IF cardinality(locked.ids) > 0 THEN
+        PERFORM awa.cancel_waiting(locked.ids, locked.lanes, locked.seqs, locked.slots, reason);
+    END IF;
+    RETURN ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
+                  WHERE e.reason IN ('claimed', 'locked'));
+END $$;

@@ -1,0 +1,66 @@
+"""What the end of an attempt writes for workflows, in the transaction that ends it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from awa.core import json
+from awa.core.db import run
+from awa.core.db.arrays import int8_array, json_array
+from awa.core.db.run import Connection
+from awa.core.outcome import Snooze
+from awa.core.prepare import NewJob
+from awa.core.signature import SHAPE_KEY, Signature
+from awa.workflows.values import task_reader
+
+
+@dataclass(frozen=True, slots=True)
+class Continuation:
+    """The new arguments of a workflow that continues as new."""
+
+    job: NewJob
+
+    async def write_all(self, conn: Connection, by_job: Mapping[int, Continuation]) -> None:
+        """Replace the arguments and the journals of workflows that have just snoozed."""
+        jobs = [continuation.job for continuation in by_job.values()]
+        shapes = [job.options.get("metadata", {}).get(SHAPE_KEY) for job in jobs]
+        params = {
+            "ids": int8_array(list(by_job)),
+            "args": json_array([job.args_json for job in jobs]),
+            "shapes": json.dumps(shapes).decode(),
+        }
+        await run.tuples(conn, "workflows/continue", params)
+
+
+class Continued(Snooze):
+    """How the attempt of a workflow ends that continues as new."""
+
+    writes: Continuation
+
+    def __init__(self, job: NewJob) -> None:
+        super().__init__(0)
+        self.writes = Continuation(job)
+
+
+@dataclass(frozen=True, slots=True)
+class ResultClasses:
+    """The classes of a child's result, if its annotation alone doesn't restore them."""
+
+    classes: str
+
+    @classmethod
+    def of(cls, signature: Signature, result: object, text: bytes) -> ResultClasses | None:
+        """Return what the workflow needs besides the JSON, if anything."""
+        with suppress(ValueError):  # the workflow reports an annotation that it can't use
+            classes = task_reader(signature).classes_for(result, text)
+            return None if classes is None else cls(classes)
+        return None
+
+    async def write_all(self, conn: Connection, by_job: Mapping[int, ResultClasses]) -> None:
+        """Add them to the results that the workflows have just been given."""
+        params: dict[str, Any] = {"ids": int8_array(list(by_job))}
+        params["classes"] = [result.classes for result in by_job.values()]
+        await run.tuples(conn, "workflows/note_classes", params)

@@ -1,0 +1,73 @@
+"""Tell the functions of inline steps apart, in all processes and after a deploy."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from contextlib import suppress
+from enum import Enum
+from functools import lru_cache, partial
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, Final
+
+from awa.workflows.values import CACHED_MAX_FUNCTIONS, digest_of, unwrapped
+
+# It precedes what tells two closures or objects apart, but may also differ between replays.
+STATE: Final = "@"
+_LOCALS: Final = "<locals>."
+_CONSTANTS: Final = (str, int, bytes, Enum)
+
+
+def identity_of(function: Any, own_module: str | None) -> str:
+    """Return the qualified name, with digests of a partial's arguments and of a lambda's code.
+
+    The module is left out if it is that of the workflow, which may run as `__main__`.
+    """
+    inner = unwrapped(function)
+    owner = getattr(inner, "__self__", None)
+    if owner is not None and not isinstance(owner, ModuleType):
+        named = owner if isinstance(owner, type) else type(owner)
+        name = f"{named.__qualname__}.{inner.__name__}"
+    else:
+        owner = None if hasattr(inner, "__qualname__") else inner
+        named = inner if owner is None else type(inner)
+        name = named.__qualname__
+    module = getattr(named, "__module__", None) or own_module
+    name = name.rpartition(_LOCALS)[2]
+    if module != own_module and str(module).partition(".")[0] not in sys.stdlib_module_names:
+        name = f"{module}.{name}"
+    if name.endswith("<lambda>"):
+        name += f":{_code_digest(inner.__code__)}"
+    if inner is not function and (bound := _bound_arguments(function)):
+        name += f"({digest_of(bound).hex()})"
+    state = _state(inner, owner)
+    return f"{name}{STATE}{digest_of(state).hex()}" if state else name
+
+
+def _bound_arguments(function: Any) -> list[object]:
+    bound: list[object] = []
+    while isinstance(function := inspect.unwrap(function), partial):
+        bound.append((function.args, function.keywords))
+        function = function.func
+    return bound
+
+
+@lru_cache(CACHED_MAX_FUNCTIONS)
+def _code_digest(code: CodeType) -> str:
+    """Use only what all versions of Python compile alike."""
+    texts = sorted({constant for constant in code.co_consts if type(constant) is str})
+    used = (code.co_names, code.co_freevars, [text for text in texts if "<" not in text])
+    return digest_of(used).hex()
+
+
+def _state(function: Any, owner: object) -> list[object]:
+    """Return the constants that an object or a closure holds."""
+    held: list[object] = []
+    if owner is not None and not isinstance(owner, type):
+        held += [value for value in getattr(owner, "__dict__", {}).values() if type(value) is str]
+    elif type(function) is FunctionType and _LOCALS in function.__qualname__:
+        held += function.__defaults__ or ()
+        for cell in function.__closure__ or ():
+            with suppress(ValueError):  # the variable isn't assigned yet
+                held.append(cell.cell_contents)
+    return [value for value in held if isinstance(value, _CONSTANTS)]

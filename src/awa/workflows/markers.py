@@ -1,0 +1,133 @@
+"""`awa.patched`, `awa.on_cancel` and `awa.continue_as_new`: calls that don't wait."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine, Generator
+from typing import Any, NoReturn, cast
+
+import orjson
+
+from awa.core import json
+from awa.core.checks import check_kind
+from awa.core.errors import ValidationError, invalid_field
+from awa.core.prepare import Call as TaskCall
+from awa.core.prepare import Draft, NewJob, prepare
+from awa.workflows.calls import Call
+from awa.workflows.children import as_children
+from awa.workflows.errors import Continuing
+from awa.workflows.journal import ON_CANCEL, OUTCOME, PATCHED, Entry
+from awa.workflows.replay import Replay, current_replay
+
+
+class _Patched(Call[bool]):
+    """All calls with the same name share one entry."""
+
+    __slots__ = ()
+
+    async def _result(self, replay: Replay) -> bool:
+        key = f"{self.name}#1"
+        if (entry := replay.find(key, "step")) is None:
+            has_passed = replay.events.is_replaying or replay.unreached.remaining()
+            entry = Entry(key, "step", value="false" if has_passed else "true", function=PATCHED)
+            replay.add(entry)
+        return entry.value == "true"
+
+
+def patched(name: str) -> Coroutine[None, None, bool]:
+    """Return whether a workflow takes the new path of a change with this name.
+
+    It is false in workflows that had passed this point before the change, and stays as it is.
+    """
+    replay = current_replay("awa.patched")
+    try:
+        check_kind(name, field="name")
+    except ValidationError as problem:
+        replay.refuse(f"awa.patched has an invalid name: {problem}", "correct the call")
+    return cast("Coroutine[None, None, bool]", _Patched(replay, f"patched:{name}"))
+
+
+class _Done:
+    """The result of a call that has taken effect already, so that `await` is optional."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
+
+
+class OnCancel:
+    """A job that is enqueued if its workflow is cancelled."""
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __repr__(self) -> str:
+        return f"<{self._key}>"
+
+    def withdraw(self) -> _Done:
+        """Don't enqueue the job any more: `await handle.withdraw()`."""
+        replay = current_replay("withdraw")
+        replay.enter(self._key)
+        if self._key + OUTCOME not in replay.journal.entries:
+            replay.add(Entry(self._key + OUTCOME, "handled", value="[]"))
+        return _Done()
+
+
+class _OnCancel(Call[OnCancel]):
+    __slots__ = ("_job",)
+
+    def __init__(self, draft: object) -> None:
+        replay = current_replay("awa.on_cancel")
+        try:
+            self._job = prepare(draft, {}, replay.tasks)
+            if "unique_opts" in self._job.options:
+                raise invalid_field("unique_opts", "a conflict would lose the job")
+        except ValidationError as problem:
+            remedy = "pass a draft such as refund.draft(…), without unique_opts"
+            replay.refuse(f"awa.on_cancel can't record its job: {problem.message}", remedy)
+        super().__init__(replay, f"on_cancel:{self._job.options['kind']}")
+
+    async def _result(self, replay: Replay) -> OnCancel:
+        if replay.find(self.key, "step") is None:
+            (job,) = as_children(replay, [self._job], link={})
+            stored = {"args": orjson.Fragment(job.args_json), "options": job.options}
+            replay.add(Entry(self.key, "step", value=json.dumps(stored), function=ON_CANCEL))
+        return OnCancel(self.key)
+
+
+def on_cancel(draft: Draft[Any]) -> Coroutine[None, None, OnCancel]:
+    """Record a job, such as `refund.draft(payment)`, that is enqueued if the workflow is cancelled.
+
+    After an operation or a rule, that happens when the time for an undo has passed. From then on,
+    the workflow can't be retried. The result can withdraw the job.
+    """
+    return cast("Coroutine[None, None, OnCancel]", _OnCancel(draft))
+
+
+class _Continue(Call[NoReturn]):
+    __slots__ = ("_job",)
+
+    def __init__(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        replay = current_replay("awa.continue_as_new")
+        super().__init__(replay, "continue_as_new")
+        signature, task = replay.workflow.signature, replay.tasks.need(replay.job.kind)
+        try:
+            given = signature.bind(args, kwargs)
+            values, text = signature.encode(given, is_call=True)
+            shape = signature.shape(given, (args, kwargs))
+            self._job: NewJob = prepare(
+                TaskCall(task, values, text, {}, shape=shape, keyed=None), {}
+            )
+        except ValidationError as problem:
+            remedy = f"pass the arguments of {signature.name}"
+            replay.refuse(f"the workflow can't continue as new: {problem.message}", remedy)
+
+    async def _result(self, replay: Replay) -> NoReturn:
+        replay.note_failure([])
+        raise Continuing(self._job)
+
+
+def continue_as_new(*args: object, **kwargs: object) -> Coroutine[None, None, NoReturn]:
+    """End the workflow's function, and run it again with these arguments and an empty journal.
+
+    The job keeps its id, its unique key and the signals that it hasn't received.
+    """
+    return cast("Coroutine[None, None, NoReturn]", _Continue(args, kwargs))

@@ -1,0 +1,328 @@
+"""`awa.step`: a function that runs in the workflow's attempt."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, overload
+
+from awa.core import tracing
+from awa.core.checks import check_kind, check_whole_number
+from awa.core.context import CURRENT_REPLAY
+from awa.core.errors import Conflict, NotFound, invalid_field, text_of
+from awa.core.outcome import DELAY_MAX_S, TerminalError, decision_in
+from awa.core.task import is_async
+from awa.workflows.calls import Call, log
+from awa.workflows.children import NOT_DETERMINISTIC
+from awa.workflows.errors import StepFailed, Stopped, WorkflowError
+from awa.workflows.events import RECORDED_S
+from awa.workflows.exact import EXACT_HINT
+from awa.workflows.identity import STATE, identity_of
+from awa.workflows.journal import OUTCOME, Entry
+from awa.workflows.replay import Replay, current_replay
+from awa.workflows.runner import Host
+from awa.workflows.step_errors import read_error, write_error
+from awa.workflows.unreached import NEW_NAME, repeat_error
+from awa.workflows.values import combined, describe, digest_of, unwrapped
+
+P = ParamSpec("P")
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+Tx = TypeVar("Tx", bound="_Transaction")
+
+ATTEMPTS_MAX: Final = 1_000
+# The pause after a failed attempt of a step begins at one second, and doubles up to this.
+BACKOFF_MAX_S: Final = 3_600.0
+_UNREAD: Final = object()
+
+
+class _Transaction(Protocol):
+    """`awa.Transaction`, which belongs to a higher layer."""
+
+    _turn: Any
+
+    async def insert_many(self, jobs: Any) -> Any: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Steps:
+    """The type of `awa.step`."""
+
+    _name: str | None = None
+    _timeout_s: float | None = None
+    _max_attempts: int | None = None
+
+    @overload
+    def __call__(
+        self,
+        function: Callable[Concatenate[Tx, P], Coroutine[Any, Any, T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> Coroutine[None, None, T]: ...
+    @overload
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> Coroutine[None, None, T]: ...
+    @overload
+    def __call__(
+        self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> Coroutine[None, None, T]: ...
+    def __call__(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        return Step(function, args, kwargs, self)
+
+    def options(
+        self,
+        *,
+        name: str | None = None,
+        timeout: float | timedelta | None = None,
+        max_attempts: int | None = None,
+    ) -> Steps:
+        """Return `awa.step` with options. Raises ValidationError.
+
+        `name` identifies the call in place of its function. `timeout` limits each attempt. With
+        `max_attempts`, the step has attempts of its own, and raises StepFailed after the last.
+        """
+        changed = self if name is None else replace(self, _name=check_kind(name, field="name"))
+        if timeout is not None:
+            seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+            if type(seconds) not in (int, float) or not 0 < seconds <= DELAY_MAX_S:
+                raise invalid_field("timeout", f"expected positive seconds, got {timeout!r}")
+            changed = replace(changed, _timeout_s=seconds)
+        if max_attempts is not None:
+            attempts = check_whole_number(max_attempts, "max_attempts", 1, ATTEMPTS_MAX)
+            changed = replace(changed, _max_attempts=attempts)
+        return changed
+
+
+step: Final = Steps()
+"""`await awa.step(function, …)` runs a function inside a workflow, and records its result.
+
+A plain function runs in a thread. If the first parameter is an `awa.Transaction`, its writes commit
+with the record, exactly once. Other steps run at least once. An exception retries the workflow's
+attempt and can't be caught, unless it is a `TerminalError`. `awa.step.options(name=…, timeout=…,
+max_attempts=…)` returns it with options.
+"""
+
+
+async def signal_once(name: str, send: Callable[[], Awaitable[int]]) -> int:
+    """Send a signal from the body of a workflow, as a step."""
+    try:
+        is_own_task = asyncio.current_task() is current_replay("client.signal").branches.task
+    except RuntimeError:  # a blocking caller's thread
+        is_own_task = False
+    if not is_own_task:
+        return await send()  # which refuses it without an idempotency key
+
+    async def signal() -> int | dict[str, str]:
+        try:
+            return await send()
+        except (Conflict, NotFound) as problem:
+            return {"code": problem.code, "error": problem.message}
+
+    sent = await Steps(f"signal:{name}")(signal)
+    if isinstance(sent, dict):
+        raise (Conflict if sent["code"] == Conflict.code else NotFound)(sent["error"])
+    return sent
+
+
+class Step(Call[T_co]):
+    """A call of `awa.step`. A failed attempt of its own has its key, `!` and a number."""
+
+    __slots__ = (
+        "_cause",
+        "_compensates",
+        "_digest",
+        "_failures",
+        "_identity",
+        "_options",
+        "_retry_at_s",
+        "_value",
+        "args",
+        "function",
+        "kwargs",
+        "reader",
+        "takes_transaction",
+    )
+
+    def __init__(
+        self, function: Any, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: Steps
+    ) -> None:
+        replay = current_replay("awa.step")
+        inner = unwrapped(function)
+        super().__init__(replay, options._name or getattr(inner, "__name__", type(inner).__name__))
+        if not callable(function):
+            if isinstance(function, Coroutine):
+                function.close()
+            remedy = "write awa.step(function, argument), not awa.step(function(argument))"
+            replay.refuse(f"step {self.key} is not a function", remedy)
+        self.function: Callable[..., Any] = function
+        self.args, self.kwargs, self._options = args, kwargs, options
+        self._digest = combined([digest_of((args, kwargs) if kwargs else args)])
+        self._identity = identity_of(function, replay.workflow.signature.function.__module__)
+        self._compensates = replay.is_compensating()
+        self._value: Any = _UNREAD
+        self._cause: BaseException | None = None
+        self._failures = 0
+        self._retry_at_s: float | None = None
+        try:
+            self.reader, self.takes_transaction = describe(function, replay.workflow)
+        except ValueError as problem:
+            remedy = "annotate its result with a type that exists at run time and fits JSON"
+            replay.refuse(f"the result of step {self.key} can't be stored: {problem}", remedy)
+        if self.takes_transaction and not is_async(inner):
+            replay.refuse(f"step {self.key} takes a transaction", "define it with `async def`")
+
+    async def _result(self, replay: Replay) -> T_co:
+        if not self.has_ended and not self.waiters:
+            self._skip_unhandled(replay)
+            if (recorded := replay.find(self.key, "step", "failed_step")) is None:
+                self._begin(replay)
+            else:
+                self._compare(replay, recorded)
+        if not await replay.events.wait_for([self]):
+            return cast("T_co", replay.guessed())
+        entry, value, self._value = replay.journal.entries[self.key], self._value, _UNREAD
+        assert entry.value is not None
+        try:
+            if entry.type == "step":
+                is_read = value is not _UNREAD
+                read: T_co = value if is_read else self.reader.read_step(entry.value, entry.classes)
+                return read
+            failure = read_error(entry.value, self.key)
+        except ValueError as problem:
+            hint = "deploy code that accepts the stored value"
+            replay.changed(self.key, f"has a value that can't be read, because {problem}", hint)
+        replay.note_failure([entry])
+        raise failure from self._cause
+
+    def _begin(self, replay: Replay) -> None:
+        replay.check_room(self.key)
+        if (recorded := replay.unreached.displaced.get((self._identity, self._digest))) is not None:
+            replay.stop(repeat_error(self.key, recorded))
+        if replay.unreached.entries:
+            replay.unreached.note_new(self.key, [(self.name, self._digest)])
+        while failure := replay.journal.entries.get(f"{self.key}{OUTCOME}{self._failures + 1}"):
+            self._failures, self._retry_at_s = self._failures + 1, failure.wake_at_s
+
+    def _compare(self, replay: Replay, entry: Entry) -> None:
+        """Stop unless the entry is that of this call."""
+        if entry.function not in (None, self._identity) and self._options._name is None:
+            was, now = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
+            if was != now:
+                hint = (
+                    f"{NEW_NAME}; if only the function has changed, write "
+                    f"awa.step.options(name={self.name!r})"
+                )
+                replay.changed(self.key, f"has run {was}, but now calls {now}", hint)
+            replay.unreached.displaced[entry.function, entry.digest] = self.key
+        if entry.digest != self._digest:
+            hint = f"{NOT_DETERMINISTIC}; {NEW_NAME}"
+            replay.changed(self.key, "has other arguments than when it ran", hint)
+
+    def due_s(self, replay: Replay) -> float | None:
+        return RECORDED_S if self.key in replay.journal.entries else self._retry_at_s
+
+    def rank(self, replay: Replay, ranks: Mapping[str, int]) -> int | None:
+        return ranks.get(self.key) if self.key in replay.journal.entries else None
+
+    def end(self, replay: Replay) -> str | None:
+        if self.key in replay.journal.entries:
+            return self.key
+        self._retry_at_s = None  # the pause is over
+        if self.waiters:
+            self.note_parked(replay)
+        return None
+
+    def note_parked(self, replay: Replay) -> None:
+        if self.due_s(replay) is None:
+            replay.runner.steps[self] = None
+
+    def note_left(self, replay: Replay) -> None:
+        replay.runner.leave(self)
+
+    def new_entry(self) -> Entry:
+        """Return its entry, without a value."""
+        entry = Entry(self.key, "step", self._digest, function=self._identity, is_kept=True)
+        entry.compensates = self._compensates
+        return entry
+
+    async def run(self, replay: Replay, host: Host) -> None:
+        """Make one attempt, and add its outcome to the journal, or stop the replay."""
+        entry, token = self.new_entry(), CURRENT_REPLAY.set(None)
+        try:
+            with tracing.step(self.key):
+                await host.run_step(entry, self, partial(self._call, replay, host, entry))
+        except Stopped:
+            return
+        except Exception as problem:
+            if not self._note_failure(replay, entry, problem):
+                with suppress(AttributeError):  # a frozen dataclass
+                    problem.add_note(f"in step {self.key}")
+                replay.note_stop(problem)
+                return
+        finally:
+            with suppress(ValueError):  # the garbage collector closes it in another context
+                CURRENT_REPLAY.reset(token)
+        with suppress(Stopped):
+            replay.add(entry)
+        if self.takes_transaction and entry.type == "step":
+            del replay.new[self.key]
+
+    async def _call(self, replay: Replay, host: Host, entry: Entry, *transaction: object) -> None:
+        call = partial(self.function, *transaction, *self.args, **self.kwargs)
+        if self._options._timeout_s is None:
+            result = await _result_of(call, self.function, host)
+        else:
+            result = await self._within_timeout(_result_of(call, self.function, host))
+        if (decision := decision_in(result)) is not None:
+            raise decision
+        try:
+            entry.value, entry.classes, self._value = self.reader.write_step(result)
+        except ValueError as problem:
+            replay.refuse(
+                f"the result of step {self.key} can't be stored: {problem}",
+                f"return a JSON value or an id, or annotate the result with its type; {EXACT_HINT}",
+            )
+
+    async def _within_timeout(self, work: Coroutine[Any, Any, object]) -> object:
+        limit = asyncio.timeout(self._options._timeout_s)
+        try:
+            async with limit:
+                return await work
+        except TimeoutError as problem:
+            if limit.expired():
+                problem.args = (f"cancelled at its timeout of {self._options._timeout_s:g} s",)
+            raise
+
+    def _note_failure(self, replay: Replay, entry: Entry, problem: Exception) -> bool:
+        """Turn the entry into that of a failure. Returns False if the workflow's attempt ends."""
+        limit = self._options._max_attempts
+        if isinstance(problem, WorkflowError) or decision_in(problem) is not None:
+            return False
+        self._cause = problem
+        if not isinstance(problem, TerminalError):
+            if limit is None:
+                return False
+            self._failures += 1
+            problem = StepFailed(self.key, self._failures, type(problem).__name__, text_of(problem))
+            if self._failures < limit:
+                pause_s = min(2.0 ** (self._failures - 1), BACKOFF_MAX_S)
+                entry.key = f"{self.key}{OUTCOME}{self._failures}"
+                entry.wake_at_s = self._retry_at_s = replay.clock() + pause_s
+                message = "job %d (%s) tries again in %g s: %s"
+                log.warning(message, replay.job.id, replay.job.kind, pause_s, problem)
+        entry.type, entry.value, entry.classes = "failed_step", write_error(problem), None
+        return True
+
+
+async def _result_of(call: Callable[[], Any], function: object, host: Host) -> object:
+    if is_async(function):
+        return await call()
+    result = await host.call_in_thread(call)
+    return await result if inspect.isawaitable(result) else result
