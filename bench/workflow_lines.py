@@ -16,6 +16,8 @@ WORKFLOW_LINES = (
     _line("single", "a single chain of ten inline steps", at_most(1, of=BEST)),
     _line("large", "fan-out and fan-in of 100,000 children", at_most(3, of="plain jobs")),
     _line("sequence", "a sequence of 1,000 steps as jobs"),
+    _line("branches", "10,000 branches with a child each", at_most(12, of="1,000")),
+    _line("loop", "a loop of 10,000 steps as jobs that continues as new", at_most(12, of="1,000")),
     _line("reader", "steps as jobs beside a long transaction", of="without"),
     _line("dead-rows", "dead rows per step as a job, which a long transaction keeps"),
     _line(

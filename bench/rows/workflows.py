@@ -36,6 +36,8 @@ def measure(arena: Arena) -> dict[str, Figure]:
         "workflows-fan-out": _compared(arena, "fan_out", arena.scaled(2_000, 50), "s"),
         "workflows-single": _compared(arena, "single_chain", STEPS, "ms"),
         **_alone(arena),
+        "workflows-branches": _tenfold(arena, "branches"),
+        "workflows-loop": _tenfold(arena, "loop"),
         **_in_long_transaction(arena),
         **_beside_sleepers(arena),
     }
@@ -82,6 +84,15 @@ def _alone(arena: Arena) -> dict[str, Figure]:
         "workflows-large": Figure(median(seen["fan-out"]), "s", median(seen["plain"])),
         "workflows-sequence": Figure(median(seen["sequence"]), "s"),
     }
+
+
+def _tenfold(arena: Arena, command: str) -> Figure:
+    """Compare one workflow of 10,000 steps with one of 1,000."""
+    steps = arena.scaled(1_000, 5)
+    own = partial(_seconds, arena, AWA, command, count=1)
+    runs = {"few": partial(own, batch=steps), "many": partial(own, batch=10 * steps)}
+    seen = in_turns(arena.rounds, runs)
+    return Figure(median(seen["many"]), "s", median(seen["few"]))
 
 
 def _in_long_transaction(arena: Arena) -> dict[str, Figure]:

@@ -12,6 +12,7 @@ import words
 import awa
 
 MAX_WORKERS = 2_000
+CONTINUE_AFTER_STEPS = 100
 SLEEP_S = 7 * 86_400
 
 
@@ -47,14 +48,29 @@ def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, di
         assert await awa.gather(child.run(n) for n in range(steps)) == list(range(steps))
         tally.one()
 
+    async def branch(n: int) -> int:
+        return await child.run(n)
+
+    @workflow
+    async def branches(steps: int) -> None:
+        assert await awa.gather(map(branch, range(steps))) == list(range(steps))
+        tally.one()
+
+    @workflow
+    async def loop(steps: int) -> None:
+        for n in range(min(steps, CONTINUE_AFTER_STEPS)):
+            await child.run(n)
+        if steps > CONTINUE_AFTER_STEPS:
+            await awa.continue_as_new(steps - CONTINUE_AFTER_STEPS)
+        tally.one()
+
     @workflow
     async def sleepers(steps: int) -> None:
         tally.one()
         await awa.sleep(SLEEP_S)
 
-    return client, {
-        task.kind: task for task in (plain, inline_steps, child_steps, fan_out, sleepers)
-    }
+    tasks = (plain, inline_steps, child_steps, fan_out, branches, loop, sleepers)
+    return client, {task.kind: task for task in tasks}
 
 
 async def _run(kind: str, order: words.Order) -> dict[str, Any]:
@@ -96,6 +112,7 @@ async def single_chain(order: words.Order) -> dict[str, Any]:
 COMMANDS: dict[str, Callable[[words.Order], Awaitable[dict[str, Any]]]] = {
     "single_chain": single_chain,
     **{
-        k: partial(_run, k) for k in ("plain", "inline_steps", "child_steps", "fan_out", "sleepers")
+        k: partial(_run, k)
+        for k in ("plain", "inline_steps", "child_steps", "fan_out", "branches", "loop", "sleepers")
     },
 }

@@ -78,6 +78,14 @@ async def fulfil(order: int) -> str:
     await awa.gather(items)  # type: ignore
 
     assert_type(await awa.receive("approved", Approval, timeout=timedelta(days=3)), Approval)
+    assert_type(await awa.first(charge.run(7), awa.sleep(60)), tuple[int, str | None])
+    assert_type(await awa.first(pack.run(item) for item in items), tuple[int, int])
+    assert_type(await awa.step.options(timeout=30, max_attempts=5)(load, order), list[str])
+    await awa.step.options(name="load")(load, "7")  # type: ignore
+    handle = assert_type(await awa.on_cancel(charge.draft(7)), awa.OnCancel)
+    await handle.withdraw()
+    if assert_type(await awa.patched("again"), bool):
+        await awa.continue_as_new(order)
     await awa.sleep("1h")  # type: ignore
     awa.receive("approved")  # type: ignore
     charge.run(7)  # type: ignore

@@ -39,7 +39,8 @@ LEADER = """
 """
 BEFORE_HALF = """
     SELECT greatest(count(*) / 2 - count(s), 0) FROM unnest(%s::bigint[]) u(id)
-      LEFT JOIN awa.workflow_steps s ON s.workflow_id = u.id AND s.child_count = 2
+      LEFT JOIN awa.workflow_steps s ON s.workflow_id = u.id
+                                    AND (s.child_count = 2 OR s.key = 'charge#1')
 """
 WAYS = """
     SELECT ARRAY(SELECT DISTINCT CASE WHEN before IS NULL THEN 'in bulk' ELSE 'with workflow' END
@@ -129,12 +130,11 @@ class Torture:
             await undo(self.conn, begun["id"])
             await self.kill_the_leader()
             await self.until_none(ACTIVE)
-        await self.send(signals[1::2])
+        await self.send(signals)  # half of them for the second time
 
     async def send(self, signals):
-        query = (
-            "SELECT awa.signal(id, 'approved', n) FROM unnest(%s::bigint[], %s::json[]) u(id, n)"
-        )
+        query = """SELECT awa.signal(id, 'approved', n, idempotency_key => 'once')
+                     FROM unnest(%s::bigint[], %s::json[]) u(id, n)"""
         await self.conn.execute(query, [list(column) for column in zip(*signals, strict=True)])
 
 

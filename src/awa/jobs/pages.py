@@ -256,6 +256,14 @@ async def send_signal(request: Request, conn: Connection, job_id: int, form: For
     return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
 
 
+@_action("remove-signal")
+async def remove_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
+    """Remove a signal that the workflow hasn't received."""
+    signal_id, actor = job_number(form.one("signal")), actor_of(request).name
+    name = await workflows.remove_signal(conn, job_id, signal_id, actor=actor)
+    return f"The signal {name} has been removed."
+
+
 @_action("priority")
 async def set_priority(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Change the priority."""

@@ -45,7 +45,7 @@ async def update(conn: Connection) -> None:
             "leader": runtimes.leader_query(),
             "waits": statistics.histograms("queue", None),
             "unknown_kinds": duties.unknown_kinds_query(),
-            "workflows": workflows.health_query(),
+            "workflows": workflows.health_query(max_waiting=0),
         }
         found = await run_queries(conn, queries)
         waiting = await queues.whole_backlog(conn, None, found["lanes"])

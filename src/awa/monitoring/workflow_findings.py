@@ -3,16 +3,18 @@
 from collections.abc import Iterator
 from typing import Final
 
+from awa import workflows
 from awa.core.db.run import Row
 from awa.core.formatting import format_span, quantity
 from awa.monitoring.findings import Finding, Severity, some
 
 # The leader reads these events five times a second.
 UNREAD_MAX_S: Final = 30
+NAMED_MAX_WORKFLOWS: Final = 3
 
 
 def about_workflows(health: Row, leader: Row | None) -> Iterator[Finding]:
-    """Report events that nobody reads, and code that doesn't fit open workflows."""
+    """Report events that nobody reads, code that doesn't fit, and blocked descendants."""
     if health["unread_s"] > UNREAD_MAX_S:
         yield Finding(
             "workflows_not_woken",
@@ -35,4 +37,17 @@ def about_workflows(health: Row, leader: Row | None) -> Iterator[Finding]:
             "they have no attempts left.",
             "Roll back, or deploy code that passes this check.",
             "awa workflow check MODULE:CLIENT",
+        )
+    if blocked := health["blocked"]:
+        yield Finding(
+            "workflows_blocked",
+            Severity.WARNING,
+            "Workflows wait for jobs that don't run",
+            " ".join(
+                f"{workflows.blocker(row)['description']}, which blocks the workflow "
+                f"{row['workflow_id']}."
+                for row in blocked[:NAMED_MAX_WORKFLOWS]
+            ),
+            "Release or retry these jobs, or start a worker for them.",
+            f"awa workflow show {blocked[0]['workflow_id']}",
         )

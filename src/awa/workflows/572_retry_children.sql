@@ -128,7 +128,8 @@ END $$;
 -- index: those of awa.with_journal and awa.open_steps; both of finished_jobs for children
 -- bound: the given rows
 -- params: the jobs that had ended; the ids and changes of awa.change_jobs
--- The undo of a cancellation is the only change that removes an error.
+-- The undo of a cancellation is the only change that removes an error. The children of a
+-- retry start at its run_at, or at the `children_at` that awa.revive_children passes down.
 CREATE OR REPLACE FUNCTION awa.resume_workflows(p_ended bigint[], p_ids bigint[], p_changes jsonb[])
 RETURNS void
 LANGUAGE plpgsql VOLATILE
@@ -145,12 +146,13 @@ BEGIN
          WHERE x.workflow_id = ANY (revived) AND x.action = 'compensate' FOR UPDATE SKIP LOCKED));
     INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at)
     SELECT s.workflow_id, s.step_id, s.children,
-           CASE WHEN s.workflow_id IN (SELECT u.id FROM unnest(p_ids, p_changes) u(id, changes)
-                                        WHERE coalesce(u.changes, p_changes[1]) -> 'error' = 'null')
-                THEN 'restore' ELSE 'retry' END,
-           (SELECT d.run_at FROM awa.deferred_jobs d
-             WHERE d.job_id = s.workflow_id AND d.state = 'scheduled')
+           CASE WHEN w.changes -> 'error' = 'null' THEN 'restore' ELSE 'retry' END,
+           (w.changes ->> CASE WHEN w.changes ? 'children_at' THEN 'children_at'
+                               WHEN w.changes ->> 'state' = 'scheduled' THEN 'run_at' END
+           )::timestamptz
       FROM awa.open_steps(revived) s
+      JOIN (SELECT u.id, coalesce(u.changes, p_changes[1]) AS changes
+              FROM unnest(p_ids, p_changes) u(id, changes)) w ON w.id = s.workflow_id
      WHERE EXISTS (SELECT FROM awa.finished_jobs f
                     WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);
 END $$;

@@ -221,7 +221,8 @@ BEGIN
                              AND b.before ->> 'callback_id' IS NULL
                         THEN jsonb_build_object('state', 'scheduled', 'run_at', c.run_at)
                         ELSE coalesce(b.before - 'error', jsonb_build_object(
-                                 'state', 'available', 'run_at', clock_timestamp())) END AS changes
+                                 'state', 'available', 'run_at', clock_timestamp())) END
+                   || jsonb_build_object('children_at', c.run_at) AS changes
               FROM unnest(p_chores, p_ids) u(chore, id)
              CROSS JOIN LATERAL (SELECT x.workflow_id, x.action, x.added_at, x.run_at
                                    FROM awa.workflow_chores x WHERE x.id = u.chore OFFSET 0) c

@@ -65,3 +65,19 @@ BEGIN
     RETURN ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
                   WHERE e.reason IN ('claimed', 'locked'));
 END $$;
+
+-- Counts the jobs of awa.on_cancel that cancelling these workflows and their descendants enqueues.
+-- index: workflow_steps (workflow_id, key); those of awa.descendants and awa.cancel_jobs_of
+-- bound: the entries of these workflows and their descendants
+CREATE OR REPLACE FUNCTION awa.count_cancel_jobs(p_workflows bigint[]) RETURNS bigint
+LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+    SELECT count(*) FROM awa.cancel_jobs_of(ARRAY(
+        SELECT unnest(p_workflows)
+        UNION
+        SELECT s.workflow_id FROM unnest(p_workflows) w, unnest(awa.descendants(w)) r
+         CROSS JOIN LATERAL (
+               SELECT x.workflow_id FROM awa.workflow_steps x
+                WHERE x.workflow_id >= lower(r) AND x.workflow_id < upper(r)
+                  AND x.function = 'awa.on_cancel' OFFSET 0) s
+         WHERE NOT EXISTS (SELECT FROM awa.finished_jobs f WHERE f.job_id = s.workflow_id)));
+$$;

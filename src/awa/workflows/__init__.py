@@ -5,25 +5,31 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
+    from awa.workflows.blockers import blocker
     from awa.workflows.definition import AWAITS_KEY
     from awa.workflows.metrics import health_query, set_gauges
-    from awa.workflows.read import add_waits, of_job, parent_of, send_as_operator, waits
+    from awa.workflows.read import add_waits, of_job, parent_of, waits
+    from awa.workflows.signals import remove_signal, send_as_operator
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
+            "awa.workflows.blockers": ["blocker"],
             "awa.workflows.definition": ["AWAITS_KEY"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
-            "awa.workflows.read": ["add_waits", "of_job", "parent_of", "send_as_operator", "waits"],
+            "awa.workflows.read": ["add_waits", "of_job", "parent_of", "waits"],
+            "awa.workflows.signals": ["remove_signal", "send_as_operator"],
         },
     )
 
 __all__ = [
     "AWAITS_KEY",
     "add_waits",
+    "blocker",
     "health_query",
     "of_job",
     "parent_of",
+    "remove_signal",
     "send_as_operator",
     "set_gauges",
     "waits",

@@ -9,7 +9,7 @@ from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, with_etag
 from awa.toolkit.http.openapi import AUTHORIZED, fields_of, problems, shown
 from awa.toolkit.http.route import Cursor, GuardedRoute, JobId, Limit, job_number, mask_of
-from awa.workflows import read
+from awa.workflows import read, signals
 
 router = APIRouter(
     prefix="/api/workflows", route_class=GuardedRoute, tags=["workflows"], responses=AUTHORIZED
@@ -28,11 +28,13 @@ class Workflow(fields_of(read.WorkflowDetail)):  # type: ignore[misc]
             "kind": "fulfil",
             "state": "scheduled",
             "waits_for": _WAIT | {"children": 0, "open_children": 0},
+            "blocked_by": [],
+            "continued": 0,
             "total_steps": 1,
             "steps": [
                 _STEP
                 | {"branches": [], "recorded_at": "2026-06-01T09:30:00Z"}
-                | dict.fromkeys(("until", "value", "error", "sent_by", "children"))
+                | dict.fromkeys(("until", "value", "error", "sent_by", "children", "note"))
             ],
             "next_cursor": None,
             "unreceived_signals": [],
@@ -47,9 +49,12 @@ class NewSignal(BaseModel):
 
     name: StrictStr
     payload: Any = Field(default=None, description="any JSON")
+    idempotency_key: StrictStr | None = Field(
+        default=None, description="of the signals with this name and key, only the first counts"
+    )
 
 
-class SentSignal(fields_of(read.SentSignal)):  # type: ignore[misc]
+class SentSignal(fields_of(signals.SentSignal)):  # type: ignore[misc]
     """A signal that has been stored."""
 
     model_config = shown({"id": 88, "job_id": 41007, "name": "approved", "warnings": []})
@@ -80,10 +85,15 @@ async def show_workflow(
     responses=problems(404, 409, 413, 415),
 )
 @needs(Right.CHANGE)
-async def send_signal(request: Request, id: JobId, body: NewSignal) -> read.SentSignal:
+async def send_signal(request: Request, id: JobId, body: NewSignal) -> signals.SentSignal:
     """Send a signal, which is kept until the workflow receives it. 409 if it has ended."""
     async with changing(request) as conn:
         actor = actor_of(request).name
-        return await read.send_as_operator(
-            conn, job_number(id), body.name, body.payload, actor=actor
+        return await signals.send_as_operator(
+            conn,
+            job_number(id),
+            body.name,
+            body.payload,
+            actor=actor,
+            idempotency_key=body.idempotency_key,
         )

@@ -22,6 +22,7 @@ from awa.workflows.definition import AWAITS_KEY, Workflow
 from awa.workflows.errors import WorkflowChanged
 from awa.workflows.journal import Entry, Journal
 from awa.workflows.replay import Replay
+from awa.workflows.runner import run_replay
 from awa.workflows.steps import Step
 from awa.workflows.store import Owner, Store
 
@@ -95,7 +96,7 @@ class _Attempt:
             due_s=self._due_s,
             is_probed=is_probed,
         )
-        await replay.run()
+        await run_replay(replay)
         self._log_unreached(replay)
         if replay.error is not None:
             with suppress(AwaError):  # the first error is the one to report

@@ -18,6 +18,7 @@ from awa.core.task import Task, Tasks
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, Journal, load_journals
 from awa.workflows.replay import Replay
+from awa.workflows.runner import run_replay
 
 BATCH_JOBS: Final = 50
 EXAMPLES_MAX_JOBS: Final = 5
@@ -111,7 +112,7 @@ async def _replay(
     has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
     try:
         async with asyncio.timeout(REPLAY_MAX_S):
-            replay = await Replay(workflow, job, tasks, journal, lambda: row["now_s"]).run()
+            replay = await run_replay(Replay(workflow, job, tasks, journal, lambda: row["now_s"]))
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
     return list(_remarks(replay, has_begun=has_begun))
@@ -130,7 +131,7 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
             yield Remark("error", detail=detail, hint=hint)
             return
         yield Remark("would_fail", detail=detail)
-    steps = [step.new_entry() for step in replay.runner.steps]
+    steps = [step.new_entry() for step in replay.steps]
     new = [*replay.new.values(), *steps]
     unreached, new = replay.before_probe or (replay.unreached.remaining(), new)
     yield from (Remark("not_reached", key) for key in unreached)

@@ -1,4 +1,4 @@
-"""`awa workflow show` and `awa workflow signal`."""
+"""`awa workflow show`, `signal` and `remove-signal`."""
 
 from collections.abc import Iterator
 from typing import Annotated, Any, Final
@@ -13,7 +13,7 @@ from awa.toolkit.cli.output import Column, Output, short_time
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import json_value
 from awa.toolkit.client import ClientBase
-from awa.workflows import read
+from awa.workflows import read, signals
 
 JobId = Annotated[int, typer.Argument(metavar="ID", help="The workflow's job id.")]
 
@@ -54,11 +54,19 @@ def _show(out: Output, found: read.WorkflowDetail) -> None:
     if wait := found["waits_for"]:
         timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
         out.say(f"{wait['description']}{timer}.")
+    for blocker in found["blocked_by"]:
+        out.say(f"{blocker['description']}.")
+    if found["continued"]:
+        out.say(f"It has continued as new {quantity(found['continued'], 'time')}.")
     if found["steps"]:
         out.say("")
         out.page(list(_lines(found["steps"])), _COLUMNS, empty="", more=found["next_cursor"])
     for one in found["unreceived_signals"]:
-        out.warn([f"The signal {one['name']} from {one['sent_by']} hasn't been received."])
+        sentence = f"The signal {one['name']} from {one['sent_by']} hasn't been received."
+        if one["was_skipped"]:
+            command = f"awa workflow remove-signal {found['id']} {one['id']}"
+            sentence += f" The code can't read it. To remove it: {command}"
+        out.warn([sentence])
 
 
 def _lines(steps: list[read.Step]) -> Iterator[dict[str, Any]]:
@@ -90,6 +98,8 @@ def _details(step: read.Step) -> Iterator[str]:
         yield "handled"
     if step["type"] == "signal":
         yield f"signal from {step['sent_by']}" if step["sent_by"] else "signal"
+    if step["note"]:
+        yield step["note"]
     if step["until"]:
         yield f"until {short_time(step['until'])}"
     if step["error"] or step["value"] is not None:
@@ -105,13 +115,36 @@ def signal(
         str | None, typer.Option(metavar="JSON", help="Any JSON value, or @file.")
     ] = None,
     by: Annotated[str | None, typer.Option("--by", help="Who sends it.")] = None,
+    idempotency_key: Annotated[
+        str | None, typer.Option(help="Send it only once, however often this key is given.")
+    ] = None,
 ) -> None:
     """Send a signal to a workflow, which keeps it until it is received."""
     value = None if payload is None else json_value(payload, "--payload")
 
     async def work(session: Session[ClientBase]) -> None:
         async with session.client.connection() as conn:
-            sent = await read.send_as_operator(conn, job_id, name, value, actor=by)
+            sent = await signals.send_as_operator(
+                conn, job_id, name, value, actor=by, idempotency_key=idempotency_key
+            )
         session.out.result(sent, f"Sent the signal {name} to job {job_id}.")
+
+    run(context, work, ClientBase)
+
+
+def remove_signal(
+    context: typer.Context,
+    job_id: JobId,
+    signal_id: Annotated[int, typer.Argument(metavar="SIGNAL", help="The signal's id.")],
+    *,
+    by: Annotated[str | None, typer.Option("--by", help="Who removes it.")] = None,
+) -> None:
+    """Remove a signal that a workflow hasn't received, such as one that it can't read."""
+
+    async def work(session: Session[ClientBase]) -> None:
+        async with session.client.connection() as conn:
+            name = await signals.remove_signal(conn, job_id, signal_id, actor=by)
+        removed = {"id": signal_id, "job_id": job_id, "name": name}
+        session.out.result(removed, f"Removed the signal {name} from job {job_id}.")
 
     run(context, work, ClientBase)

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from heapq import heappop, heappush
 from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final, TypeAlias
 
 from pydantic_core import to_json
 
@@ -18,8 +18,7 @@ from awa.workflows.branches import Branch, Branches
 from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
 
-if TYPE_CHECKING:
-    from awa.workflows.replay import Replay
+Replay: TypeAlias = Any  # which is built on this module
 
 # When calls are due that have ended at an unknown time. Those with a recorded end come first.
 RECORDED_S: Final = -1.0
@@ -272,7 +271,7 @@ class Events:
         if not self._round and (self._rounds or not self._has_branched):
             return None
         events, self._round = self._round, []
-        self._rounds += 1
+        self._rounds, self._is_unordered = self._rounds + 1, False
         return Entry(f"#{self._rounds}{OUTCOME}", "handled", value=to_json(events))
 
 

@@ -7,6 +7,7 @@ from awa.core.db.run import Row
 from awa.core.metrics import Gauge
 
 RETRYABLE_MAX_ROWS: Final = 10_000
+WAITING_MAX_WORKFLOWS: Final = 20
 
 _unread_s = Gauge(
     "awa_workflow_oldest_event_seconds",
@@ -21,9 +22,12 @@ _changed = Gauge(
 )
 
 
-def health_query() -> Query[Row]:
-    """Return the query for `unread_s`, and for the numbers of `changed` workflows by kind."""
-    return Query("workflows/health", {"max_rows": RETRYABLE_MAX_ROWS}, only)
+def health_query(max_waiting: int = WAITING_MAX_WORKFLOWS) -> Query[Row]:
+    """Return the query for `unread_s`, for the numbers of `changed` workflows by kind, and for the
+    descendants by which the oldest waiting workflows are `blocked`.
+    """
+    params = {"max_rows": RETRYABLE_MAX_ROWS, "max_waiting": max_waiting}
+    return Query("workflows/health", params, only)
 
 
 def set_gauges(health: Row) -> None:

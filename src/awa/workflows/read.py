@@ -1,4 +1,4 @@
-"""Read the steps of a workflow and what it waits for, and send the signals of operators."""
+"""Read the steps of a workflow and what it waits for."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -20,8 +20,9 @@ from awa.core.paging import BY_JOB
 from awa.core.prepare import WORKFLOW_KEY
 from awa.core.states import JobState
 from awa.toolkit.fleet import Target
-from awa.workflows.definition import PARENT_KEY
-from awa.workflows.service import send_signal
+from awa.workflows.blockers import Blocker, blockers_of
+from awa.workflows.definition import CONTINUED_KEY, PARENT_KEY
+from awa.workflows.journal import FIRST, ON_CANCEL, PATCHED
 from awa.workflows.values import untagged
 
 PAGE_STEPS: Final = 100
@@ -43,6 +44,8 @@ _ENTRIES: Final = {
     "timeout": ("signal", "timed_out"),
     "rejected": ("signal", "rejected"),
 }
+# The type of a step, by the function of its entry.
+_MARKERS: Final = {FIRST: "first", ON_CANCEL: "on_cancel", PATCHED: "patched"}
 
 
 class Children(TypedDict):
@@ -67,7 +70,7 @@ class Step(TypedDict):
     key: str
     branches: Annotated[list[str], "the branches around it, outermost first"]
     name: str
-    type: Annotated[str, "inline, children, sleep or signal"]
+    type: Annotated[str, "inline, children, sleep, signal, first, patched or on_cancel"]
     state: Annotated[str, "waiting, completed, failed, cancelled, timed_out, rejected or abandoned"]
     recorded_at: datetime
     until: datetime | None
@@ -75,6 +78,7 @@ class Step(TypedDict):
     error: str | None
     sent_by: str | None
     children: Children | None
+    note: Annotated[str | None, "what has become of a race, a patch, a failure or an on_cancel"]
 
 
 class Wait(TypedDict):
@@ -94,19 +98,12 @@ class WorkflowDetail(TypedDict):
     kind: str
     state: str
     waits_for: Annotated[Wait | None, "null unless it waits for children, signals or a time"]
+    blocked_by: Annotated[list[Blocker], "one descendant for each reason why it waits"]
+    continued: Annotated[int, "how often it has continued as new"]
     total_steps: int
     steps: Annotated[list[Step], "oldest first, with the steps of each branch together"]
     next_cursor: Annotated[str | None, "for the steps before these"]
     unreceived_signals: Annotated[list[Row], "the oldest 20"]
-
-
-class SentSignal(TypedDict):
-    """A signal that has been stored."""
-
-    id: int
-    job_id: int
-    name: str
-    warnings: list[str]
 
 
 async def get(
@@ -143,14 +140,18 @@ async def of_job(
         params = {"id": job["id"], "max_rows": SIGNALS_MAX_ROWS}
         signals = await run.rows(conn, "workflows/unreceived", params)
         wait = (await waits(conn, [job["id"]])).get(job["id"])
+        blocked_by = await blockers_of(conn, job["id"]) if wait and wait["children"] else []
+    continued = job["metadata"].get(CONTINUED_KEY)
     rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
     return {
         "id": job["id"],
         "kind": job["kind"],
         "state": job["state"],
         "waits_for": wait,
+        "blocked_by": blocked_by,
+        "continued": continued if type(continued) is int else 0,
         "total_steps": rows[0]["total"] if rows else 0,
-        "steps": _by_branch([_step(row, job["state"] in _ENDED, mask) for row in reversed(rows)]),
+        "steps": _by_branch([_step(row, job["state"], mask) for row in reversed(rows)]),
         "next_cursor": following,
         "unreceived_signals": [
             one | {"payload": _masked(mask, one["name"], one["payload"])} for one in signals
@@ -169,7 +170,7 @@ def _masked(mask: Mask, name: str, value: Any) -> Any:
     return MASKED if value is not None and mask.hides(name) else mask.value(value)[0]
 
 
-def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
+def _step(row: Row, job_state: str, mask: Mask) -> Step:
     *branches, own = _PART.findall(row["key"])
     kind, state = _ENTRIES[row["type"]]
     name, value, error, children = own.rpartition("#")[0], row["value"], None, None
@@ -189,13 +190,13 @@ def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
         value = None
     elif state == "rejected":
         value, error = None, str(value)
-    elif state == "waiting" and has_ended and not (kind == "sleep" and row["is_due"]):
+    elif state == "waiting" and job_state in _ENDED and not (kind == "sleep" and row["is_due"]):
         state = "abandoned"
     elif kind == "sleep" and row["is_due"]:
         state = "completed"
     if kind == "signal":
         name = name.removeprefix("receive:")
-    return {
+    step: Step = {
         "key": "/".join([*branches, own]),
         "branches": branches,
         "name": name,
@@ -207,7 +208,34 @@ def _step(row: Row, has_ended: bool, mask: Mask) -> Step:
         "error": error,
         "sent_by": row["sent_by"],
         "children": children,
+        "note": _note(row),
     }
+    return _as_marker(step, row, job_state) if row["function"] in _MARKERS else step
+
+
+def _as_marker(step: Step, row: Row, job_state: str) -> Step:
+    step["type"] = _MARKERS[row["function"]]
+    step["name"] = step["name"].removeprefix(f"{step['type']}:")
+    if row["function"] == ON_CANCEL and not row["enqueued_id"]:
+        is_void = row["is_concluded"] or job_state == JobState.COMPLETED
+        step["state"] = "abandoned" if is_void else "waiting"
+    return step
+
+
+def _note(row: Row) -> str | None:
+    if row["function"] == ON_CANCEL:
+        if row["enqueued_id"]:
+            return f"enqueued as job {row['enqueued_id']} after the cancellation"
+        return "withdrawn" if row["is_concluded"] else "enqueued if the workflow is cancelled"
+    if row["function"] == PATCHED:
+        return f"patch: takes the {'new' if row['value'] else 'old'} path"
+    if row["function"] == FIRST:
+        return f"won by the call with index {row['value']}"
+    if row["type"] == "failed_step" and row["wake_at"]:
+        return "this attempt of the step is repeated"
+    if row["type"] == "failed_step" and row["was_unhandled"]:
+        return "a retry of the workflow runs it again"
+    return "no longer awaited" if row["ended_by"] == FIRST else None
 
 
 def _children(row: Row) -> Children:
@@ -221,7 +249,7 @@ def _children(row: Row) -> Children:
         "cancelled": cancelled,
         "deleted": row["deleted"],
         "is_exact": unsuccessful <= SAMPLE_JOBS,
-        "is_handled": row["is_handled"],
+        "is_handled": row["is_concluded"] and row["ended_by"] is None,
         "first_id": row["first_child"],
         "first_state": row["child_state"],
         "kind": row["kind"],
@@ -281,27 +309,3 @@ async def add_waits(target: Target, jobs: Sequence[Row]) -> None:
 
     if scheduled:
         (await gather(target, add)).check()
-
-
-async def send_as_operator(
-    conn: Connection, job_id: int, name: str, payload: object, *, actor: str | None
-) -> SentSignal:
-    """Send a signal, and record it in the timeline without its payload. Raises as `send_signal`."""
-    async with conn.transaction():
-        wait = (await waits(conn, [engine.check_job_id(job_id)])).get(job_id)
-        signal_id = await send_signal(conn, job_id, name, payload, by=actor)
-        change = {"job_id": job_id, "change": f"signalled {_quoted(conn, name)}", "actor": actor}
-        await run.rows(conn, "awa.record_change", change)
-    warnings = []
-    if wait is None or name not in wait["signals"]:
-        now = f" It is {wait['description'][0].lower()}{wait['description'][1:]}." if wait else ""
-        warnings.append(
-            f"Job {job_id} doesn't wait for this signal now, but keeps it for later.{now}"
-        )
-    return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}
-
-
-def _quoted(conn: Connection, name: str) -> str:
-    """Other encodings may lack the typographic marks."""
-    is_unicode = conn.info.parameter_status("server_encoding") == "UTF8"
-    return f"“{name}”" if is_unicode else f'"{name}"'

@@ -11,18 +11,24 @@ WITH calls AS MATERIALIZED (
             SELECT FROM awa.workflow_steps o
              WHERE o.workflow_id = s.workflow_id AND o.key = s.key || '!' OFFSET 0))
 )
-SELECT s.id, s.key, s.type, s.recorded_at, s.wake_at, s.wake_at <= clock_timestamp() AS is_due,
+SELECT s.id, s.key, s.type, s.function, s.recorded_at, s.wake_at, s.wake_at <= clock_timestamp() AS is_due,
        (SELECT count(*) FROM calls) AS total, s.child_count, lower(s.children) AS first_child,
        unless_large(v.value, 4) AS value, g.sent_by, c.*, child.kind, child.state AS child_state,
        left(child.errors -> -1 ->> 'error', 1000) AS error,
-       child.errors -> -1 ->> 'kind' AS error_kind
+       child.errors -> -1 ->> 'kind' AS error_kind, o.function AS ended_by,
+       o.id IS NOT NULL AS is_concluded, lower(o.children) AS enqueued_id,
+       o.value::text = '"unhandled"' AS was_unhandled
   FROM (SELECT k.id FROM calls k WHERE k.id < %(before_id)s::bigint IS NOT FALSE
          ORDER BY k.id DESC LIMIT %(max_rows)s) p
  CROSS JOIN LATERAL (SELECT * FROM awa.workflow_steps x WHERE x.id = p.id OFFSET 0) s
+  LEFT JOIN LATERAL (SELECT x.id, x.function, x.children, x.value FROM awa.workflow_steps x
+                      WHERE x.workflow_id = s.workflow_id AND x.key = s.key || '!'
+                        AND x.type = 'handled' OFFSET 0) o ON true
   LEFT JOIN LATERAL (SELECT x.sent_by, x.payload FROM awa.workflow_signals x
                       WHERE x.workflow_id = s.workflow_id AND x.id = s.signal_id OFFSET 0) g ON true
  CROSS JOIN LATERAL (
        SELECT CASE WHEN s.type = 'signal' THEN g.payload
+                   WHEN s.function = 'awa.on_cancel' THEN s.value -> 'args'
                    WHEN s.child_count = 1 THEN (
                         SELECT x.value FROM awa.workflow_values x
                          WHERE x.workflow_id = s.workflow_id AND x.step_id = s.id)
@@ -39,9 +45,7 @@ SELECT s.id, s.key, s.type, s.recorded_at, s.wake_at, s.wake_at <= clock_timesta
                         WHERE x.parent_step = s.id AND x.state <> 'completed'
                         LIMIT %(sample)s) f) AS cancelled_share,
               (SELECT count(*) FROM awa.workflow_values x
-                WHERE x.step_id = s.id AND x.error IS NOT NULL) AS deleted,
-              EXISTS (SELECT FROM awa.workflow_steps o
-                       WHERE o.workflow_id = s.workflow_id AND o.key = s.key || '!') AS is_handled
+                WHERE x.step_id = s.id AND x.error IS NOT NULL) AS deleted
         WHERE s.type = 'children' OFFSET 0) c ON true
  ORDER BY s.id DESC
 
@@ -71,19 +75,18 @@ SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
 
 -- name: unreceived
 -- Returns the oldest signals that a workflow hasn't received.
--- bound: as awa.unreceived_signals
+-- bound: as awa.kept_signals
 -- params: id, max_rows
-SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload
-  FROM awa.workflow_signals g
- WHERE g.workflow_id = %(id)s AND g.id IN (SELECT u.id FROM awa.unreceived_signals(%(id)s) u)
+SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload, g.was_skipped
+  FROM awa.kept_signals(%(id)s) g
  ORDER BY g.id LIMIT %(max_rows)s
 
 
 -- name: health
 -- Returns the age of the oldest unread event or due chore, and by kind the number of workflows that
--- wait for a retry because their code has changed.
+-- wait for a retry because their code has changed, and what blocks the oldest waiting workflows.
 -- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs (state, queue)
--- bound: max_rows retryable jobs
+-- bound: max_rows retryable jobs; max_waiting workflows among max_rows rows of the inbox
 SELECT greatest(0, extract(epoch FROM clock_timestamp() - least(
            (SELECT min(i.added_at) FROM awa.workflow_inbox i WHERE i.unread),
            (SELECT min(c.due_at) FROM awa.workflow_chores c))))::float8 AS unread_s,
@@ -94,7 +97,15 @@ SELECT greatest(0, extract(epoch FROM clock_timestamp() - least(
                          LIMIT %(max_rows)s) r
                  WHERE CASE WHEN r.metadata ? '_awa_workflow'
                        THEN r.errors -> -1 ->> 'kind' = 'WorkflowChanged' END
-                 GROUP BY r.kind) k) AS changed
+                 GROUP BY r.kind) k) AS changed,
+       (SELECT coalesce(jsonb_agg(to_jsonb(b) || jsonb_build_object('workflow_id', w.job_id)), '[]')
+          FROM (SELECT d.job_id FROM awa.deferred_jobs d
+                 WHERE d.job_id = ANY (ARRAY(SELECT i.workflow_id FROM awa.workflow_inbox i
+                                              ORDER BY i.workflow_id LIMIT %(max_rows)s))
+                   AND d.parent_step IS NULL AND d.metadata -> '_awa_awaits' ? 'steps'
+                 ORDER BY d.job_id LIMIT %(max_waiting)s) w
+         CROSS JOIN LATERAL (SELECT * FROM awa.blocking_jobs(w.job_id, 50) x
+                              WHERE x.reason NOT IN ('signal', 'callback') LIMIT 1) b) AS blocked
 
 
 -- name: open_ids

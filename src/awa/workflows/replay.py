@@ -1,4 +1,4 @@
-"""Run the function of a workflow from the top, until it returns or all its branches have to wait.
+"""The state of one run of a workflow's function from the top, as its calls see it.
 
 A replay collects new entries, and leaves writing them to its host. Without a host, it only notes
 which steps would run.
@@ -10,39 +10,54 @@ import asyncio
 import re
 import sys
 from bisect import bisect
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from math import inf
 from operator import itemgetter
-from typing import Any, Final, Literal, NoReturn
+from typing import Any, Final, Literal, NoReturn, Protocol
 from weakref import ref
 
 from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
-from awa.core.outcome import Decision, TerminalError
+from awa.core.outcome import Decision
 from awa.core.task import Tasks
-from awa.workflows.branches import Branch, waits_in_line
+from awa.workflows.branches import Branch
 from awa.workflows.definition import Workflow
 from awa.workflows.errors import (
-    Continuing,
     Stopped,
     Suspended,
-    WaitFailed,
     WorkflowChanged,
     WorkflowError,
 )
 from awa.workflows.events import Events
 from awa.workflows.journal import OUTCOME, Entry, Journal
-from awa.workflows.runner import Host, Runner
 from awa.workflows.unreached import Unavailable, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
-PROBE_MAX_CALLS: Final = 1_000  # more than the journal has
 RETRY_HINT: Final = "then retry the workflow, which continues from this step"
 # The value that concludes a failure which has failed its workflow. A retry makes the call again.
 UNHANDLED: Final = '"unhandled"'
 
 _USE_GATHER: Final = "use awa.gather instead of asyncio.gather, create_task or a TaskGroup"
 _NOT_A_COROUTINE: Final = re.compile(r"a coroutine was expected, got <step (.+)>")
+
+
+class Host(Protocol):
+    """The attempt in which a replay runs."""
+
+    verifies: bool
+    """Replay after every step."""
+    holds_timers: bool
+    """Children have started that a test has to run before it skips time."""
+
+    async def load(self) -> Journal: ...
+
+    async def record(self, entries: Sequence[Entry]) -> None: ...
+
+    async def run_step(
+        self, entry: Entry, step: Any, call: Callable[..., Awaitable[None]]
+    ) -> None: ...
+
+    async def call_in_thread(self, function: Callable[[], Any]) -> Any: ...
 
 
 class Replay:
@@ -70,7 +85,8 @@ class Replay:
         self.clock, self.due_s, self.host = clock, due_s, host
         self.events = Events(self, journal)
         self.branches = self.events.branches
-        self.runner = Runner(self)
+        self.steps: dict[Any, None] = {}  # the inline steps that wait for their start
+        self.running: dict[asyncio.Task[None], Any] = {}
         self.outcome: (
             Literal["returned", "continued", "raised", "waiting", "probed", "stopped"] | None
         ) = None
@@ -90,7 +106,7 @@ class Replay:
         self.replay_at_s = inf  # without a timer
         # What was unreached and what would start, once the replay has turned into a probe.
         self.before_probe: tuple[list[str], list[Entry]] | None = None
-        self._is_probed = is_probed
+        self.is_probed = is_probed
         self._outer_error = sys.exception()
         self._dropped: list[ref[Any]] = []
         self._fan_outs: dict[str, list[tuple[int, Entry]]] = {}
@@ -103,111 +119,10 @@ class Replay:
         """The branch whose turn it is."""
         return self.branches.current
 
-    async def run(self) -> Replay:
-        """Run the function, and return this replay."""
-        token, root = CURRENT_REPLAY.set(self), self.branches.root
-        root.body = self.run_branch(lambda: self.workflow.signature.call(self.job))
-        try:
-            try:
-                self._check_size("its results")
-                await self.runner.run()
-            except Stopped:
-                pass
-            except (Exception, asyncio.CancelledError) as problem:
-                self.outcome = "stopped"
-                await self.runner.cancel()
-                await self.branches.close(
-                    Stopped if isinstance(problem, Exception) else type(problem)
-                )
-                raise
-            self._conclude(root)
-            await self.branches.close(Suspended if self.outcome == "waiting" else Stopped)
-        finally:
-            if CURRENT_REPLAY.get() is self:  # not if the garbage collector closes it
-                CURRENT_REPLAY.reset(token)
-        self._keep_what_counts()
-        return self
-
-    def _conclude(self, root: Branch) -> None:
-        if self.outcome is not None:
-            return
-        if not root.has_ended:
-            self.outcome = "waiting"
-            for wait in self.events.parked:
-                wait.note_awaited(self)
-        elif root.error is None or isinstance(root.error, Continuing):
-            self.outcome = "returned" if root.error is None else "continued"
-            self.result = root.result if root.error is None else root.error.job
-            if (error := self.unreached.error(is_certain=True)) is not None:
-                self.outcome, self.error = "stopped", error
-        else:
-            self.outcome, self.error = "raised", root.error
-            if isinstance(root.error, TerminalError):
-                self._prepare_retry(root, root.error)
-
-    def _prepare_retry(self, root: Branch, error: TerminalError) -> None:
-        """Record which failures fail the workflow, and note whether a retry can help."""
-        known = self.journal.entries
-        unhandled = {
-            entry.key: entry
-            for entry in root.unhandled
-            if entry.key not in known or known[entry.key].type == "failed_step"
-        }
-        for key, entry in unhandled.items():
-            if entry.type == "timeout":
-                self.new[key] = Entry(key, "timeout", value=UNHANDLED)
-            elif entry.type == "failed_step" and key + OUTCOME not in known:
-                self.new[key + OUTCOME] = Entry(key + OUTCOME, "handled", value=UNHANDLED)
-        if isinstance(error, WaitFailed):
-            error.is_final = not unhandled
-
-    def _keep_what_counts(self) -> None:
-        """Leave the entries to record in `new`."""
-        if self.before_probe is not None:
-            self.new = {key: entry for key, entry in self.new.items() if entry.is_kept}
-        elif self.outcome == "stopped" and self.error is not None:
-            # Nothing more starts. What code that doesn't fit has decided isn't kept either.
-            fits = not isinstance(self.error, WorkflowChanged)
-            self.new = {
-                key: entry
-                for key, entry in self.new.items()
-                if entry.is_kept or (fits and entry.type != "children")
-            }
-            if fits:
-                self.add_round()
-        elif self.new or self.outcome not in ("returned", "continued"):
-            self.add_round()
-
     def add_round(self) -> None:
         """Add the events that have led to the new entries."""
         if (entry := self.events.take_round()) is not None:
             self.new[entry.key] = entry
-
-    async def probe(self, steps: Iterable[Entry]) -> None:
-        """Stop, unless the function has used all recorded calls that have to precede new ones."""
-        if self._is_probed or not self.unreached.entries or not self.unreached.suspects():
-            return
-        blocked = [branch.path for branch in self.branches.open if waits_in_line(branch)]
-        self.before_probe = self.unreached.remaining(), [*self.new.values(), *steps]
-        root, left = self.branches.root, len(self.journal.entries) + PROBE_MAX_CALLS
-        events, unstarted = self.events, self.runner.steps
-        try:
-            while left > 0 and self.unreached.entries and not root.has_ended:
-                if not await events.deliver_recorded(iter(unstarted)):
-                    is_due = not unstarted and events.deliver_due(self.clock())
-                    left -= 1 if is_due else events.guess([*(unstarted or events.parked)]) or left
-                    unstarted.clear()
-                await self.branches.run()
-                if self.outcome is not None or not self.unreached.suspects():
-                    break
-        except Stopped:
-            pass
-        is_certain = self.outcome is None and (
-            root.error is None or isinstance(root.error, Continuing)
-        )
-        self.error = self.unreached.error(is_certain=is_certain, blocked=blocked)
-        self.outcome = "probed" if self.error is None else "stopped"
-        raise Stopped
 
     def guessed(self) -> Any:
         """Return the result of a call that a probe has passed. Using it ends the probe."""
@@ -306,7 +221,7 @@ class Replay:
 
     def check_room(self, key: str) -> None:
         """Stop unless the journal can take another entry."""
-        if len(self.journal.entries) + len(self.runner.steps) >= self.workflow.max_steps:
+        if len(self.journal.entries) + len(self.steps) >= self.workflow.max_steps:
             self.refuse(
                 f"step {key} exceeds the limit of {self.workflow.max_steps} steps",
                 "pass the calls of a loop to awa.gather, call awa.continue_as_new, or raise "
@@ -325,9 +240,10 @@ class Replay:
             self._index(entry)
         if entry.value is not None:  # it is kept even if it is too much, because the step has run
             self.journal.size += len(entry.value)
-            self._check_size(f"step {entry.key}")
+            self.check_size(f"step {entry.key}")
 
-    def _check_size(self, culprit: str) -> None:
+    def check_size(self, culprit: str) -> None:
+        """Stop if the values of the journal are too large."""
         if self.journal.size > self.workflow.max_bytes:
             self.refuse(
                 f"with {culprit}, {self.workflow.signature.name} has {self.journal.size} bytes of "

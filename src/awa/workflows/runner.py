@@ -1,19 +1,23 @@
-"""Decide what happens whenever all branches of a replay are parked, and run its inline steps."""
+"""Drive a replay: run its branches, deliver events and run inline steps whenever all are parked,
+and decide how it has ended.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final
 
-from awa.workflows.errors import Stopped
-from awa.workflows.journal import Entry, Journal
-
-if TYPE_CHECKING:
-    from awa.workflows.replay import Replay
-    from awa.workflows.steps import Step
+from awa.core.context import CURRENT_REPLAY
+from awa.core.outcome import TerminalError
+from awa.workflows.branches import Branch
+from awa.workflows.errors import Continuing, Stopped, Suspended, WaitFailed, WorkflowChanged
+from awa.workflows.journal import OUTCOME, Entry
+from awa.workflows.probe import probe
+from awa.workflows.replay import UNHANDLED, Host, Replay
+from awa.workflows.steps import Step
 
 RUNNING_MAX_STEPS: Final = 100
 RUNNING_MAX_TRANSACTIONS: Final = 2  # each holds a connection of the pool
@@ -22,32 +26,91 @@ RELOAD_FIRST_S: Final = 0.1
 RELOAD_MAX_S: Final = 2.0
 
 
-class Host(Protocol):
-    """The attempt in which a replay runs."""
+async def run_replay(replay: Replay) -> Replay:
+    """Run the function of a workflow, and return the replay."""
+    token, root = CURRENT_REPLAY.set(replay), replay.branches.root
+    runner = _Runner(replay)
+    root.body = replay.run_branch(lambda: replay.workflow.signature.call(replay.job))
+    try:
+        try:
+            replay.check_size("its results")
+            await runner.run()
+        except Stopped:
+            pass
+        except (Exception, asyncio.CancelledError) as problem:
+            replay.outcome = "stopped"
+            await runner.cancel()
+            await replay.branches.close(
+                Stopped if isinstance(problem, Exception) else type(problem)
+            )
+            raise
+        _conclude(replay, root)
+        await replay.branches.close(Suspended if replay.outcome == "waiting" else Stopped)
+    finally:
+        if CURRENT_REPLAY.get() is replay:  # not if the garbage collector closes it
+            CURRENT_REPLAY.reset(token)
+    _keep_what_counts(replay)
+    return replay
 
-    verifies: bool
-    """Replay after every step."""
-    holds_timers: bool
-    """Children have started that a test has to run before it skips time."""
 
-    async def load(self) -> Journal: ...
+def _conclude(replay: Replay, root: Branch) -> None:
+    if replay.outcome is not None:
+        return
+    if not root.has_ended:
+        replay.outcome = "waiting"
+        for wait in replay.events.parked:
+            wait.note_awaited(replay)
+    elif root.error is None or isinstance(root.error, Continuing):
+        replay.outcome = "returned" if root.error is None else "continued"
+        replay.result = root.result if root.error is None else root.error.job
+        if (error := replay.unreached.error(is_certain=True)) is not None:
+            replay.outcome, replay.error = "stopped", error
+    else:
+        replay.outcome, replay.error = "raised", root.error
+        if isinstance(root.error, TerminalError):
+            _prepare_retry(replay, root, root.error)
 
-    async def record(self, entries: Sequence[Entry]) -> None: ...
 
-    async def run_step(
-        self, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
-    ) -> None: ...
+def _prepare_retry(replay: Replay, root: Branch, error: TerminalError) -> None:
+    """Record which failures fail the workflow, and note whether a retry can help."""
+    known = replay.journal.entries
+    unhandled = {
+        entry.key: entry
+        for entry in root.unhandled
+        if entry.key not in known or known[entry.key].type == "failed_step"
+    }
+    for key, entry in unhandled.items():
+        if entry.type == "timeout":
+            replay.new[key] = Entry(key, "timeout", value=UNHANDLED)
+        elif entry.type == "failed_step" and key + OUTCOME not in known:
+            replay.new[key + OUTCOME] = Entry(key + OUTCOME, "handled", value=UNHANDLED)
+    if isinstance(error, WaitFailed):
+        error.is_final = not unhandled
 
-    async def call_in_thread(self, function: Callable[[], Any]) -> Any: ...
+
+def _keep_what_counts(replay: Replay) -> None:
+    """Leave the entries to record in `new`."""
+    if replay.before_probe is not None:
+        replay.new = {key: entry for key, entry in replay.new.items() if entry.is_kept}
+    elif replay.outcome == "stopped" and replay.error is not None:
+        # Nothing more starts. What code that doesn't fit has decided isn't kept either.
+        fits = not isinstance(replay.error, WorkflowChanged)
+        replay.new = {
+            key: entry
+            for key, entry in replay.new.items()
+            if entry.is_kept or (fits and entry.type != "children")
+        }
+        if fits:
+            replay.add_round()
+    elif replay.new or replay.outcome not in ("returned", "continued"):
+        replay.add_round()
 
 
-class Runner:
+class _Runner:
     """The main loop of a replay."""
 
     def __init__(self, replay: Replay) -> None:
-        self.steps: dict[Step[Any], None] = {}  # that wait for their start
         self._replay = replay
-        self._running: dict[asyncio.Task[None], Step[Any]] = {}
         self._reload_s = RELOAD_FIRST_S
         self._reload_at_s = 0.0
 
@@ -60,8 +123,8 @@ class Runner:
                 if replay.outcome or replay.branches.root.has_ended or not await self._advance():
                     break
         # What has begun is recorded, so that it doesn't run again.
-        while self._running:
-            await replay.branches.guarded(asyncio.wait(self._running))
+        while replay.running:
+            await replay.branches.guarded(asyncio.wait(replay.running))
             self._collect()
 
     async def _advance(self) -> bool:
@@ -72,16 +135,16 @@ class Runner:
         if events.has_recorded or not (
             events.deliver_timeout() or events.deliver_due(replay.clock())
         ):
-            if replay.new or self.steps:
-                await replay.probe(step.new_entry() for step in self.steps)
-            if replay.host is not None and (self.steps or self._running):
+            if replay.new or replay.steps:
+                await probe(replay)
+            if replay.host is not None and (replay.steps or replay.running):
                 await replay.branches.guarded(self._work(replay.host))
                 return True
             return await self._skip_time() or await self._wait_for_locks()
         return True
 
-    def _unfinished(self) -> Any:
-        return iter([*self.steps, *self._running.values()])
+    def _unfinished(self) -> Iterator[Step[Any]]:
+        return iter([*self._replay.steps, *self._replay.running.values()])
 
     async def _skip_time(self) -> bool:
         """Deliver a timer that a test has declared expired."""
@@ -110,12 +173,12 @@ class Runner:
             await host.record(entries)
             for entry in entries:
                 del replay.new[entry.key]
-        if len(replay.branches.open) == 1 and not self._running and self.steps:
-            step, _ = self.steps.popitem()
+        if len(replay.branches.open) == 1 and not replay.running and replay.steps:
+            step, _ = replay.steps.popitem()
             try:
                 await step.run(replay, host)
             except asyncio.CancelledError:
-                self.steps[step] = None
+                replay.steps[step] = None
                 raise
             self._note_end(step)
         else:
@@ -123,29 +186,29 @@ class Runner:
             await self._wait(host)
 
     def _start(self, host: Host) -> None:
-        transactions = sum(step.takes_transaction for step in self._running.values())
-        while self.steps and len(self._running) < RUNNING_MAX_STEPS:
-            step = next(iter(self.steps))
+        transactions = sum(step.takes_transaction for step in self._replay.running.values())
+        while self._replay.steps and len(self._replay.running) < RUNNING_MAX_STEPS:
+            step = next(iter(self._replay.steps))
             transactions += step.takes_transaction
             if step.takes_transaction and transactions > RUNNING_MAX_TRANSACTIONS:
                 return
-            del self.steps[step]
+            del self._replay.steps[step]
             context = step.waiters[0].context
             work = step.run(self._replay, host)
             task = asyncio.create_task(work, context=context.copy() if context else copy_context())
-            self._running[task] = step
+            self._replay.running[task] = step
 
     async def _wait(self, host: Host) -> None:
         """Wait for a step, a lock or a timer, and look for events from outside."""
         replay, events = self._replay, self._replay.events
         now_s = replay.clock()
         self._reload_at_s = self._reload_at_s or now_s + self._reload_s
-        looks_outside = len(events.parked) > len(self.steps) + len(self._running)
+        looks_outside = len(events.parked) > len(replay.steps) + len(replay.running)
         times = [self._reload_at_s if looks_outside else None]
         times.append(None if events.has_recorded else events.next_due_s)
         until_s = min((time_s for time_s in times if time_s is not None), default=None)
         await asyncio.wait(
-            [*self._running, *(line[0].awaited for line in replay.branches.lines.values())],
+            [*replay.running, *(line[0].awaited for line in replay.branches.lines.values())],
             timeout=None if until_s is None else max(until_s - now_s, 0),
             return_when=asyncio.FIRST_COMPLETED,
         )
@@ -157,8 +220,8 @@ class Runner:
                 events.reconsider(wait)
 
     def _collect(self) -> None:
-        for task in [task for task in self._running if task.done()]:
-            step = self._running.pop(task)
+        for task in [task for task in self._replay.running if task.done()]:
+            step = self._replay.running.pop(task)
             if not task.cancelled():
                 task.result()
                 self._note_end(step)
@@ -167,22 +230,15 @@ class Runner:
 
     def _note_end(self, step: Step[Any]) -> None:
         replay = self._replay
-        is_busy = self._running or replay.events.has_recorded
+        is_busy = replay.running or replay.events.has_recorded
         if replay.host is not None and replay.host.verifies and not is_busy:
             replay.note_stop(None)
         elif replay.outcome is None and step.waiters:
             replay.events.note_step(step)
 
-    def leave(self, step: Step[Any]) -> None:
-        """Cancel a step for which no branch waits any more."""
-        self.steps.pop(step, None)
-        for task, running in self._running.items():
-            if running is step:
-                task.cancel()
-
     async def cancel(self) -> None:
         """Cancel the steps, because the attempt is cancelled."""
-        for task in self._running:
+        for task in self._replay.running:
             task.cancel()
-        if self._running:
-            await asyncio.wait(self._running)
+        if self._replay.running:
+            await asyncio.wait(self._replay.running)

@@ -24,8 +24,7 @@ from awa.workflows.events import RECORDED_S
 from awa.workflows.exact import EXACT_HINT
 from awa.workflows.identity import STATE, identity_of
 from awa.workflows.journal import OUTCOME, Entry
-from awa.workflows.replay import Replay, current_replay
-from awa.workflows.runner import Host
+from awa.workflows.replay import Host, Replay, current_replay
 from awa.workflows.step_errors import read_error, write_error
 from awa.workflows.unreached import NEW_NAME, repeat_error
 from awa.workflows.values import combined, describe, digest_of, unwrapped
@@ -241,10 +240,13 @@ class Step(Call[T_co]):
 
     def note_parked(self, replay: Replay) -> None:
         if self.due_s(replay) is None:
-            replay.runner.steps[self] = None
+            replay.steps[self] = None
 
     def note_left(self, replay: Replay) -> None:
-        replay.runner.leave(self)
+        replay.steps.pop(self, None)
+        for task, running in replay.running.items():
+            if running is self:
+                task.cancel()
 
     def new_entry(self) -> Entry:
         """Return its entry, without a value."""

@@ -1,8 +1,4 @@
-"""Recorded calls that a replay hasn't come to.
-
-Before a new call starts, they may still lie ahead of it, or on a path that the code has left. A
-*probe* finds out: the replay goes on without starting anything, and is then thrown away.
-"""
+"""Recorded calls that a replay hasn't come to."""
 
 from __future__ import annotations
 

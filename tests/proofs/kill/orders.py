@@ -20,7 +20,9 @@ def expected(n: int) -> list[Any]:
 
 
 def define(client: awa.AsyncClient) -> Any:
-    """Return the workflow: two branches with a fan-out and a signal, then a charge."""
+    """Return the workflow: two branches with a fan-out and a signal. It continues as new,
+    and charges.
+    """
 
     @client.task(kind="pack", queue="other", max_attempts=ATTEMPTS)
     async def pack(n: int, factor: int) -> int:
@@ -43,12 +45,16 @@ def define(client: awa.AsyncClient) -> Any:
         return await awa.gather(pack.run(n, factor) for factor in (1, 2))
 
     async def approval() -> int:
-        return await awa.receive("approved", int)
+        return (await awa.first(awa.sleep(86_400), awa.receive("approved", int)))[1]
 
     @client.workflow(kind="order", max_attempts=ATTEMPTS)
-    async def order(n: int) -> list[Any]:
-        await awa.step(book, n, "order")
-        packed, approved = await awa.gather(packing(n), approval())
+    async def order(n: int, so_far: list[Any] | None = None) -> list[Any]:
+        if so_far is None:
+            await awa.step.options(name="order", max_attempts=ATTEMPTS)(book, n, "order")
+            await awa.on_cancel(refund.draft(-n))  # each cancellation is undone in time
+            await awa.continue_as_new(n, await awa.gather([packing(n), approval()]))
+        assert await awa.patched("charge")
+        packed, approved = so_far
         try:
             return [packed, approved, await charge.run(n)]
         except awa.ChildFailed:

@@ -19,6 +19,7 @@ from awa.workflows import cli
 app = typer.Typer(help="Show, signal and check workflows.", no_args_is_help=True)
 app.command("show")(cli.show)
 app.command("signal")(cli.signal)
+app.command("remove-signal")(cli.remove_signal)
 
 _TITLES: Final = {
     "mismatch": "doesn't fit",
@@ -31,7 +32,7 @@ _TITLES: Final = {
 _MARKS: Final = {"problem": ("✗", "red"), "warning": ("!", "yellow"), "note": ("→", "cyan")}
 _NOT_REACHED: Final = (
     "A step isn't reached if it was removed or renamed, or comes after a new step, where the check "
-    "ends. A renamed step runs again, unless its task has the old name in `aliases`."
+    "ends. A workflow stops if it misses a step or a child, unless `removed` names the call."
 )
 
 
