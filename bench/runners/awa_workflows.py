@@ -21,6 +21,10 @@ async def nothing(n: int) -> int:
     return n
 
 
+async def _branch(child: Any, n: int) -> Any:
+    return await child.run(n)
+
+
 def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, dict[str, Any]]:
     client = awa.AsyncClient(order.url, prepare=True)
     child = client.task(queue=order.queue)(nothing)
@@ -48,12 +52,9 @@ def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, di
         assert await awa.gather(child.run(n) for n in range(steps)) == list(range(steps))
         tally.one()
 
-    async def branch(n: int) -> int:
-        return await child.run(n)
-
     @workflow
     async def branches(steps: int) -> None:
-        assert await awa.gather(map(branch, range(steps))) == list(range(steps))
+        assert await awa.gather(_branch(child, n) for n in range(steps)) == list(range(steps))
         tally.one()
 
     @workflow

@@ -226,6 +226,11 @@ class Votes(pydantic.BaseModel):
     votes: list[Vote] = pydantic.Field([], alias="all")
 
 
+@dataclass
+class Veto:
+    ok: bool = True
+
+
 class Open(pydantic.BaseModel, extra="ignore"):
     pass
 
@@ -247,6 +252,16 @@ async def test_payload_with_an_unknown_field_is_skipped(offline, caplog, kind, p
 
     ran = await run_job(offline, flow, signals={"vote": payload}, reraise=False)
     assert (ran.outcome == "completed", "okk" not in caplog.text) == (is_valid, is_valid)
+
+
+async def test_payload_that_fits_two_classes_is_skipped(offline, caplog):
+    @offline.workflow
+    async def flow():
+        await awa.receive("vote", Vote | Veto, timeout=1)
+
+    with pytest.raises(awa.SignalTimedOut):
+        await run_job(offline, flow, signals={"vote": {"ok": True}})
+    assert "may be a Vote or a Veto" in caplog.text
 
 
 async def test_value_without_an_annotation_is_shown_plainly(app, client):

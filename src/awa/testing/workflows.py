@@ -41,7 +41,8 @@ class MemoryStore:
         self._ids = count(2)  # the workflow is job 1
         self._journal = Journal()
         for name, payload in signals.items():
-            text, classes = encode_result(payload), classes_of(payload)
+            text = encode_result(payload)
+            classes = classes_of(payload) if has_classes(payload) else None
             self._journal.signals.append(Signal(next(self._ids), name, text, 0, classes))
         self._continued = 0
 

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import gc
+from collections import deque
 from collections.abc import Hashable, Iterator
-from types import FrameType, MethodType
+from contextlib import AsyncExitStack
+from itertools import pairwise
+from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final
 
 _PRIMITIVES: Final = ("asyncio.locks", "asyncio.queues")
@@ -35,17 +38,26 @@ def _is_resumable(value: object) -> bool:
 
 def timeouts_in(coroutine: Any) -> list[asyncio.Timeout]:
     """Return the `asyncio.timeout` blocks around the point of suspension, outermost first."""
-    found: dict[asyncio.Timeout, None] = {}
-    for suspended, _ in _awaiting(coroutine):
-        # A frame keeps the `__aexit__` of each open block. Since Python 3.14, it isn't bound.
-        held = gc.get_referents(suspended)
-        for value, following in zip(held, [*held[1:], None], strict=True):
-            if type(value) is MethodType and type(value.__self__) is asyncio.Timeout:
-                found[value.__self__] = None
-            for method, owner in ((value, following), (following, value)):
-                if method is asyncio.Timeout.__aexit__ and type(owner) is asyncio.Timeout:
-                    found[owner] = None
-    return list(found)
+    held = [value for suspended, _ in _awaiting(coroutine) for value in gc.get_referents(suspended)]
+    return list(dict.fromkeys(_timeouts_among(held)))
+
+
+def _timeouts_among(held: list[Any]) -> Iterator[asyncio.Timeout]:
+    """Look into the open `async with` blocks. A frame keeps the `__aexit__` of each."""
+    for value, following in pairwise([*held, None]):
+        if type(value) is MethodType and getattr(value, "__name__", "") == "__aexit__":
+            manager = value.__self__
+        elif type(value) is FunctionType and value.__name__ == "__aexit__":  # since Python 3.14
+            manager = following
+        else:
+            continue
+        for part in (manager, *getattr(manager, "__dict__", {}).values()):
+            if type(part) is asyncio.Timeout:
+                yield part
+            elif isinstance(part, AsyncGeneratorType):  # of `asynccontextmanager`
+                yield from _timeouts_among(gc.get_referents(part))
+            elif isinstance(manager, AsyncExitStack) and type(part) is deque:
+                yield from _timeouts_among([callback for _, callback in part])
 
 
 def primitive_of(coroutine: Any, future: object) -> Hashable | None:

@@ -151,12 +151,18 @@ class Reader:
         value = self.read(text)
         if classes is not None and self._is_typed:
             own = set(classes.split()) & names_in(self._adapter.core_schema)
-            readings = (in_zone(reading, classes) for reading in self._readings(text))
+            readings = [in_zone(reading, classes) for reading in self._readings(text)]
+            readings.sort(key=lambda reading: type(reading).__name__ != classes.split()[0])
             for value in readings:
                 if own <= set(classes_of(value).split()):
                     break
             else:
                 raise ValueError(f"as {self._name}, its {min(own)} would change in JSON")
+        elif is_new and self._is_typed and (fields := _by_key(value)) and type(value) is not dict:
+            for other in self._readings(text):
+                if type(other) not in (type(value), dict) and _by_key(other) == fields:
+                    both = f"{type(value).__name__} or a {type(other).__name__}"
+                    raise ValueError(f"it may be a {both}; give each class a Literal field")
         if is_new and self._is_typed and (name := next(_unknown(from_json(text), value), None)):
             raise ValueError(f"it isn't a valid {self._name}: {name[:100]!r} is not a field")
         return value
