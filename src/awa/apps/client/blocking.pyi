@@ -386,6 +386,7 @@ class Client:
         *,
         connection: object = None,
         by: str | None = None,
+        idempotency_key: str | None = None,
     ) -> int: ...
     def start(
         self,
@@ -427,7 +428,12 @@ class Client:
     ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
     @overload
     def workflow(
-        self, *, max_steps: int = ..., max_bytes: int = ..., **options: Unpack[TaskOptions[Any]]
+        self,
+        *,
+        max_steps: int = ...,
+        max_bytes: int = ...,
+        removed: Sequence[str] = ...,
+        **options: Unpack[TaskOptions[Any]],
     ) -> WorkflowDecorator: ...
     @property
     def bulk(self) -> Shorthands[dict[str, Any]]: ...
