@@ -22,7 +22,7 @@ from awa.core.db.pool import Pool
 from awa.monitoring.diagnosis import examine
 from tests.batch.kit import Conn, Row, add_jobs, jobs_by, lead, run_to_end, value
 from tests.batch.test_trial import actions, notices
-from tests.upgrades.releases import OLDER_COMMIT, Version, check_out
+from tests.upgrades.releases import BEFORE_GATES, Version, check_out
 
 MAIL = {"queue": "mail"}
 SUBMIT = """SELECT awa.submit_batch_operation('cancel', '{"queue": "mail"}', '{}')"""
@@ -193,7 +193,7 @@ async def test_runner_that_waited_for_a_new_request_leaves_it_pending(
     assert (await read.get(conn, wanted))["state"] == "pending"
 
 
-async def test_leader_of_the_previous_release_passes_no_gate(
+async def test_leader_of_an_older_release_passes_no_gate(
     conn: Conn, database_url: str, users: Users, tmp_path: Path
 ) -> None:
     ada, _ = users
@@ -207,7 +207,7 @@ async def main():
         await client.wait_batch_operation("{tried["id"]}", timeout=60)
         await client.shutdown()
 asyncio.run(main())"""
-    older = Version(check_out(OLDER_COMMIT, tmp_path), database_url)
+    older = Version(check_out(BEFORE_GATES, tmp_path), database_url)
     await asyncio.to_thread(older.run, "-c", program)
     assert (await read.get(conn, waiting["id"]))["state"] == "pending"
     assert "too old" in (await read.get(conn, tried["id"]))["last_error"]

@@ -19,6 +19,8 @@ RELEASES = (
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
+# The last release without trials, approvals and workflows.
+BEFORE_GATES = RELEASES[2]
 
 ADVICE = """
 An incompatible change? Programs of the previous version must work with the new schema:

@@ -4,7 +4,7 @@ import pytest
 
 import awa
 from awa.testing import drain
-from tests.upgrades.releases import OLDER_COMMIT, Version
+from tests.upgrades.releases import BEFORE_GATES, Version
 
 pytestmark = [pytest.mark.slow, pytest.mark.storage, pytest.mark.timeout(600)]
 
@@ -28,6 +28,6 @@ async def test_older_worker_counts_children_and_keeps_their_results(checkout, cl
 
     job = await flow.enqueue()
     await drain(client, "default")
-    Version(checkout(OLDER_COMMIT), database_url).run("-c", OLDER_WORKER)
+    Version(checkout(BEFORE_GATES), database_url).run("-c", OLDER_WORKER)
     await drain(client, "default")
     assert await client.result(job, timeout=0) == ["ZeroDivisionError", [6, 3]]

@@ -221,7 +221,7 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     awa("enqueue", "--kind", "wait")
     program = work("--processes", "2", AWA_RUNTIME_STALE_S="60")
     reported(program, "begun")
-    eventually(lambda: len(rows("SELECT FROM awa.runtimes")) == 2)
+    eventually(lambda: rows("SELECT count(*) FROM awa.runtimes") == [(2,)])
     program.process.kill()
     (tmp_path / "go").touch()
     reported(program, "done")
