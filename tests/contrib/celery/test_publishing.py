@@ -173,3 +173,20 @@ async def test_two_workers_that_end_the_last_parts_join_a_chord_once(connect):
             assert not other.done()
     assert await (await other).fetchall() == [("g", None)]
     assert await (await first.execute(end, ["b"])).fetchall() == []
+
+
+async def test_failure_is_not_read_while_the_retry_of_its_task_succeeds(world, connect):
+    (job,) = await world.enqueue()
+    store = "INSERT INTO awa.celery_results VALUES ('t', %s, true, 'FAILURE', '', 'infinity')"
+    await world.conn.execute(store, [job])
+    claimed, reader = await world.claim(), await connect()
+    is_waiting = "SELECT cardinality(pg_blocking_pids(%s)) > 0"
+    async with world.conn.transaction():
+        # The reader has seen the failure, and waits before it looks at the job.
+        await world.conn.execute("LOCK TABLE awa.deferred_jobs")
+        read = asyncio.create_task(reader.execute("SELECT state FROM awa.celery_read('{t}')"))
+        while await world.fetch(is_waiting, reader.info.backend_pid) == (False,):
+            assert not read.done()
+        await world.finish(claimed)
+        await world.conn.execute("UPDATE awa.celery_results SET state = 'SUCCESS'")
+    assert await (await read).fetchall() == [("SUCCESS",)]

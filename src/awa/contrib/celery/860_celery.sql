@@ -89,6 +89,18 @@ RETURNS TABLE (task_id text, state text, value bytea, error text)
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
+DECLARE
+    -- Jobs are read first, because a retry ends its job and replaces the failure in one commit.
+    retried constant text[] := ARRAY(
+        SELECT s.task_id FROM awa.celery_results s
+         WHERE s.task_id = ANY (p_task_ids) AND s.is_final AND s.state IN ('FAILURE', 'REVOKED')
+           AND EXISTS (SELECT FROM (SELECT s.job_id
+                                    UNION ALL
+                                    SELECT p.job_id FROM awa.celery_chords c
+                                      JOIN awa.celery_parts p ON p.group_id = c.group_id
+                                     WHERE c.error_job_id = s.job_id AND p.state <> 'SUCCESS') k
+                        CROSS JOIN LATERAL awa.find_job(k.job_id) j
+                        WHERE j.state IN ('scheduled', 'available', 'running', 'retryable')));
 BEGIN
     RETURN QUERY
     SELECT u.id, coalesce(e.state, r.state), CASE WHEN e.state IS NULL THEN r.value END, e.error
@@ -96,17 +108,7 @@ BEGIN
       LEFT JOIN LATERAL (
            SELECT s.state, s.value FROM awa.celery_results s
             WHERE s.task_id = u.id AND s.expires_at > clock_timestamp()
-              AND CASE WHEN s.is_final AND s.state IN ('FAILURE', 'REVOKED')
-                       THEN NOT EXISTS (
-                            SELECT FROM (SELECT s.job_id
-                                         UNION ALL
-                                         SELECT p.job_id FROM awa.celery_chords c
-                                           JOIN awa.celery_parts p ON p.group_id = c.group_id
-                                          WHERE c.error_job_id = s.job_id
-                                            AND p.state <> 'SUCCESS') k
-                             CROSS JOIN LATERAL awa.find_job(k.job_id) j
-                             WHERE j.state IN ('scheduled', 'available', 'running', 'retryable'))
-                       ELSE true END OFFSET 0) r ON true
+              AND s.task_id <> ALL (retried) OFFSET 0) r ON true
       LEFT JOIN LATERAL (
            SELECT CASE f.state WHEN 'cancelled' THEN 'REVOKED' ELSE 'FAILURE' END AS state,
                   f.errors -> -1 ->> 'error' AS error
