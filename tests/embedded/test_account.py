@@ -54,6 +54,7 @@ def test_inaccessible_parent_folder_is_reported_and_unchanged(place: Path) -> No
     assert stat.S_IMODE(closed.stat().st_mode) == 0o700
 
 
+@pytest.mark.long
 @as_root
 def test_binaries_in_an_inaccessible_folder_are_copied_once(
     place: Path, data_dir: Path, monkeypatch: pytest.MonkeyPatch

@@ -34,6 +34,7 @@ def test_killed_server_recovers_committed_data(data_dir: Path) -> None:
             assert ask(server.url(), "SELECT 1") == 1
 
 
+@pytest.mark.long
 def test_start_waits_for_processes_of_a_killed_server(data_dir: Path) -> None:
     """A busy backend survives its postmaster and uses the shared memory. A second server would
     corrupt the data.
@@ -63,6 +64,7 @@ def test_start_waits_for_processes_of_a_killed_server(data_dir: Path) -> None:
     assert ask(started[0], "SELECT 1") == 1
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("owner", ["no process", "another program of the same user"])
 def test_stale_pid_file_does_not_prevent_a_start(data_dir: Path, owner: str) -> None:
     with start_server(data_dir, settings=QUICK) as server:
@@ -108,6 +110,7 @@ def test_last_user_stops_the_server(data_dir: Path, sharer: Callable[[], Sharer]
     assert not is_alive(pid)
 
 
+@pytest.mark.long
 def test_killed_server_that_is_a_zombie_is_started_again(
     data_dir: Path, sharer: Callable[[], Sharer]
 ) -> None:

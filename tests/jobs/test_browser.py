@@ -3,6 +3,7 @@
 import re
 from urllib.parse import parse_qs, urlsplit
 
+import pytest
 from playwright.async_api import Page, expect
 
 from tests.fixtures.site import Site
@@ -39,6 +40,7 @@ async def test_selected_rows_are_changed(site: Site, page: Page) -> None:
     assert await _chosen(page) == f"id:{','.join(str(one) for one in ids)}"
 
 
+@pytest.mark.long
 async def test_selection_extends_from_the_page_to_all_matches(site: Site, page: Page) -> None:
     await site.enqueue(60, queue="email")
     await visit(page, "jobs?q=queue:email state:available")
@@ -50,6 +52,7 @@ async def test_selection_extends_from_the_page_to_all_matches(site: Site, page: 
     assert await _chosen(page) == "queue:email state:available"
 
 
+@pytest.mark.long
 async def test_deselecting_a_row_ends_the_selection_of_all_matches(site: Site, page: Page) -> None:
     await site.enqueue(60, queue="email")
     await visit(page, "jobs?q=queue:email state:available")

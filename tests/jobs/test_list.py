@@ -72,6 +72,7 @@ async def test_pages_contain_exactly_the_jobs_of_the_filter(mixed: World) -> Non
         assert await all_pages(mixed, given, 3) == wanted, given
 
 
+@pytest.mark.long
 async def test_search_that_runs_out_of_time_continues_on_the_next_page(
     mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -90,6 +91,7 @@ async def test_search_that_runs_out_of_time_continues_on_the_next_page(
         assert await all_pages(mixed, given, 4) == await truth(mixed, given), given
 
 
+@pytest.mark.long
 async def test_pages_are_complete_if_many_jobs_were_moved_between_lanes(
     mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -151,6 +151,7 @@ def drop_silently(monkeypatch, chance, dropped):
     monkeypatch.setattr(finisher, "_send_endings", lossy_send)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 12))]
 )

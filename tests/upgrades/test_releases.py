@@ -12,10 +12,12 @@ from awa.core.db.pool import connect
 from awa.core.errors import SchemaNotMigrated
 from awa.embedded.binaries import find_binaries
 from awa.monitoring.installation import examine
-from tests.upgrades.releases import RELEASES, ROOT, Version
+from tests.upgrades.releases import BEFORE_GATES, RELEASES, ROOT, Version
 from tests.upgrades.test_blocking import tables_read_by_migrations
 
 APPLICATION = str(Path(__file__).with_name("interrupted.py"))
+# `make test` opens one release of each format.
+CASES = [pytest.param(one, marks=[pytest.mark.long] * (one == BEFORE_GATES)) for one in RELEASES]
 # Their rows describe the schema, or have been converted.
 REPLACED = ("schema_migrations", "schema_objects", "ended_sessions", "ring")
 
@@ -54,7 +56,7 @@ def schema_of(url, binaries):
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("storage", [LANES, pytest.param(CANONICAL, marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", RELEASES, ids=lambda commit: commit[:8])
+@pytest.mark.parametrize("release", CASES, ids=lambda commit: commit[:8])
 async def test_filled_database_of_a_release_opens_whole(
     checkout, release, storage, empty_database_url, pg_binaries
 ):

@@ -28,6 +28,7 @@ def test_older_program_works_beside_a_newer_worker(older: OnDatabase, database_u
         older(database_url).run(str(PROGRAM), "use")
 
 
+@pytest.mark.long
 def test_newer_program_works_beside_an_older_worker(older: OnDatabase, database_url: str) -> None:
     """The older worker is started after the migration, and runs maintenance."""
     with older(database_url).working():

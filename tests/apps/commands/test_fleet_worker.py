@@ -30,6 +30,7 @@ async def first_result(url: str) -> object:
         return await client.result(1, timeout=120)
 
 
+@pytest.mark.long
 async def test_worker_is_ready_without_one_database_and_serves_it_later(
     two: TwoDatabases, start: Start, tmp_path: Path
 ) -> None:
@@ -49,6 +50,7 @@ async def test_worker_is_ready_without_one_database_and_serves_it_later(
     assert worker.end().code == 0
 
 
+@pytest.mark.long
 async def test_plain_client_serves_the_fleet_with_one_job_limit(
     two: TwoDatabases, start: Start, tmp_path: Path
 ) -> None:

@@ -38,6 +38,7 @@ def test_long_running_commands_wait_for_the_migration(
     assert program.end().code == 0
 
 
+@pytest.mark.long
 def test_worker_that_waits_for_the_migration_can_be_stopped(
     start: Start, rows: Callable[[str], Any], tmp_path: Path
 ) -> None:

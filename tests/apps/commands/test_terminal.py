@@ -116,6 +116,7 @@ def test_declined_confirmation_changes_nothing(
     assert rows("SELECT FROM awa.batch_operations") == []
 
 
+@pytest.mark.long
 def test_empty_reply_to_a_confirmation_changes_nothing(
     terminal: Callable[..., Terminal], rows: Rows
 ) -> None:
@@ -126,6 +127,7 @@ def test_empty_reply_to_a_confirmation_changes_nothing(
     assert rows("SELECT FROM awa.batch_operations") == []
 
 
+@pytest.mark.long
 def test_ctrl_c_at_the_question_changes_nothing(
     terminal: Callable[..., Terminal], rows: Rows
 ) -> None:
@@ -172,6 +174,7 @@ def test_progress_bar_shows_rate_and_remaining_time(
     assert "/s" in screen
 
 
+@pytest.mark.long
 def test_progress_shows_why_an_operation_waits(terminal: Callable[..., Terminal]) -> None:
     program = terminal(*SUBMIT, "--yes", "--watch")
     program.wait_for("leader")
@@ -182,6 +185,7 @@ def test_progress_shows_why_an_operation_waits(terminal: Callable[..., Terminal]
     assert " 0/s" not in screen
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("leader")
 def test_undo_needs_a_confirmation(awa: Awa, terminal: Callable[..., Terminal], rows: Rows) -> None:
     assert awa(*SUBMIT, "--yes", "--watch").code == 0

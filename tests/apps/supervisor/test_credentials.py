@@ -24,6 +24,7 @@ client = awa.AsyncClient(pool)
 """
 
 
+@pytest.mark.long
 def test_worker_is_unhealthy_while_it_has_no_valid_password(
     start: Start, rows: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -125,6 +125,7 @@ async def test_process_with_lost_slots_is_replaced_and_finishes_its_other_jobs(
         assert caplog.text.count("Replacing it") <= 2
 
 
+@pytest.mark.long
 async def test_process_that_does_not_respond_is_killed_and_restarted(
     run: Run, database_url: str
 ) -> None:

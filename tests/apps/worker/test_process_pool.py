@@ -164,6 +164,7 @@ async def test_process_dies_with_its_worker(tmp_path: Path, database_url: str) -
     await gone([pid])
 
 
+@pytest.mark.long
 def test_script_without_a_guard_starts_no_second_worker(tmp_path: Path, database_url: str) -> None:
     assert "starts a worker when it is imported" in run_script(tmp_path, database_url, "yes")
 

@@ -1,10 +1,13 @@
 """The page of an operation shows the results as soon as the operation ends."""
 
+import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.site import Site
 from tests.fixtures.watched import visit
+
+pytestmark = pytest.mark.long
 
 WITHOUT_SLOW_POLLS = """
 const original = window.setTimeout;

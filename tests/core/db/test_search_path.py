@@ -34,6 +34,7 @@ TRAPS = [
 BODY = "RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'hijacked'; END $$"
 
 
+@pytest.mark.long
 def test_worker_never_calls_functions_in_public(empty_database_url: str, bare: Awa) -> None:
     with psycopg.connect(empty_database_url, autocommit=True) as conn:
         for trap in TRAPS:

@@ -83,7 +83,7 @@ async def test_pages_have_a_strict_content_security_policy(console: Visitor, wor
         assert page.response.headers["cache-control"] == "no-store"
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize("below", ["", BELOW])
 async def test_links_stay_below_the_mount_path_and_work(
     visit: Visit, world: World, below: str

@@ -224,6 +224,7 @@ async def test_items_of_an_operation_are_paged(site: Site, open_page: OpenPage) 
     assert await eventually(lambda: site.count(priority=1)) == 35
 
 
+@pytest.mark.long
 async def test_page_polls_if_events_are_unavailable(site: Site, open_page: OpenPage) -> None:
     await site.enqueue(40, queue="email")
     row = await site.client.submit_batch_operation(
