@@ -85,6 +85,10 @@ CREATE TABLE awa.batch_operations (
     to_erase boolean DEFAULT false NOT NULL,
     trial jsonb,
     approval jsonb,
+    confirmed bigint,
+    arrived_later bigint DEFAULT 0 NOT NULL,
+    unchecked bigint,
+    remains jsonb,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -171,7 +175,8 @@ CREATE TABLE awa.ready_entries (
     closed_at timestamp with time zone,
     concurrency_key text,
     concurrency_limit smallint,
-    parent_step bigint
+    parent_step bigint,
+    replaced_at timestamp with time zone
 )
 WITH (fillfactor='90', autovacuum_vacuum_scale_factor='0.02', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_threshold='2000');
 CREATE TABLE awa.deferred_jobs (
@@ -199,11 +204,34 @@ CREATE TABLE awa.deferred_jobs (
     first_deferred_at timestamp with time zone,
     held_by uuid,
     parent_step bigint,
+    replaced_at timestamp with time zone,
     CONSTRAINT deferred_jobs_callback_check CHECK (((state = 'waiting_external'::text) = (callback_id IS NOT NULL))),
     CONSTRAINT deferred_jobs_concurrency_check CHECK (((concurrency_key IS NULL) = (concurrency_limit IS NULL))),
     CONSTRAINT deferred_jobs_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
     CONSTRAINT deferred_jobs_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200))),
     CONSTRAINT deferred_jobs_state_check CHECK ((state = ANY (ARRAY['scheduled'::text, 'retryable'::text, 'waiting_external'::text, 'available'::text])))
+);
+CREATE SEQUENCE awa.workflow_step_ids
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+CREATE TABLE awa.workflow_steps (
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    workflow_id bigint NOT NULL,
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    digest bigint,
+    wake_at timestamp with time zone,
+    signal_id bigint,
+    child_count integer,
+    type text NOT NULL,
+    key text NOT NULL COLLATE pg_catalog."C",
+    value json,
+    children int8multirange,
+    function text,
+    classes text,
+    compensates boolean
 );
 CREATE TABLE awa.batch_operation_items (
     operation_id uuid NOT NULL,
@@ -234,6 +262,7 @@ CREATE TABLE awa.rule_jobs (
     lane_seq bigint,
     slot smallint,
     before jsonb,
+    run_at timestamp with time zone,
     CONSTRAINT rule_jobs_outcome_check CHECK ((outcome = ANY (ARRAY['held'::text, 'let_through'::text, 'changed'::text, 'left_alone'::text])))
 );
 CREATE TABLE awa.cron_jobs (
@@ -296,14 +325,9 @@ CREATE TABLE awa.finished_jobs (
     concurrency_key text,
     concurrency_limit smallint,
     parent_step bigint,
+    replaced_at timestamp with time zone,
     CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
 );
-CREATE SEQUENCE awa.workflow_step_ids
-    START WITH 1
-    INCREMENT BY 1
-    NO MINVALUE
-    NO MAXVALUE
-    CACHE 1;
 CREATE TABLE awa.workflow_chores (
     id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
     workflow_id bigint NOT NULL,
@@ -312,22 +336,11 @@ CREATE TABLE awa.workflow_chores (
     due_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     after bigint DEFAULT 0 NOT NULL,
     action text NOT NULL,
-    children int8multirange
+    children int8multirange,
+    run_at timestamp with time zone,
+    is_undoable boolean
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
-CREATE TABLE awa.workflow_steps (
-    id bigint NOT NULL,
-    workflow_id bigint NOT NULL,
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    digest bigint,
-    wake_at timestamp with time zone,
-    signal_id bigint,
-    child_count integer,
-    type text NOT NULL,
-    key text NOT NULL COLLATE pg_catalog."C",
-    value json,
-    children int8multirange
-);
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
     claim_no bigint NOT NULL,
@@ -523,6 +536,15 @@ CREATE VIEW awa.lane_entries AS
     ready_at
    FROM awa.ready_entries r
   WHERE (claim_id IS NULL);
+CREATE TABLE awa.workflow_signals (
+    workflow_id bigint NOT NULL,
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    sent_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    sent_by text NOT NULL,
+    name text NOT NULL,
+    payload json NOT NULL,
+    classes text
+);
 CREATE TABLE awa.workflow_inbox (
     workflow_id bigint NOT NULL,
     step_id bigint DEFAULT 0 NOT NULL,
@@ -532,14 +554,6 @@ CREATE TABLE awa.workflow_inbox (
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
-CREATE TABLE awa.workflow_signals (
-    workflow_id bigint NOT NULL,
-    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
-    sent_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    sent_by text NOT NULL,
-    name text NOT NULL,
-    payload json NOT NULL
-);
 CREATE TABLE awa.rules (
     id uuid DEFAULT gen_random_uuid() NOT NULL,
     action text NOT NULL,
@@ -742,6 +756,11 @@ CREATE TABLE awa.concurrency_admissions (
     CONSTRAINT concurrency_admissions_place_check CHECK ((place >= 1))
 )
 WITH (fillfactor='70', autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.confirmed_jobs (
+    operation_id uuid NOT NULL,
+    block bigint NOT NULL,
+    ids int8multirange NOT NULL
+);
 CREATE TABLE awa.cron_declarations (
     name text NOT NULL,
     app text NOT NULL,
@@ -765,6 +784,10 @@ CREATE TABLE awa.dlq_entries (
     kind text NOT NULL,
     fingerprint text NOT NULL,
     error text
+);
+CREATE TABLE awa.erased_tasks (
+    operation_id uuid NOT NULL,
+    key text NOT NULL COLLATE pg_catalog."C"
 );
 CREATE TABLE awa.event_notices (
     event_id bigint NOT NULL,
@@ -794,7 +817,8 @@ ALTER TABLE awa.events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
 );
 CREATE TABLE awa.fleet_members (
     node integer NOT NULL,
-    name text NOT NULL
+    name text NOT NULL,
+    removed_at timestamp with time zone
 );
 CREATE TABLE awa.fleet_operations (
     operation_id uuid NOT NULL,
@@ -908,6 +932,32 @@ CREATE TABLE awa.job_results (
     value json NOT NULL
 )
 PARTITION BY LIST (slot);
+CREATE VIEW awa.job_records AS
+ SELECT r.job_id,
+    r.value AS doc,
+    NULL::bytea AS bytes
+   FROM awa.job_results r
+UNION ALL
+ SELECT r.job_id,
+    NULL::json AS doc,
+    r.value AS bytes
+   FROM awa.celery_results r
+UNION ALL
+ SELECT c.job_id,
+    json_build_array(c.payload, c.error) AS doc,
+    NULL::bytea AS bytes
+   FROM awa.callbacks c
+UNION ALL
+ SELECT s.workflow_id AS job_id,
+    s.value AS doc,
+    NULL::bytea AS bytes
+   FROM awa.workflow_steps s
+  WHERE ((s.children IS NULL) AND (s.key !~~ '%!'::text))
+UNION ALL
+ SELECT s.workflow_id AS job_id,
+    s.payload AS doc,
+    NULL::bytea AS bytes
+   FROM awa.workflow_signals s;
 CREATE TABLE awa.kept_unique_keys (
     job_id bigint NOT NULL,
     key bytea NOT NULL,
@@ -1184,6 +1234,13 @@ CREATE TABLE awa.result_slots (
     expired_until timestamp with time zone,
     CONSTRAINT result_slots_state_check CHECK ((state = ANY (ARRAY['empty'::text, 'current'::text, 'closed'::text])))
 );
+CREATE TABLE awa.revived_children (
+    workflow_id bigint NOT NULL,
+    job_id bigint NOT NULL,
+    revived_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    attempt smallint NOT NULL,
+    before jsonb NOT NULL
+);
 CREATE TABLE awa.ring (
     one boolean DEFAULT true NOT NULL,
     current_slot smallint DEFAULT 0 NOT NULL,
@@ -1238,6 +1295,12 @@ CREATE TABLE awa.rule_sweep (
     CONSTRAINT rule_sweep_one_check CHECK (one)
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.rule_totals (
+    rule_id uuid NOT NULL,
+    affected bigint NOT NULL,
+    unevaluated bigint NOT NULL,
+    conflicts bigint NOT NULL
+);
 CREATE TABLE awa.runtimes (
     id uuid NOT NULL,
     state text DEFAULT 'alive'::text NOT NULL,
@@ -1317,7 +1380,8 @@ CREATE VIEW awa.running_jobs AS
             e.closed_at,
             e.concurrency_key,
             e.concurrency_limit,
-            e.parent_step
+            e.parent_step,
+            e.replaced_at
            FROM awa.ready_entries e
           WHERE ((e.lane_id = o.lane_id) AND (e.lane_seq = o.lane_seq))
          OFFSET 0) r)
@@ -1349,7 +1413,12 @@ CREATE TABLE awa.stranded_attempts (
 CREATE TABLE awa.task_keys (
     kind text NOT NULL,
     unique_opts jsonb,
-    concurrency_key text
+    concurrency_key text,
+    args_form jsonb
+);
+CREATE TABLE awa.unchecked_jobs (
+    operation_id uuid NOT NULL,
+    job_id bigint NOT NULL
 );
 CREATE TABLE awa.unique_keys (
     key bytea NOT NULL,
@@ -1514,13 +1583,21 @@ UNION ALL
     NULL::smallint AS slot
    FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
+CREATE TABLE awa.workflow_signal_keys (
+    workflow_id bigint NOT NULL,
+    signal_id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    sent_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    name text NOT NULL COLLATE pg_catalog."C",
+    key text NOT NULL COLLATE pg_catalog."C"
+);
 CREATE TABLE awa.workflow_values (
     workflow_id bigint NOT NULL,
     step_id bigint NOT NULL,
     job_id bigint NOT NULL,
     bytes integer DEFAULT 0 NOT NULL,
     value json,
-    error jsonb
+    error jsonb,
+    classes text
 );
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
@@ -1566,6 +1643,8 @@ ALTER TABLE ONLY awa.checked_claims
     ADD CONSTRAINT checked_claims_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.concurrency_admissions
     ADD CONSTRAINT concurrency_admissions_pkey PRIMARY KEY (key, place);
+ALTER TABLE ONLY awa.confirmed_jobs
+    ADD CONSTRAINT confirmed_jobs_pkey PRIMARY KEY (operation_id, block);
 ALTER TABLE ONLY awa.cron_declarations
     ADD CONSTRAINT cron_declarations_pkey PRIMARY KEY (name, app, version);
 ALTER TABLE ONLY awa.cron_jobs
@@ -1576,6 +1655,8 @@ ALTER TABLE ONLY awa.deferred_jobs
     ADD CONSTRAINT deferred_jobs_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.erased_tasks
+    ADD CONSTRAINT erased_tasks_pkey PRIMARY KEY (operation_id, key);
 ALTER TABLE ONLY awa.event_notices
     ADD CONSTRAINT event_notices_pkey PRIMARY KEY (event_id);
 ALTER TABLE ONLY awa.events
@@ -1608,6 +1689,8 @@ ALTER TABLE ONLY awa.list_values
     ADD CONSTRAINT list_values_pkey PRIMARY KEY (list, value);
 ALTER TABLE ONLY awa.lists
     ADD CONSTRAINT lists_pkey PRIMARY KEY (name);
+ALTER TABLE awa.batch_operations
+    ADD CONSTRAINT more_jobs_than_confirmed CHECK ((total_matched <= confirmed)) NOT VALID;
 ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_pkey PRIMARY KEY (operation_id);
 ALTER TABLE ONLY awa.owed_follow_ups
@@ -1620,6 +1703,8 @@ ALTER TABLE ONLY awa.ready_entries
     ADD CONSTRAINT ready_entries_pkey PRIMARY KEY (lane_id, lane_seq);
 ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
+ALTER TABLE ONLY awa.revived_children
+    ADD CONSTRAINT revived_children_pkey PRIMARY KEY (workflow_id, job_id);
 ALTER TABLE ONLY awa.ring
     ADD CONSTRAINT ring_pkey PRIMARY KEY (one);
 ALTER TABLE ONLY awa.rule_attempts
@@ -1634,6 +1719,8 @@ ALTER TABLE ONLY awa.rule_starts
     ADD CONSTRAINT rule_starts_pkey PRIMARY KEY (rule_id, at, total);
 ALTER TABLE ONLY awa.rule_sweep
     ADD CONSTRAINT rule_sweep_pkey PRIMARY KEY (one);
+ALTER TABLE ONLY awa.rule_totals
+    ADD CONSTRAINT rule_totals_pkey PRIMARY KEY (rule_id);
 ALTER TABLE ONLY awa.rules
     ADD CONSTRAINT rules_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.runtimes
@@ -1648,6 +1735,8 @@ ALTER TABLE ONLY awa.stranded_attempts
     ADD CONSTRAINT stranded_attempts_pkey PRIMARY KEY (lane_seq);
 ALTER TABLE ONLY awa.task_keys
     ADD CONSTRAINT task_keys_pkey PRIMARY KEY (kind);
+ALTER TABLE ONLY awa.unchecked_jobs
+    ADD CONSTRAINT unchecked_jobs_pkey PRIMARY KEY (operation_id, job_id);
 ALTER TABLE ONLY awa.unique_keys
     ADD CONSTRAINT unique_keys_pkey PRIMARY KEY (key);
 ALTER TABLE ONLY awa.unmatched_values
@@ -1656,6 +1745,8 @@ ALTER TABLE ONLY awa.workflow_chores
     ADD CONSTRAINT workflow_chores_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.workflow_settings
     ADD CONSTRAINT workflow_settings_pkey PRIMARY KEY (only_row);
+ALTER TABLE ONLY awa.workflow_signal_keys
+    ADD CONSTRAINT workflow_signal_keys_pkey PRIMARY KEY (workflow_id, name, key);
 ALTER TABLE ONLY awa.workflow_signals
     ADD CONSTRAINT workflow_signals_pkey PRIMARY KEY (workflow_id, id);
 ALTER TABLE ONLY awa.workflow_steps
@@ -1720,6 +1811,7 @@ CREATE INDEX ready_entries_running ON awa.ready_entries USING btree (runtime_id)
 CREATE INDEX ready_entries_waiting ON awa.ready_entries USING btree (lane_id, lane_seq) WHERE (claim_id IS NULL);
 CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
 CREATE INDEX rule_jobs_job_id_idx ON awa.rule_jobs USING btree (job_id);
+CREATE INDEX rule_jobs_unevaluated ON awa.rule_jobs USING btree (rule_id, at) WHERE (problem = 'unevaluated'::text);
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
@@ -1806,8 +1898,12 @@ ALTER TABLE ONLY awa.batch_operation_items
     ADD CONSTRAINT batch_operation_items_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.batch_operation_totals
     ADD CONSTRAINT batch_operation_totals_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.confirmed_jobs
+    ADD CONSTRAINT confirmed_jobs_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_job_id_fkey FOREIGN KEY (job_id) REFERENCES awa.finished_jobs(job_id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.erased_tasks
+    ADD CONSTRAINT erased_tasks_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.event_notices
     ADD CONSTRAINT event_notices_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.fleet_operations
@@ -1816,3 +1912,7 @@ ALTER TABLE ONLY awa.handler_stacks
     ADD CONSTRAINT handler_stacks_runtime_id_fkey FOREIGN KEY (runtime_id) REFERENCES awa.runtimes(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.rule_totals
+    ADD CONSTRAINT rule_totals_rule_id_fkey FOREIGN KEY (rule_id) REFERENCES awa.rules(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.unchecked_jobs
+    ADD CONSTRAINT unchecked_jobs_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
