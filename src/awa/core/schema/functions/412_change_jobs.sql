@@ -25,6 +25,7 @@ LANGUAGE sql IMMUTABLE
 --   deferred; no lane: ended);
 -- - unique_conflict, if it has ended and another job holds the key that it needs to wait again;
 -- - locked, if an open transaction holds that key;
+-- - workflow_compensated or children_started, from awa.guard_workflows;
 -- - the value of `skip`, or of awa.closed_steps for an ended child, whose workflow is the holder.
 CREATE OR REPLACE FUNCTION awa.change_jobs(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_changes jsonb[])
@@ -50,6 +51,7 @@ BEGIN
     SELECT array_agg(f.job_id) FILTER (WHERE f.unique_key IS NOT NULL), array_agg(f.job_id),
            bool_or(f.parent_step IS NOT NULL)
       INTO keyed, had_ended, has_children FROM awa.finished_jobs f WHERE f.job_id = ANY (outside);
+    p_changes := awa.guard_workflows(had_ended, p_ids, p_changes);
     IF has_children THEN p_changes := awa.guard_children(p_ids, p_changes); END IF;
     SELECT array_agg(u.id) AS ids, array_agg(u.changes ->> 'skip') AS reasons,
            array_agg((u.changes ->> 'holder')::bigint) AS holders INTO skipped
