@@ -21,7 +21,7 @@ from awa.monitoring.fleet import citus_findings, control_findings, node_findings
 from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Session, connections, database, run_client
+from awa.toolkit.cli.session import Session, connections, database, hiding_secrets, run_client
 from awa.toolkit.cli.suggestions import same_database
 from awa.toolkit.client import ClientBase
 
@@ -40,6 +40,7 @@ _STYLES: Final = {
 }
 
 
+@hiding_secrets()
 def doctor(context: typer.Context) -> None:
     """Check the server, the schema, the workers and the queues."""
     options = options_of(context)
