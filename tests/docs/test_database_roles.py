@@ -232,7 +232,13 @@ def test_runtime_has_the_rights_for_every_statement(granted: str) -> None:
             except psycopg.Error as error:
                 results[error.sqlstate].append(name)
     assert len(results["planned"]) > 100
-    of_migrations = ["db/forget", "db/note_objects", "db/record", "fleet/record_members"]
+    of_migrations = [
+        "db/forget",
+        "db/note_objects",
+        "db/record",
+        "fleet/mark_removed",
+        "fleet/record_members",
+    ]
     assert sorted(results["42501"]) == of_migrations
 
 

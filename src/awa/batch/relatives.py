@@ -16,6 +16,8 @@ _CANCEL: Final = {
     "children": _OF_CHILDREN + "{delay}",
     "open": "Unless they are running, {open} of the selected workflows will be cancelled, too, "
     "with their own descendants. An undo restores them.",
+    "on_cancel": "When the time for an undo has passed, {on_cancel} of awa.on_cancel will be "
+    "enqueued, and their workflows can't be restored.",
 }
 _RETRY: Final = {
     "children": _OF_CHILDREN
@@ -52,7 +54,9 @@ _SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {
         "these first, with workflow:ID. Children that still wait are cancelled.",
     },
 }
-_COUNT_WORKFLOWS: Final = ("workflows", "waiting", "parents")
+_NOUNS: Final = dict.fromkeys(("workflows", "waiting", "parents"), "workflow") | {
+    "on_cancel": "job"
+}
 _UNCOUNTED: Final = "Workflows and children among these jobs could not be counted in time."
 # The kinds after which a workflow's waiting descendants are cancelled, or its failed ones run again
 _CANCELS: Final = frozenset({"cancel", "discard", "purge_dlq", "erase"})
@@ -98,8 +102,8 @@ async def warnings(
     words = {"delay": delay}
     for name, number in rows[0].items():
         words[name] = (
-            quantity(number, "workflow")
-            if name in _COUNT_WORKFLOWS
+            quantity(number, _NOUNS[name])
+            if name in _NOUNS
             else f"{number:,} {'child' if number == 1 else 'children'}"
         )
     return [text.format_map(words) for name, text in sentences.items() if rows[0][name]]

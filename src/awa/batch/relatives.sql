@@ -26,6 +26,7 @@ WITH found AS MATERIALIZED (
              FROM awa.finished_jobs f WHERE f.parent_step = s.step_id AND f.state <> 'completed') e
 )
 SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
+       (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
        count(*) FILTER (WHERE f.waits) AS waiting,
        count(f.parent) AS children, count(DISTINCT f.parent) AS parents,
        (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,

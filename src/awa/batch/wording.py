@@ -37,6 +37,8 @@ _REASONS: Final = {
     "workflow_started": "a workflow that has started",
     "workflow_continued": "its workflow has gone on without it",
     "workflow_cancelled": "its workflow is cancelled",
+    "workflow_compensated": "its jobs of on_cancel were enqueued",
+    "children_started": "a child that the retry revived has started",
     "workflow_gone": "its workflow was deleted",
     "forgotten": "previous values unknown",
 }

@@ -105,7 +105,7 @@ async def _migrate_fleet(
     if not only_pending:
         done = await nodes.migrate_all(databases, storage=storage, on_migrated=report)
         for name, one in done.items():
-            for label in one["received"]:
+            for label in one.get("received", ()):
                 out.say(f"{name}: received {label}")
         warnings = [f"{one.title}. {one.next_step}" for one in await control_findings(databases)]
         members = ", ".join(f"{name} (node {one['node']})" for name, one in done.items())

@@ -60,7 +60,7 @@ async def migrate_all(
     storage: Storage | None = None,
     on_migrated: Callable[[str, list[str]], object] | None = None,
 ) -> dict[str, dict[str, Any]]:
-    """Migrate one database after the other, and return `applied`, `node` and `received` for each.
+    """Migrate one database after the other, and return `applied`, `node` and what it `received`.
 
     The first error ends the migration. New members then receive the fleet's controls. They get
     their numbers last, because a database that hasn't responded yet may have any number.
@@ -83,9 +83,13 @@ async def migrate_all(
         raise conflict
     received = await controls.hand_over(databases)
     await _join(databases, numbers)
-    await _mark(databases, list(databases), removed=False)
+    found = await gather(databases, lambda _, conn: controls.read(conn))
+    # Only if needed, because roles that don't own the schema may call this on a ready fleet.
+    if any(set(databases) - set(one.members) for one in found.check_all().results.values()):
+        await _mark(databases, list(databases), removed=False)
     return {
-        name: {"applied": applied[name], "node": numbers[name], "received": received[name]}
+        name: {"applied": applied[name], "node": numbers[name]}
+        | ({"received": received[name]} if received[name] else {})
         for name in databases
     }
 
