@@ -129,7 +129,7 @@ async def _rule_warnings(conn: Connection, found: Preview) -> list[str]:
     by, queue = found["breakdown"], found["spec"].get("queue")
     params = {"queues": [queue] if queue else list(by["queue"]), "kinds": list(by["kind"])}
     return [
-        f"The rule {row['id']} is in force, and will {row['action']} the jobs that match it."
+        f"A {row['action']} rule may match some of these jobs: awa rule show {row['id']}"
         for row in await run.rows(conn, "batch/stopping_rules", params)
     ]
 

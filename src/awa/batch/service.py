@@ -34,7 +34,7 @@ from awa.core.fleet.gather import SOLE, Databases, as_databases, gather
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each, either
 
-plain_preview: Final = either(previews.preview, fleet_previews.preview)
+plain_preview: Final = either(previews.preview, fleet_previews.preview_all)
 submit: Final = either(submissions.submit, fleet_submissions.submit)
 confirm_hold: Final = submissions.confirm_hold
 _preview_undo: Final = by_short_id(either(undos.preview_undo, fleet_previews.preview_undo))

@@ -60,6 +60,8 @@ async def test_member_is_reported_until_it_is_removed_without_jobs(fleet, urls):
     await fill(fleet, us=2)
     async with awa.Fleet({"eu": urls["eu"]}) as rest:
         assert [code for code, _ in await findings(rest)] == ["fleet_member_dropped"]
+        seen = await rest.preview_batch_operation("erase", {}, {"queue": "mail"})
+        assert "database us" in seen["warnings"][0]
         with pytest.raises(awa.Conflict, match="2 open jobs"):
             await nodes.remove(fleet._databases, "us")
         await fleet.drain_queue("mail")

@@ -138,3 +138,11 @@ def test_person_is_offered_the_jobs_that_are_left(
     assert (ran.code, submitted(rows)) == (0, 2)
     assert "9 more in queue sms" in " ".join(ran.out.split())
     assert questions[-1].endswith("Change the 9 that are left?")
+
+
+def test_headline_counts_the_jobs_of_the_plan(awa: Awa) -> None:
+    token = token_of(awa)
+    enqueue(awa, 20)
+    ran = awa("batch-ops", "submit", *MOVE, "--yes", "--plan", token)
+    assert (ran.code, ran.out.split()[0]) == (0, "30")
+    assert "20 jobs arrived after" in ran.out

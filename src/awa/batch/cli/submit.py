@@ -182,12 +182,12 @@ async def confirm_and_submit(
 
     if flags.yes and plan is not None:
         if not out.as_json:
-            out.show(preview_page(service.with_limit(await preview(), max_jobs)))
+            out.show(preview_page(service.with_limit(_within(planned, await preview()), max_jobs)))
         row = await send(plan)
     elif flags.yes:
         row = await _send_previewed(out, preview, send, max_jobs)
     else:
-        token = _confirm(out, await preview(), planned, max_jobs)
+        token = _confirm(out, _within(planned, await preview()), planned, max_jobs)
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
@@ -250,6 +250,18 @@ async def _send_previewed(
         except PlanDrifted as refused:
             out.say(f"The jobs have changed: {refused.drift.sentence()}.")
     return await send(await token())
+
+
+def _within(planned: Count | None, seen: Preview) -> Preview:
+    """Return a new preview with the totals of the plan, if more jobs match by now."""
+    if planned is None or seen["total_matched"] <= planned.jobs:
+        return seen
+    warning = (
+        f"{seen['total_matched']:,} jobs match now, and are shown below. The plan leaves out those "
+        "that arrived after its preview."
+    )
+    warnings = [warning, *seen["warnings"]]
+    return seen | {"total_matched": planned.jobs, "noop": planned.noop, "warnings": warnings}
 
 
 def _confirm(out: Output, seen: Preview, planned: Count | None, max_jobs: int | None) -> str | None:

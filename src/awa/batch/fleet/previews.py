@@ -16,6 +16,7 @@ from awa.batch.fleet.totals import total
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.rows import Preview
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
+from awa.core.fleet import controls
 from awa.core.fleet.gather import Databases, Gathered, gather
 from awa.core.fleet.nodes import node_of
 from awa.core.query import remarks
@@ -46,6 +47,20 @@ async def preview(
         seen["unmatched"] = lists.merged(parts, is_complete=not seen["unreachable"])
         unknown += lists.warnings(JobFilter.parse(filter), seen["unmatched"])
     return seen | {"warnings": unknown + seen["warnings"]}
+
+
+async def preview_all(
+    databases: Databases, op_kind: str, filter: Any, spec: Any, **limits: Any
+) -> Preview:
+    """Preview an operation in the whole fleet, and warn about members that aren't listed."""
+    seen = await preview(databases, op_kind, filter, spec, **limits)
+    reached = {name: databases[name] for name in seen["databases"]}
+    found = await gather(reached, lambda _, conn: controls.read(conn))
+    unlisted = [
+        f"The database {name} belongs to the fleet but isn't listed, so its jobs are left out."
+        for name in controls.dropped(found.results, databases)
+    ]
+    return seen | {"warnings": unlisted + seen["warnings"]}
 
 
 def refuse_old_ids(databases: Databases, filter: Any) -> None:

@@ -42,7 +42,7 @@ async def read(conn: Connection) -> Standing:
 def lacking(found: Standings, name: str) -> list[Row]:
     """Return the controls that a database needs before it joins.
 
-    These are the rules that were made for the whole fleet, and whatever all members agree on.
+    These are whatever all members agree on, and holds and limits that were made for all of them.
     Before any database has joined, those that are in use count as the members.
     """
     members = {n: one for n, one in found.items() if one.is_member} or {
