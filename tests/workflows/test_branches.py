@@ -73,6 +73,30 @@ async def test_step_that_a_timeout_has_cancelled_stays_cancelled(offline, branch
     assert sorted(began) == list(range(max(branches, 1)))
 
 
+async def test_worker_records_the_timeout_of_a_step(client):
+    began, limits = [], {}
+
+    async def hang() -> None:
+        began.append(1)
+        limits[0].reschedule(0)
+        await asyncio.Event().wait()
+
+    @client.workflow
+    async def flow():
+        try:
+            async with asyncio.timeout(3600) as limits[0]:
+                await awa.step(hang)
+        except TimeoutError:
+            return await fallback.run()
+
+    @client.task
+    async def fallback() -> str:
+        return "post"
+
+    await client.start(["default"])
+    assert (await client.result(await flow.enqueue(), timeout=60), began) == ("post", [1])
+
+
 async def test_timeout_inside_a_context_manager_is_recorded(offline):
     began, limits = [], {}
 

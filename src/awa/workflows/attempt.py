@@ -107,7 +107,8 @@ class _Attempt:
         if missed and replay.outcome not in ("stopped", "probed"):
             problem = "is no longer reached when the workflow replays"
             raise WorkflowChanged.at(min(missed), problem, hint=NOT_DETERMINISTIC)
-        await self.record(list(replay.new.values()))
+        if replay.new:
+            await self.record(list(replay.new.values()))
         return replay
 
     def _log_unreached(self, replay: Replay) -> None:

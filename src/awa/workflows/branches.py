@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from types import coroutine
 from typing import Any, Final
 
+from awa.workflows.errors import Stopped, Suspended
 from awa.workflows.frames import primitive_of, timeouts_in
 from awa.workflows.journal import Entry
 
@@ -82,6 +83,7 @@ class Branches:
         self.lines: dict[Hashable, deque[Branch]] = {}  # see `primitive_of`
         self.expired: deque[tuple[Branch, asyncio.Timeout]] = deque()
         self.is_stopped = False
+        self.cancellation: asyncio.CancelledError | None = None  # that a branch has caught
         task = asyncio.current_task()
         assert task is not None
         self.task = task
@@ -173,6 +175,9 @@ class Branches:
     def _end(self, branch: Branch, result: Any, error: BaseException | None) -> None:
         branch.has_ended, branch.result, branch.error = True, result, error
         del self.open[branch]
+        branch.body = None
+        if self.is_stopped and isinstance(error, Suspended | Stopped):
+            error.__traceback__ = None  # its frames refer to the branch
         if (group := branch.group) is None:
             return
         if isinstance(error, KeyboardInterrupt | SystemExit):
@@ -218,6 +223,12 @@ class Branches:
             self._note_timeouts()
         return True
 
+    def explain_cancellation(self) -> None:
+        """Raise the cancellation that a parked branch has caught, unless it is a timeout's."""
+        error, self.cancellation = self.cancellation, None
+        if error is not None and not self._note_timeouts():
+            raise error
+
     def _note_timeouts(self, running: Branch | None = None) -> bool:
         """Take back the cancellations by timeouts. Returns whether there is no other."""
         before = len(self._noted)
@@ -228,6 +239,10 @@ class Branches:
                     self.expired.append((branch, timeout))
                     self.task.uncancel()
         return len(self._noted) > before and self.task.cancelling() <= self._cancels
+
+    def release(self) -> None:
+        """Forget the callbacks."""
+        del self._on_park, self._on_unpark
 
     async def close(self, error: type[BaseException]) -> None:
         """Unwind all branches, the inner ones first."""

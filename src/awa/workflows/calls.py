@@ -56,6 +56,8 @@ class Call(Wait, Generic[T_co]):
 
     def _skip_unhandled(self, replay: Replay) -> None:
         """Take a new key for each time that this call has failed its workflow."""
+        if self.key + OUTCOME not in replay.journal.entries:
+            return
         entries, own, retries = replay.journal.entries, self.key, 0
         while (end := entries.get(self.key + OUTCOME)) is not None and end.value == UNHANDLED:
             if end.type == "signal":  # its payload

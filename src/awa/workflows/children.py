@@ -86,7 +86,10 @@ class Child(Generic[T_co]):
     async def _result(self) -> T_co:
         replay = current_replay(f"{self.task.kind}.run")
         replay.enter(self.key)
-        (result,) = await run_children(replay, [self])
+        if self.place is not None and _has_completed(replay, self, *self.place):
+            result = _value_of(replay, self, self.place[1], self.place[1].child_ids()[0])
+        else:
+            (result,) = await run_children(replay, [self])
         if isinstance(result, ChildFailed):
             raise result
         value: T_co = result
@@ -145,6 +148,24 @@ class _Children(Wait):
 
     def note_awaited(self, replay: Replay) -> None:
         replay.awaited_steps[self.key] = None
+
+
+def _has_completed(replay: Replay, call: Child[Any], first: int, entry: Entry) -> bool:
+    """Return whether the result of a single child needs no event. Chains replay many of these."""
+    journal = replay.journal
+    if (
+        entry.child_count != 1
+        or not entry.id
+        or entry.id in journal.open_steps
+        or entry.id in journal.failures
+        or entry.key in replay.children
+        or entry.key + OUTCOME in journal.entries
+        or not replay.events.has_no_choice()
+    ):
+        return False
+    _check_call(replay, call, first, entry)
+    replay.children[entry.key] = None
+    return True
 
 
 async def run_children(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
@@ -246,12 +267,15 @@ def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
         if entry.key not in replay.children:
             _check_call(replay, call, first, entry)
             replay.children[entry.key] = _Children(entry)
+        elif replay.children[entry.key] is None:
+            ended = replay.children[entry.key] = _Children(entry)
+            ended.has_ended, ended.ids = True, entry.child_ids()
         waits[replay.children[entry.key]] = None
     return list(waits)
 
 
 def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
-    if entry.function not in (None, call.task.kind, *call.task.aliases):
+    if entry.function not in (None, call.task.kind) and entry.function not in call.task.aliases:
         problem = f"has started {entry.function}, but now calls {call.task.kind}"
         replay.changed(entry.key, problem, f"keep an old kind in `aliases`; {NEW_NAME}")
     count = entry.child_count or 0
@@ -282,18 +306,18 @@ def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
             found = ChildFailure(call.key, job_id, state or "failed", kind, error)
             results.append(ChildFailed([found]))
             unhandled[entry.key] = ended.handled
-        elif (text := replay.journal.results.get(job_id)) is None:
-            results.append(None)
         else:
-            # An older release has passed on whatever the annotation made of a result.
-            classes = replay.journal.classes.get(job_id) if entry.function else None
-            results.append(_read(replay, call, text, classes))
+            results.append(_value_of(replay, call, entry, job_id))
     if unhandled:
         replay.note_failure(filter(None, unhandled.values()))
     return results
 
 
-def _read(replay: Replay, call: Child[Any], text: str | bytes, classes: str | None) -> Any:
+def _value_of(replay: Replay, call: Child[Any], entry: Entry, job_id: int) -> Any:
+    if (text := replay.journal.results.get(job_id)) is None:
+        return None
+    # An older release has passed on whatever the annotation made of a result.
+    classes = replay.journal.classes.get(job_id) if entry.function else None
     if not text:
         problem = f"the result of step {call.key} was erased"
         replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))

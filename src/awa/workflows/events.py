@@ -93,6 +93,13 @@ class Events:
         self._is_unordered = not journal.rounds
         self._has_branched = self._has_advanced = False
 
+    def has_no_choice(self) -> bool:
+        """Return whether a call that has ended can simply return. Long chains depend on this."""
+        if len(self.branches.open) > 1 or self._timeouts:
+            return False
+        self.is_replaying = False
+        return True
+
     async def wait_for(self, waits: Sequence[Wait]) -> bool:
         """Return when these calls have ended. False means that a probe has only assumed it."""
         if not waits:
@@ -107,7 +114,7 @@ class Events:
         if waiting:
             branch.open_waits = len(waiting)
             await self.branches.park(key, waiting)
-        return not any(wait.is_guessed for wait in waits)
+        return self._replay.before_probe is None or not any(wait.is_guessed for wait in waits)
 
     def _ends_at_once(self, wait: Wait) -> bool:
         replay, is_alone = self._replay, len(self.branches.open) == 1
@@ -154,7 +161,11 @@ class Events:
 
     def note_step(self, step: Wait) -> None:
         """Note that a step has run. If recorded events wait for it, its end comes before them."""
-        if not self._recorded or step.due_s(self._replay) != RECORDED_S:
+        if step.due_s(self._replay) != RECORDED_S:
+            self.reconsider(step)
+        elif self.has_no_choice() and not self.branches.expired:
+            self._resume(step)
+        elif not self._recorded:
             self.reconsider(step)
         elif self._deliver(step, is_new=True):
             self._has_advanced = True
@@ -263,6 +274,11 @@ class Events:
             wait.is_guessed = True
             self._resume(wait)
         return len(waits)
+
+    def release(self) -> None:
+        """Break the cycles of references, so that an ended replay needs no garbage collection."""
+        self._replay = None
+        self.branches.release()
 
     def take_round(self) -> Entry | None:
         """Return an entry for the events that aren't recorded. The first round may be empty: it

@@ -146,7 +146,12 @@ async def _with_branches(
     replay: Replay, key: str, items: list[Any], children: list[Child[Any]]
 ) -> tuple[list[Any], list[Any]]:
     """Return the result or the exception of each item, and the exceptions."""
-    others = {n: _branch(replay, item) for n, item in enumerate(items) if type(item) is not Child}
+    others: dict[int, Branch] = {}
+    for n, item in enumerate(items):
+        if type(item) is not Child:
+            others[n] = _branch(replay, item)
+            if len(others) % CHUNK_CALLS == 0:
+                await asyncio.sleep(0)
     fan_out = _new_branch(replay, replay.branch.path, run_children(replay, children))
     branches = [fan_out, *others.values()]
     await replay.branches.run_group(key, branches, is_race=False)

@@ -23,6 +23,14 @@ def identity_of(function: Any, own_module: str | None) -> str:
 
     The module is left out if it is that of the workflow, which may run as `__main__`.
     """
+    if type(function) is FunctionType and not (
+        function.__closure__ or function.__defaults__ or vars(function)
+    ):
+        return _plain_identity(function, own_module)
+    return _identity(function, own_module)
+
+
+def _identity(function: Any, own_module: str | None) -> str:
     inner = unwrapped(function)
     owner = getattr(inner, "__self__", None)
     if owner is not None and not isinstance(owner, ModuleType):
@@ -42,6 +50,9 @@ def identity_of(function: Any, own_module: str | None) -> str:
         name += f"({digest_of(bound).hex()})"
     state = _state(inner, owner)
     return f"{name}{STATE}{digest_of(state).hex()}" if state else name
+
+
+_plain_identity = lru_cache(CACHED_MAX_FUNCTIONS)(_identity)
 
 
 def _bound_arguments(function: Any) -> list[object]:

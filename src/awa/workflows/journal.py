@@ -120,8 +120,9 @@ async def load_journals(
     }
     rounds: list[tuple[Journal, Entry]] = []
     rows = await run.frequent_tuples(conn, "awa.read_journals", params)
-    for workflow_id, kind, row_id, key, number, time_s, value, count, children, *more in rows:
-        journal = journals[workflow_id]
+    for row in rows:
+        workflow_id, kind, row_id, key, number, time_s, value, count, children = row[:9]
+        journal, more = journals[workflow_id], row[9:]
         if kind == "result":
             journal.results[number] = value or ""  # empty if it was erased
             journal.size += len(value or "")
@@ -137,10 +138,11 @@ async def load_journals(
             journal.size += number
         else:
             entry = Entry(key, kind, number, value, time_s, count, children, row_id, *more)
-            if entry.is_round:
+            if kind == "handled" and entry.is_round:
                 rounds.append((journal, entry))
             else:
-                journal.add(entry)
+                journal.entries[key] = entry
+                journal.size += len(value or "")
     for journal, entry in sorted(rounds, key=lambda pair: pair[1].id):
         journal.add(entry)
     for journal in journals.values():

@@ -119,6 +119,16 @@ class Replay:
         """The branch whose turn it is."""
         return self.branches.current
 
+    async def record(self, host: Host) -> None:
+        """Record all new entries. Effects that depend on them can begin afterwards."""
+        self.add_round()
+        if entries := list(self.new.values()):
+            for entry in entries:
+                entry.is_kept = True
+            await host.record(entries)
+            for entry in entries:
+                del self.new[entry.key]
+
     def add_round(self) -> None:
         """Add the events that have led to the new entries."""
         if (entry := self.events.take_round()) is not None:

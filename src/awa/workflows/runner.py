@@ -45,11 +45,13 @@ async def run_replay(replay: Replay) -> Replay:
             )
             raise
         _conclude(replay, root)
-        await replay.branches.close(Suspended if replay.outcome == "waiting" else Stopped)
+        if replay.branches.open:
+            await replay.branches.close(Suspended if replay.outcome == "waiting" else Stopped)
     finally:
         if CURRENT_REPLAY.get() is replay:  # not if the garbage collector closes it
             CURRENT_REPLAY.reset(token)
     _keep_what_counts(replay)
+    replay.events.release()
     return replay
 
 
@@ -130,12 +132,14 @@ class _Runner:
     async def _advance(self) -> bool:
         """Take the next step towards an event. Returns False if the workflow has to wait."""
         replay, events = self._replay, self._replay.events
+        if replay.branches.cancellation is not None:
+            replay.branches.explain_cancellation()
         if events.has_recorded and await events.deliver_recorded(self._unfinished()):
             return True
         if events.has_recorded or not (
             events.deliver_timeout() or events.deliver_due(replay.clock())
         ):
-            if replay.new or replay.steps:
+            if replay.unreached.entries and (replay.new or replay.steps):
                 await probe(replay)
             if replay.host is not None and (replay.steps or replay.running):
                 await replay.branches.guarded(self._work(replay.host))
@@ -166,20 +170,11 @@ class _Runner:
     async def _work(self, host: Host) -> None:
         """Record all entries, because effects may depend on them, and let steps run."""
         replay = self._replay
-        replay.add_round()
-        if entries := list(replay.new.values()):
-            for entry in entries:
-                entry.is_kept = True
-            await host.record(entries)
-            for entry in entries:
-                del replay.new[entry.key]
+        await replay.record(host)
         if len(replay.branches.open) == 1 and not replay.running and replay.steps:
-            step, _ = replay.steps.popitem()
-            try:
-                await step.run(replay, host)
-            except asyncio.CancelledError:
-                replay.steps[step] = None
-                raise
+            step = next(iter(replay.steps))
+            await step.run(replay, host)
+            del replay.steps[step]
             self._note_end(step)
         else:
             self._start(host)

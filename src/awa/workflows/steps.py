@@ -182,9 +182,14 @@ class Step(Call[T_co]):
             self._skip_unhandled(replay)
             if (recorded := replay.find(self.key, "step", "failed_step")) is None:
                 self._begin(replay)
+                if (host := self._host_if_alone(replay)) is not None:
+                    await self._run_here(replay, host)
             else:
                 self._compare(replay, recorded)
-        if not await replay.events.wait_for([self]):
+                self.has_ended = replay.events.has_no_choice()
+        if not self.has_ended:
+            await replay.events.wait_for([self])
+        if self.is_guessed:
             return cast("T_co", replay.guessed())
         entry, value, self._value = replay.journal.entries[self.key], self._value, _UNREAD
         assert entry.value is not None
@@ -208,6 +213,27 @@ class Step(Call[T_co]):
             replay.unreached.note_new(self.key, [(self.name, self._digest)])
         while failure := replay.journal.entries.get(f"{self.key}{OUTCOME}{self._failures + 1}"):
             self._failures, self._retry_at_s = self._failures + 1, failure.wake_at_s
+
+    def _host_if_alone(self, replay: Replay) -> Host | None:
+        """Return the host if nothing can happen while the step runs, so that it needn't park."""
+        host = replay.host
+        if host is None or host.verifies or self._failures or replay.before_probe is not None:
+            return None
+        is_busy = replay.unreached.entries or replay.running or replay.branches.expired
+        return host if not is_busy and replay.events.has_no_choice() else None
+
+    async def _run_here(self, replay: Replay, host: Host) -> None:
+        try:
+            await replay.record(host)
+            await self.run(replay, host)
+        except asyncio.CancelledError as error:  # only a parked branch shows its timeouts
+            replay.branches.cancellation = error
+        except Exception as problem:  # of the database, which the function must not catch
+            replay.stop(problem)
+        else:
+            if replay.outcome is not None:
+                raise Stopped
+            self.has_ended = self.key in replay.journal.entries
 
     def _compare(self, replay: Replay, entry: Entry) -> None:
         """Stop unless the entry is that of this call."""
@@ -269,10 +295,14 @@ class Step(Call[T_co]):
                 replay.note_stop(problem)
                 return
         finally:
-            with suppress(ValueError):  # the garbage collector closes it in another context
+            try:  # noqa: SIM105 -- faster than `suppress`
                 CURRENT_REPLAY.reset(token)
-        with suppress(Stopped):
+            except ValueError:  # the garbage collector closes it in another context
+                pass
+        try:  # noqa: SIM105 -- faster than `suppress`
             replay.add(entry)
+        except Stopped:
+            pass
         if self.takes_transaction and entry.type == "step":
             del replay.new[self.key]
 

@@ -43,7 +43,6 @@ CALL_MAX_TRIES: Final = 12
 PAUSE_FIRST_S: Final = 0.05
 PAUSE_MAX_S: Final = 5.0
 _OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")
-_OF_CALLS: Final = ("function", "classes", "compensates")
 
 
 class Owner(NamedTuple):
@@ -267,8 +266,9 @@ async def record_steps(
             values.append(value.encode() if isinstance(value, str) else value or b"0")
             if value is not None:
                 row["has_value"] = True
-            if entry.function is not None:
-                row |= {name: getattr(entry, name) for name in _OF_CALLS if getattr(entry, name)}
+            row["function"] = entry.function
+            if entry.classes or entry.compensates:
+                row |= {"classes": entry.classes, "compensates": entry.compensates}
             if entry.type != "step":
                 row |= {name: getattr(entry, name) for name in _OPTIONAL}
             if entry.children is not None:

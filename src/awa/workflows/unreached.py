@@ -53,11 +53,13 @@ class Unreached:
         self._repeats: dict[str, str] = {}  # new calls, by the recorded call that they equal
         self._by_signature: dict[CallSignature, list[str]] | None = None
         for entry in entries:
-            key = _OUTCOME.sub("", entry.key) if "!" in entry.key else entry.key
-            if entry.type not in ("handled", "rejected") and not (
-                removed and any(name in removed for name in _names(key))
-            ):
-                self.entries.setdefault(key, entry)
+            if "!" not in entry.key:
+                self.entries[entry.key] = entry
+            elif entry.type not in ("handled", "rejected"):
+                self.entries.setdefault(_OUTCOME.sub("", entry.key), entry)
+        for key in list(self.entries) if removed else ():
+            if any(name in removed for name in _names(key)):
+                del self.entries[key]
 
     def note_new(self, key: str, signatures: Iterable[CallSignature]) -> None:
         """Note a new call, which may be a recorded one that has moved."""

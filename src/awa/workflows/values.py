@@ -12,7 +12,7 @@ from enum import Enum
 from functools import lru_cache, partial
 from hashlib import blake2b
 from operator import itemgetter
-from types import SimpleNamespace, UnionType
+from types import FunctionType, SimpleNamespace, UnionType
 from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 from weakref import WeakKeyDictionary
@@ -250,6 +250,8 @@ class StepFunction(NamedTuple):
 
 def unwrapped(function: Any) -> Any:
     """Return the function behind decorators and `partial`."""
+    if type(function) is FunctionType and not vars(function):
+        return function
     while isinstance(function := inspect.unwrap(function), partial):
         function = function.func
     return function
