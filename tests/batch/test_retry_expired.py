@@ -66,3 +66,11 @@ async def test_preview_of_a_retry_counts_the_expired_jobs(world):
     await world.finish(await world.claim(), "failed", error={"error": "down"})
     (warning,) = (await preview(world.conn, "retry", WORK, {}))["warnings"]
     assert "has passed for 1 job." in warning
+
+
+@pytest.mark.parametrize(("shift_s", "count"), [(60, "1 job"), (7200, "2 jobs")])
+async def test_preview_of_a_reschedule_counts_the_jobs_that_expire_first(world, shift_s, count):
+    for metadata in (PAST, FUTURE, None):
+        await add_jobs(world.conn, 1, metadata=metadata)
+    seen = await preview(world.conn, "reschedule", WORK, {"shift_seconds": shift_s})
+    assert [warning.split(" will expire")[0] for warning in seen["warnings"]] == [count]

@@ -58,6 +58,16 @@ LANGUAGE sql STABLE
     RETURN (p_replaced_at > p_at OR p_max_attempts <> (p_before ->> 'instead_of')::int
             OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz) IS TRUE;
 
+-- Returns whether a job that an operation only moved was then replaced by a call that named the old
+-- queue. The replacement has left it in the new queue, so an undo takes it where that call wanted.
+-- params: `before`, the time and the new queue of the operation's item; the job's current values
+CREATE OR REPLACE FUNCTION awa.is_wanted_back(p_before jsonb, p_at timestamptz, p_queue text,
+                                              p_now_queue text, p_metadata jsonb,
+                                              p_replaced_at timestamptz) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_replaced_at > p_at AND p_now_queue = p_queue AND NOT p_before ?| '{state,priority}'
+       AND p_metadata -> '_awa_original_queue' = p_before -> 'queue';
+
 -- Returns the values that each job had before the operation, or why the job can't be restored.
 -- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys; ready_entries
 --        (lane_id, lane_seq) for jobs with a new position
@@ -78,6 +88,10 @@ LANGUAGE sql VOLATILE AS $$
                         WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i, f.finalized_at) THEN NULL
                         WHEN f.state = 'cancelled' THEN 'cancelled'
                         WHEN f.job_id IS NOT NULL THEN 'finished'
+                        WHEN awa.is_wanted_back(i.before, i.processed_at, l.queue,
+                                                coalesce(d.queue, n.queue),
+                                                coalesce(d.metadata, r.metadata),
+                                                coalesce(d.replaced_at, r.replaced_at)) THEN NULL
                         WHEN w.why IS NOT NULL THEN w.why
                         WHEN awa.is_set_since(i.before, i.processed_at,
                                               coalesce(d.run_at, r.run_at, r.created_at),

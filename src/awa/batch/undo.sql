@@ -63,8 +63,9 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
            CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
                 WHEN j.id IS NULL AND d.job_id IS NULL THEN 'not_waiting'
+                WHEN back.is_wanted THEN NULL
                 ELSE c.why END,
-           CASE WHEN f.job_id IS NULL AND awa.is_set_since(
+           CASE WHEN f.job_id IS NULL AND back.is_wanted IS NOT TRUE AND awa.is_set_since(
                          i.before, i.processed_at, coalesce(d.run_at, e.run_at, e.created_at),
                          coalesce(j.max_attempts, d.max_attempts),
                          coalesce(d.replaced_at, e.replaced_at)) THEN 'changed_since'
@@ -98,6 +99,9 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
  CROSS JOIN LATERAL (SELECT coalesce(j.queue, d.queue, f.queue) AS queue,
                             coalesce(j.state, d.state, f.state) AS state,
                             coalesce(j.priority, d.priority, f.priority) AS priority) n
+ CROSS JOIN LATERAL (SELECT n.state <> 'waiting_external' AND awa.is_wanted_back(
+       i.before, i.processed_at, l.queue, n.queue, coalesce(d.metadata, e.metadata),
+       coalesce(d.replaced_at, e.replaced_at))) back(is_wanted)
  CROSS JOIN LATERAL awa.check_waiting(
        %(undo_of)s, i.job_id, i.before, i.processed_at, i.lane_id, l.queue, l.priority, i.lane_seq,
        i.attempt, n.state, n.queue, n.priority, j.lane_seq, coalesce(j.attempt, d.attempt),

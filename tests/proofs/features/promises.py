@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
-from tests.proofs.features.scene import ENDED, Memory, Operation, Seen
+from tests.proofs.features.scene import ENDED, QUEUES, Memory, Operation, Seen
 
 # What an undo may restore, besides tags and the state.
 VALUES = ("queue", "priority", "run_at", "max_attempts", "args")
@@ -84,7 +84,9 @@ def check_undo(undone: Operation, undo: Operation, refused, before, memory: Memo
 
 def _check_restored(change, job: Seen, memory: Memory):
     now = memory.jobs[job.id]
-    assert memory.replacements[job.id] == change.replacements, f"undone after a replacement: {job}"
+    if memory.replacements[job.id] != change.replacements:
+        moved_back = replace(job, queue=QUEUES[0], metadata=now.metadata)  # as the call has asked
+        assert now == moved_back != job, f"undone after a replacement: {job}"
     for name in VALUES:
         old, left, found, new = (
             getattr(one, name) for one in (change.before, change.after, job, now)

@@ -138,17 +138,26 @@ class UndoRules(UniqueKeyRules):
     async def _undo(self, ids: list[int]) -> None:
         conn, mover = self.operator.conn, self.movers[1]
         found = self.waiting(ids) - self.held_by_others()
+        wanted_back = {id_ for id_ in found if await self._is_wanted_back(id_)}
         async with conn.transaction():
             locked = await self.operator.lock(ids)
             cursor = await conn.execute(PUT_BACK, [OPERATION, *_arrays(locked)])
             results = {row[0]: row[1] for row in await cursor.fetchall()}
-        expected = {id_: self._why_not(id_) for id_ in found}
+        expected = {id_: None if id_ in wanted_back else self._why_not(id_) for id_ in found}
         going = {id_ for id_ in found if expected[id_] is None}
         queue, priority = self.left[ids[0]].before
         kept = self.move_keys(mover, going, queue)
         moved = {id_: self.model.move(id_, queue, priority) for id_ in going - kept.keys()}
         stays = {id_: why for id_, why in expected.items() if why is not None}
         assert results == stays | moved | kept
+
+    async def _is_wanted_back(self, job_id: int) -> bool:
+        """Return whether the job was only moved, and a replacement has named its old queue."""
+        job, left = self.model.jobs[job_id], self.left[job_id]
+        if job.replacements == left.replacements or job.queue != left.queue or not left.before[0]:
+            return False
+        metadata = (await self.operator.job(job_id))["metadata"]
+        return left.before == (metadata.get("_awa_original_queue"), None)
 
     def _why_not(self, job_id: int) -> str | None:
         """Return the reason why a job is not restored."""

@@ -7,6 +7,7 @@ from pydantic_core import PydanticCustomError
 
 from awa.batch.kinds.base import (
     Kind,
+    Read,
     Seconds,
     Spread,
     check_due_times,
@@ -14,7 +15,7 @@ from awa.batch.kinds.base import (
     register,
     spread_words,
 )
-from awa.core.formatting import format_span
+from awa.core.formatting import format_span, quantity
 from awa.core.query.filter import Moment
 
 
@@ -57,6 +58,11 @@ class Reschedule(Kind):
 
     def warnings(self) -> list[str]:
         return past_warnings(self.run_at, self.spread_seconds)
+
+    async def findings(self, read: Read) -> list[str]:
+        (found,) = await read("kinds/expired_when_due")
+        warning = f"{quantity(found['jobs'])} will expire before the new time, and won't run."
+        return [warning] if found["jobs"] else []
 
     def params(self) -> dict[str, Any]:
         return {
