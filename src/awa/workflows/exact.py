@@ -23,7 +23,7 @@ _JSON: Final = _SCALARS | {list, dict}
 
 def is_same(given: Any, read: Any) -> bool:
     """Return whether two values are equal and have the same classes. An int may become a float."""
-    kind = type(given)
+    kind: Any = type(given)
     if kind is not type(read):
         return kind is int and type(read) is float and given == read
     if kind in _SCALARS:

@@ -159,7 +159,7 @@ async def _with_branches(
     for branch in branches:
         if branch.error is not None and not isinstance(branch.error, Exception):
             raise branch.error
-    errors = [result for result in fan_out.result if type(result) is ChildFailed]
+    errors: list[Any] = [result for result in fan_out.result if type(result) is ChildFailed]
     errors += [branch.error for branch in others.values() if branch.error is not None]
     of_children = iter(fan_out.result)
     return [

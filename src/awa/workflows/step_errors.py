@@ -81,7 +81,7 @@ def _untyped(pair: list[Any]) -> Any:
     if module == "builtins":
         return content.encode() if path == "bytes" else content
     # Nothing is imported, and only classes of data are built.
-    kind = reduce(
+    kind: Any = reduce(
         lambda at, part: getattr(at, part, None), path.split("."), sys.modules.get(module)
     )
     if not isinstance(kind, type) or not (

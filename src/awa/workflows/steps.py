@@ -154,7 +154,9 @@ class Step(Call[T_co]):
     ) -> None:
         replay = current_replay("awa.step")
         inner = unwrapped(function)
-        super().__init__(replay, options._name or getattr(inner, "__name__", type(inner).__name__))
+        super().__init__(
+            replay, options._name or str(getattr(inner, "__name__", type(inner).__name__))
+        )
         if not callable(function):
             if isinstance(function, Coroutine):
                 function.close()
@@ -353,7 +355,7 @@ class Step(Call[T_co]):
         return True
 
 
-async def _result_of(call: Callable[[], Any], function: object, host: Host) -> object:
+async def _result_of(call: Callable[[], Any], function: Any, host: Host) -> object:
     if is_async(function):
         return await call()
     result = await host.call_in_thread(call)

@@ -8,8 +8,9 @@ from awa.apps.demo.demo_worker import client
 from awa.apps.demo.load import QUEUE
 from awa.core.job import Job
 from awa.core.logs import Log
-from awa.workflows.calls import receive, sleep, step
+from awa.workflows.calls import receive, sleep
 from awa.workflows.gather import gather
+from awa.workflows.steps import step
 
 KIND: Final = "measure_backlog"
 TEST_FILES: Final = 60
