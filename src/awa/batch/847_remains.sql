@@ -31,6 +31,9 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
      WHERE r.job_id >= p_from AND r.job_id < p_below
        AND (awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values))
     UNION
+    SELECT 'job', r.job_id::text FROM awa.job_results r
+     WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, p_values)
+    UNION
     SELECT 'job', v.workflow_id::text FROM awa.workflow_values v
      WHERE v.job_id >= p_from AND v.job_id < p_below
        AND awa.json_mentions(json_build_array(v.value, v.error -> 'error'), p_values)

@@ -14,7 +14,7 @@ Remains: TypeAlias = dict[str, dict[str, Any]]
 """For each place, the `count` of records and the first of their `names`."""
 
 _NEXT_STEPS: Final = {
-    "job": "To erase these too, select them by id or with anywhere:VALUE.",
+    "job": "Check them, and to erase them too, select them by id.",
     "rule": "An active rule loses its values when it ends. Reasons stay.",
     "operation": "An active operation loses its values when it ends. Purge the others.",
     "schedule": "Change the declaration in your code. Once it is retired, run awa cron remove.",

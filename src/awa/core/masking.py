@@ -6,6 +6,7 @@ is hidden if the name of its field, or consecutive words of it, is in the list. 
 """
 
 import asyncio
+import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -21,6 +22,10 @@ MASKED: Final = "•••"
 DEPTH_MAX: Final = 100
 CUT: Final = "… (deeper than is shown)"
 NAME_MAX_WORDS: Final = 12
+# Shorter values occur in messages by chance.
+QUOTED_MIN_CHARS: Final = 6
+QUOTED_NUMBER_MIN: Final = 10**7
+QUOTED_MAX_VALUES: Final = 1_000
 OFF: Final = "off"
 DEFAULT_MASKED_KEYS: Final = (
     "password",
@@ -52,6 +57,10 @@ DEFAULT_MASKED_KEYS: Final = (
     "secretkey",
     "sessiontoken",
     "pgpassword",
+    "newpassword",
+    "oldpassword",
+    "cardnumber",
+    "creditcard",
 )
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")
@@ -131,11 +140,52 @@ class Mask:
             if column in shown:
                 shown[column], here = self.value(shown[column])
                 hidden = hidden or here
+        if hidden:
+            shown |= self.outputs(shown, row)
         return cast("R", shown), hidden
+
+    def outputs(self, masked: Mapping[str, Any], job: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the `masked` result and progress of a job without copies of its hidden values."""
+        names = [name for name in ("result", "progress") if masked.get(name) is not None]
+        source = [job.get("args"), job.get("metadata")]
+        values = self.without_copies([masked[name] for name in names], source)
+        return dict(zip(names, values, strict=True))
+
+    def without_copies(self, values: list[Any], source: Any) -> list[Any]:
+        """As `messages`, for JSON values."""
+        texts = [json.dumps(value, default=str) for value in values]
+        shown = []
+        for value, old, new in zip(values, texts, self.messages(texts, source), strict=True):
+            try:
+                shown.append(value if new == old else json.loads(new))
+            except ValueError:  # a number was replaced
+                shown.append(MASKED)
+        return shown
 
     async def rows(self, rows: Iterable[R]) -> list[R]:
         """Return a page of rows with hidden secrets. Uses a thread, because it can take seconds."""
         return await asyncio.to_thread(lambda: [self.row(row)[0] for row in rows])
+
+    def messages(self, texts: Iterable[str], source: Any) -> list[str]:
+        """Return messages without the hidden values of a JSON value that they repeat."""
+        shown = list(texts)
+        secrets = list(dict.fromkeys(self._quotable(source)))[:QUOTED_MAX_VALUES] if shown else []
+        for secret in sorted(secrets, key=len, reverse=True):
+            for form in (repr(secret)[1:-1], json.dumps(secret)[1:-1], secret):
+                shown = [text.replace(form, MASKED) for text in shown]
+        return shown
+
+    def _quotable(self, source: Any) -> Iterator[str]:
+        parts = [(source, False)]
+        for part, is_hidden in parts:
+            if isinstance(part, dict):
+                parts += [(one, is_hidden or self.hides(name)) for name, one in part.items()]
+            elif isinstance(part, list):
+                parts += [(one, is_hidden) for one in part]
+            elif is_hidden and isinstance(part, str) and len(part) >= QUOTED_MIN_CHARS:
+                yield part
+            elif is_hidden and isinstance(part, int) and part >= QUOTED_NUMBER_MIN:
+                yield str(part)
 
     def _container(self, given: dict[str, Any] | list[Any]) -> tuple[Any, bool]:
         hidden = False

@@ -29,10 +29,10 @@ from awa.core.errors import AwaError, invalid_field
 from awa.core.files import written
 from awa.core.fleet.gather import Databases, gather, named_errors
 from awa.core.json import with_long_integers
-from awa.core.masking import Mask, hidden_in_output
+from awa.core.masking import MASKED, Mask, hidden_in_output
 from awa.core.query import search
 from awa.core.query.filter import JobFilter
-from awa.core.query.shown import shown
+from awa.core.query.shown import KEYS, shown
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.query.walk import EVERYWHERE, NARROW_HINT, PLACES
 from awa.core.tables import CSV, NDJSON, Format, with_stored_digits
@@ -87,6 +87,8 @@ class Export:
     form: Format
     mask: Mask
     jobs: int = field(default=0, init=False)
+    _edited: frozenset[int] = field(default=frozenset(), init=False)
+    """The jobs of the current page whose keys may be made of a secret that an edit has removed."""
 
     @classmethod
     async def begin(
@@ -158,12 +160,20 @@ class Export:
             within = "job_id = ANY (%(f_ids)s::bigint[])" if given.ids else "false"
         upto = min(upto or last_id, last_id)
         page = await _read(conn, compile_filter(given), within, {**params, "upto": upto})
+        if self.mask.names:
+            edited = await run.value(conn, "jobs/export_edited", {"after": after, "upto": upto})
+            self._edited = frozenset(edited)
         return page | {"after": upto if page["is_whole"] else page["last_id"]}
 
     def _converted(self, lines: bytes, columns: Sequence[str]) -> bytes:
         texts = lines.split(b"\n")[:-1]
         jobs = [_parsed(text) for text in texts]
-        masked = shown(jobs, self.mask)
+        masked = [
+            job | {name: job[name] and MASKED for name in KEYS}
+            if job["id"] in self._edited
+            else job
+            for job in shown(jobs, self.mask)
+        ]
         if self.form is not NDJSON:
             return self.form.rows(masked, columns)
         # Jobs without secrets stay as they are stored, with all digits of their numbers.

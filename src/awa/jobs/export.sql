@@ -101,3 +101,19 @@ SELECT count(*) FILTER (WHERE fits) AS jobs, max(p.id) FILTER (WHERE fits) AS la
                   json_build_object('key', '_awa_stored:' || encode(p.unique_key, 'hex'))
               END AS unique_opts,
               p.concurrency_key, p.concurrency_limit) rare
+
+
+-- name: export_edited
+-- Returns the jobs in a range of ids whose arguments were edited.
+-- index: batch_operation_items and job_changes primary keys
+-- bound: the operations, and the range for each edit
+-- params: after, upto
+SELECT ARRAY(
+    SELECT i.job_id FROM awa.batch_operations o CROSS JOIN LATERAL (
+           SELECT k.job_id FROM awa.batch_operation_items k
+            WHERE k.operation_id = o.id AND k.job_id > %(after)s AND k.job_id <= %(upto)s
+              AND k.state = 'processed' OFFSET 0) i
+     WHERE o.op_kind = 'edit_args'
+    UNION
+    SELECT c.job_id FROM awa.job_changes c
+     WHERE c.job_id > %(after)s AND c.job_id <= %(upto)s AND starts_with(c.change, 'edited'))

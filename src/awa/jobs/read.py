@@ -101,7 +101,8 @@ async def detail(conn: Connection, job_id: int, *, mask: Mask = DEFAULT_MASK) ->
         concurrency = await concurrency_of(conn, job_id)
     job, masked = mask.row(job)
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
-    whole = shown(job | related, mask)
+    was_edited = any(one["change"].startswith("edited") for one in changes)
+    whole = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,
         "masked": masked,

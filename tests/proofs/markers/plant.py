@@ -4,6 +4,7 @@ Each secret names the way by which it came in, so that a failure shows what has 
 """
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
@@ -87,7 +88,12 @@ def _declare(client, planted):
 
     @client.task(kind="issue")
     async def issue(customer: str, password: str) -> dict:
-        return {"for": customer, "access_token": secret("result"), "note": ESCAPES}
+        return {
+            "for": customer,
+            "access_token": secret("result"),
+            "echo": password,
+            "note": ESCAPES,
+        }
 
     @client.task(kind="pay")
     async def pay(customer: str, card: str) -> object:
@@ -99,6 +105,8 @@ def _declare(client, planted):
     async def onboard(customer: str, password: str) -> None:
         await issue.run(customer, password)
         await awa.step(lambda: {"otp": secret("step"), "for": customer, "note": ESCAPES})
+        with suppress(Exception):
+            await awa.step(_refuse, password)
         await awa.receive("confirmed")
 
     options = {"concurrency_key": secret("schedule-key"), "ordering_key": secret("order")}
@@ -118,6 +126,10 @@ def _declare(client, planted):
         await client.complete_external(planted.callbacks[0], args("callback-payload"))
 
     return enqueue
+
+
+def _refuse(password):
+    raise awa.TerminalError(f"{password} was refused")
 
 
 def _publish():
@@ -152,6 +164,12 @@ async def _operate(client, planted):
     where = {"args_contains": {"login": {"password": secret("old-args")}}}
     edit = await done(client.submit_batch_operation("edit_args", spec, where, reason=ESCAPES))
     await done(client.undo_batch_operation(edit["id"]))
+    await client.insert({"pin": 1}, kind="login", queue="idle", concurrency_key=secret("cleaned"))
+    await done(client.submit_batch_operation("edit_args", {"remove": ["pin"]}, {"kind": "login"}))
+    job = await client.insert(
+        {"pin": 1}, kind="logout", queue="idle", concurrency_key=secret("one")
+    )
+    await client.edit_job_args(job.id, remove=["pin"])
     listed = {"args_in": {"path": "login.password", "values": [secret("old-args"), secret("list")]}}
     await done(client.submit_batch_operation("set_priority", {"priority": 1}, listed))
 

@@ -40,7 +40,7 @@ WITH edit AS MATERIALIZED (
     SELECT j.id, j.args IS NOT NULL AND {filter} AS matches
       FROM edit e CROSS JOIN LATERAL (
            SELECT i.job_id AS id, (i.before ->> 'args')::json AS args,
-                  NULL::jsonb AS errors, NULL::jsonb AS metadata
+                  NULL::jsonb AS errors, NULL::jsonb AS metadata, NULL::text AS state
              FROM awa.batch_operation_items i WHERE i.operation_id = e.id AND i.job_id > e.after
             ORDER BY i.job_id LIMIT %(rows)s) j
 ), found AS MATERIALIZED (

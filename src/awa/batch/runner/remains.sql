@@ -31,7 +31,7 @@ UPDATE awa.batch_operations SET remains = %(remains)s::jsonb, cursor = cursor - 
 -- params: id (the erasure), and those of the filter
 WITH matching AS MATERIALIZED (
     SELECT j.name, j.app, j.version, j.is_schedule
-      FROM (SELECT s.*, NULL::bigint AS id, NULL::jsonb AS errors,
+      FROM (SELECT s.*, NULL::bigint AS id, NULL::jsonb AS errors, NULL::text AS state,
                    s.options -> 'metadata' AS metadata, s.options ->> 'kind' AS kind,
                    coalesce(s.options ->> 'queue', 'default') AS queue,
                    ARRAY(SELECT t #>> '{{}}' FROM jsonb_path_query(

@@ -18,7 +18,7 @@ T = TypeVar("T")
 _IDENTITIES: Final = frozenset({"id", "job_id", "callback_id", "name"})
 _DATA: Final = frozenset({"args", "new_args", "metadata", "result", "progress", "payload"})
 # Any function of the arguments can make these, and a digest would confirm a guess.
-_KEYS: Final = ("concurrency_key", "ordering_key", "unique_opts")
+KEYS: Final = ("concurrency_key", "ordering_key", "unique_opts")
 _DEPTH_MAX: Final = 20
 
 
@@ -65,7 +65,8 @@ def _record(record: Mapping[str, Any], mask: Mask) -> dict[str, Any]:
     if has_key and (has_secrets or _may_have_had_secrets(record, mask)):
         fields["concurrency"] = record["concurrency"] | {"key": MASKED}
     if has_secrets:
-        fields |= {name: MASKED for name in _KEYS if record.get(name) is not None}
+        fields |= mask.outputs(fields, record)
+        fields |= {name: MASKED for name in KEYS if record.get(name) is not None}
     return fields
 
 
@@ -89,4 +90,6 @@ def _may_have_had_secrets(job: Mapping[str, Any], mask: Mask) -> bool:
     """Return whether the arguments weren't read, or an edit has removed a secret from them."""
     is_omitted = isinstance(job.get("args"), dict) and "_awa_omitted" in job["args"]
     operations = job["operations"] if isinstance(job.get("operations"), list) else ()
-    return is_omitted or any(_masked_old_args(one, mask)[1] for one in operations)
+    # The edit of a single job doesn't keep the old arguments.
+    is_edited = job.get("was_edited") is True
+    return is_omitted or is_edited or any(_masked_old_args(one, mask)[1] for one in operations)

@@ -142,7 +142,7 @@ CONDITIONS: Final[dict[str, Condition]] = {
     "is_workflow": Condition("((j.metadata ? '_awa_workflow') IS TRUE) = %(f_is_workflow)s"),
     "anywhere": Condition(
         "(awa.row_mentions(j.args, j.errors, j.metadata, ARRAY[%(f_anywhere)s::text])"
-        " OR awa.records_mention(j.id, ARRAY[%(f_anywhere)s::text]))",
+        " OR awa.records_mention(j.id, j.state, ARRAY[%(f_anywhere)s::text]))",
         "scan",
         "reads the arguments, result and errors of each row that the other fields leave",
     ),

@@ -1,23 +1,32 @@
 -- Search for values in any part of a job: the filter field `anywhere`, and what an erasure reports.
 
 -- Returns a regular expression for a value as a whole word. A word continues over a dot, so 17
--- isn't found in 170 or 17.5. An address also continues over _, + and -.
+-- isn't found in 170 or 17.5. Digits continue over the separators of dates and times, and an address
+-- over the characters that its name may have.
 CREATE OR REPLACE FUNCTION awa.word_pattern(p_value text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN p_value ~ '^[[:alnum:]]' THEN '(?<![[:alnum:]]|[[:alnum:]]' || j || ')'
-                ELSE '' END
-        || regexp_replace(p_value, '[][\\^$.|?*+(){}]', '\\\&', 'g')
-        || CASE WHEN p_value ~ '[[:alnum:]]$' THEN '(?!' || j || '?[[:alnum:]])' ELSE '' END
-      FROM (SELECT CASE WHEN p_value LIKE '%@%' THEN '[._+-]' ELSE '[.]' END) k(j);
+    SELECT concat(
+        CASE WHEN p_value ~ '^[[:alnum:]]' THEN '(?<![[:alnum:]]|[[:alnum:]][.])' END,
+        CASE WHEN p_value ~ '^[[:alnum:]].*@' THEN '(?<![[:alnum:]][_+''-])' END,
+        CASE WHEN p_value ~ '^[0-9]' THEN '(?<![0-9][:/-])' END,
+        regexp_replace(p_value, '[][\\^$.|?*+(){}]', '\\\&', 'g'),
+        CASE WHEN p_value ~ '[[:alnum:]]$' THEN '(?![.]?[[:alnum:]])' END,
+        CASE WHEN p_value ~ '@.*[[:alnum:]]$' THEN '(?!-[[:alnum:]])' END,
+        CASE WHEN p_value ~ '[0-9]$' THEN '(?![:/-][0-9])' END);
 $$;
 
 -- Returns whether a text contains one of the values as a whole word, ignoring case.
 CREATE OR REPLACE FUNCTION awa.text_mentions(p_text text, p_values text[]) RETURNS boolean
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
-    lowered constant text := lower(p_text COLLATE "default");
+    lowered text := lower(p_text COLLATE "default");
     value text COLLATE "default";
 BEGIN
+    -- A text may be a URL or JSON itself, so it is also searched without their commonest escapes.
+    IF strpos(lowered, '\') > 0 OR strpos(lowered, '%40') > 0 THEN
+        lowered := lowered || ' '
+                || regexp_replace(replace(lowered, '%40', '@'), '\\[nrt]', ' ', 'g');
+    END IF;
     FOREACH value IN ARRAY p_values LOOP
         IF strpos(lowered, lower(value)) > 0 THEN
             IF lowered ~ awa.word_pattern(lower(value)) THEN RETURN true; END IF;
@@ -58,7 +67,9 @@ BEGIN
                                                   WHERE awa.text_mentions(k, p_values))
                       WHEN 'number' THEN awa.list_key(v) = ANY (p_values)
                                          OR v::text = ANY (p_values)
-                      WHEN 'string' THEN awa.text_mentions(v #>> '{}', p_values) END)
+                      WHEN 'string' THEN awa.text_mentions(v #>> '{}', p_values)
+                           OR v #>> '{}' ~ '^[[{]["{[].*\\u.*[]}]$'  -- JSON in a string
+                              AND awa.bytes_mention(convert_to(v #>> '{}', 'UTF8'), p_values) END)
         OR awa.bytes_mention(convert_to(doc ->> 'secret_canvas', 'UTF8'), p_values)
         OR awa.bytes_mention(awa.from_base64(doc -> 'secret_body' ->> 0), p_values);
 END $$;
@@ -107,23 +118,30 @@ BEGIN
                               '', 'g')), p_values));
 END $$;
 
--- What other tables keep of a job: its result, the responses to its callbacks, and the steps and
--- signals of a workflow. The results of a workflow's children belong to these children.
+-- What other tables keep of a job, apart from job_results: Celery's result, the responses to its
+-- callbacks, and the steps and signals of a workflow. The results of children belong to them.
 CREATE OR REPLACE VIEW awa.job_records (job_id, doc, bytes) AS
-SELECT r.job_id, r.value, NULL::bytea FROM awa.job_results r
-UNION ALL SELECT r.job_id, NULL, r.value FROM awa.celery_results r
+SELECT r.job_id, NULL::json, r.value FROM awa.celery_results r
 UNION ALL SELECT c.job_id, json_build_array(c.payload, c.error), NULL FROM awa.callbacks c
 UNION ALL SELECT s.workflow_id, s.value, NULL FROM awa.workflow_steps s
            WHERE s.children IS NULL AND s.key NOT LIKE '%!'
 UNION ALL SELECT s.workflow_id, s.payload, NULL FROM awa.workflow_signals s;
 
--- As awa.row_mentions, for these records.
+-- As awa.row_mentions, for these records and the result.
 -- index: each table's index on job_id or workflow_id
 -- bound: the records of one job
-CREATE OR REPLACE FUNCTION awa.records_mention(p_id bigint, p_values text[]) RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.records_mention(p_id bigint, p_state text, p_values text[])
+RETURNS boolean
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
+    -- A statement of its own, because opening the partitions costs more than all the rest.
+    IF p_state = 'completed' THEN
+        IF EXISTS (SELECT FROM (SELECT k.value FROM awa.job_results k WHERE k.job_id = p_id
+                                OFFSET 0) r WHERE awa.json_mentions(r.value, p_values)) THEN
+            RETURN true;
+        END IF;
+    END IF;
     RETURN EXISTS (
         SELECT FROM (SELECT * FROM awa.job_records k WHERE k.job_id = p_id OFFSET 0) r
          WHERE awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values));
