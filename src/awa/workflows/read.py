@@ -141,8 +141,16 @@ async def of_job(
         signals = await run.rows(conn, "workflows/unreceived", params)
         wait = (await waits(conn, [job["id"]])).get(job["id"])
         blocked_by = await blockers_of(conn, job["id"]) if wait and wait["children"] else []
+        # A step's value or error may repeat a secret, and `job` may be masked already.
+        stored = await engine.read_job(conn, job["id"]) if mask.names and rows else None
     continued = job["metadata"].get(CONTINUED_KEY)
     rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
+    steps = [_step(row, job["state"], mask) for row in reversed(rows)]
+    sources = [stored["args"], *(row["value"] for row in rows)] if stored else []
+    values = mask.without_copies([step["value"] for step in steps], sources)
+    errors = mask.without_copies([step["error"] for step in steps], sources)
+    for step, value, error in zip(steps, values, errors, strict=True):
+        step["value"], step["error"] = value, error
     return {
         "id": job["id"],
         "kind": job["kind"],
@@ -151,7 +159,7 @@ async def of_job(
         "blocked_by": blocked_by,
         "continued": continued if type(continued) is int else 0,
         "total_steps": rows[0]["total"] if rows else 0,
-        "steps": _by_branch([_step(row, job["state"], mask) for row in reversed(rows)]),
+        "steps": _by_branch(steps),
         "next_cursor": following,
         "unreceived_signals": [
             one | {"payload": _masked(mask, one["name"], one["payload"])} for one in signals
