@@ -42,6 +42,8 @@ def refusal(content: str | bytes, path: str | None = "order_id", **options: str)
         "Orders to cancel;;\n;;\n;Order ID;\n;17;\n;007;\n;A-9;\n",
         "name  order_id\nAda   17\nBo    007\nCy    A-9\n",
         "```text\n17\n007\nA-9\n```\n",
+        ",order_id\n0,17\n1,007\n2,A-9\n",
+        "+----+\n| order_id |\n+----+\n| 17 |\n| 007 |\n| A-9 |\n+----+\n3 rows in set (0.00 sec)\n",
         "sep=^\nname^order_id\nAda^17\nBo^007\nCy^A-9\n",
         "Order ID,,\nCustomer,Order ID,Sum\n5,17,1\n6,007,1\n7,A-9,1\n",
         'id,args\n1,"{""order_id"": 17.000}"\n2,"{""order_id"": ""007""}"\n3,{"order_id":"A-9"}',
@@ -69,7 +71,7 @@ def test_values_are_read_from_any_table(content: str | bytes) -> None:
 @pytest.mark.parametrize(
     ("content", "values"),
     [
-        ("name\nSmith, Jo\nNg\n", ["Smith, Jo", "Ng"]),
+        ("customer_name\nSmith, Jo\nNg\n", ["Smith, Jo", "Ng"]),
         ("acme\nglobex inc\n", ["acme", "globex inc"]),
         ("acme\nglobex\nweb3\n", ["acme", "globex", "web3"]),
         ("name:1\nname:2\n", ["name:1", "name:2"]),
@@ -79,7 +81,7 @@ def test_values_are_read_from_any_table(content: str | bytes) -> None:
         ("17 000\n", ["17 000"]),
         ("n,customer_name\na,1\nb,2\nc,3\n", ["1", "2", "3"]),
         ("A17\n18\n19\n", ["A17", "18", "19"]),
-        ("name\n'=1+1\n1.10\n", ["=1+1", "1.10"]),
+        ("customer_name\n'=1+1\n1.10\n", ["=1+1", "1.10"]),
         ("Ada Lovelace", ["Ada Lovelace"]),
     ],
 )
@@ -108,6 +110,9 @@ def test_ids_are_read_from_lists_and_reports(content: str) -> None:
     ("content", "path", "option", "values"),
     [
         ("Customer,Number\n5,17\n6,18\n", "order_id", {"column": "number"}, ["17", "18"]),
+        ("id\n1\n2\n", "customer.id", {"column": "id"}, ["1", "2"]),
+        ("n\n17\nacme\n19\n", "n", {"column": "line"}, ["17", "acme", "19"]),
+        (",Customer\nOrder,Client\n1,2\n", "customer", {"column": "client"}, ["2"]),
         ("5,17\n6,18\n", "order_id", {"column": "2"}, ["17", "18"]),
         ("id,name\n1,Ada\n", "customer.id", {"column": "id"}, ["1"]),
         ("17\t18\t19\n", "order_id", {"column": "all"}, ["17", "18", "19"]),
@@ -144,7 +149,7 @@ def test_a_file_with_two_readings_names_the_option_that_chooses(
             ),
         ),
         (
-            "Client\n501\n",
+            "Client\nA501\n",
             (
                 "Read 2 values from column 1, without a header. The first line counts as a value. "
                 "If it is a header, choose its name as the column."

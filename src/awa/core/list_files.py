@@ -22,17 +22,17 @@ NEAR: Final = 100  # a number so near to the others is no total: 1, 2, 3
 _NO_SEPARATOR: Final = "\0"
 _SEPARATORS: Final = (*"\t│|;,", "  ")
 _FRAME: Final = re.compile(  # the rules and footers of psql, Markdown and Awa
-    r"(?=.*[-=─═]{2})[-+=|: ─-╿]+|\(\d+ \w+\)|Time: [\d.,]+ ms.*|```\w*|More: --.*"
+    r"(?=.*[-=─═]{2})[-+=|: ─-╿]+"
+    r"|\(\d+ \w+\)|\d+ rows? in set.*|Time: [\d.,]+ ms.*|```\w*|More: --.*"
 )
 _TOTAL: Final = re.compile(
     r"\0[ *#]*(\w+[ -])?(sub|ins|gesamt|zwischen)?"
-    r"(totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt|ergebnis)\b"
+    r"(totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt|ergebnis|average|page)\b"
 )
 _NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
 _JSON: Final = json.JSONDecoder(parse_int=str, parse_float=listed.key_of_json)
 _PROTECTED: Final = re.compile(r"""^="(.*)"$|^'(?=[-=+@])""")
 _WORD: Final = re.compile(r"\S")
-
 Cells = Iterator[tuple[int, str]]
 
 
@@ -104,8 +104,10 @@ class ListReader:
         )
         try:
             yield from ((rows.line_num, row) for row in rows)
-        except csv.Error as error:
-            raise self.file.error(f"it is not valid CSV: {error}", line=rows.line_num) from None
+        except csv.Error:
+            raise self.file.error(
+                "it is not valid CSV; check its quotes", line=rows.line_num
+            ) from None
 
     def _headers(self, rows: list[Row]) -> list[tuple[Row, int]]:
         """Return the cells that name the column, in the widest rows that have one."""
@@ -122,8 +124,7 @@ class ListReader:
         elif "args" in names or {"kind", "queue"} <= set(names):  # the other columns are the job's
             wanted = [f"args.{self.path}", "args"]
         else:
-            last = self.path.rpartition(".")[2] if _width(row) == 1 else self.path
-            wanted = [f"args.{self.path}", self.path, last]
+            wanted = [f"args.{self.path}", self.path]
         best = next(filter(names.__contains__, map(_name, wanted)), None)
         return [at for at, name in enumerate(names) if name == best and number in (0, at + 1)]
 
@@ -163,14 +164,13 @@ class ListReader:
     def _body(self, found: Reading, rows: Iterator[Row], at: int) -> Iterator[Row]:
         """Yield the rows that have a cell in the column, unless that may be another column's."""
         start, header = found.header or (0, max((row for _, row in found.head), key=len))
-        is_alone = self.column is None and not (start and _width(header) > 1)
+        is_alone = self.column is None and not (start and (at or found.width > 1))
         usual = next((max(len(row), len(header)) for line, row in found.head if line > start), 0)
         title = _name(found.title)
-        for line, row in rows:
+        for line, row in (one for one in rows if one[0] != start):
             is_long, is_uneven = _width(row[len(header) :]), len(row) not in (len(header), usual)
-            if line <= start or (title and _name(_cell(row, at)) == title):
-                if line != start:
-                    found.skip("the title" if line < start else "a repeated header", line)
+            if line < start or (title and _name(_cell(row, at)) == title):
+                found.skip("the title" if line < start else "a repeated header", line)
             elif is_alone and _width(row) > bool(_cell(row, at)):
                 problem = f"line {line} has several cells, which can be one row or several values"
                 raise self._ask(f"{problem}; no column is {self.path or 'job_id'!r}", found.names)
@@ -185,6 +185,7 @@ class ListReader:
     def _data(self, found: Reading, rows: Iterator[Row], at: int) -> Cells:
         """Yield the cells, but refuse a row that may be a total or the header of another table."""
         count, total, low, high, above_line, above = 0, 0, JOB_ID_MAX, 0, 0, list[str]()
+        is_narrow = found.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
         for line, row in rows:
             number, labels = _number(row[at]), row if len(row) > 1 else above
             is_label = _TOTAL.search("\0".join(["", *labels]).lower())
@@ -200,10 +201,11 @@ class ListReader:
             if is_word and _width(row) > 1 and (line > above_line + 1 or found.title in row):
                 problem = "it can be a value or the header of another table"
                 raise self.file.error(problem, line=line, hint="keep one table without empty lines")
-            if number:
-                count, total = count + 1, total + number
-                low, high = min(low, number), max(high, number)
-            above_line, above = line, row
+            if number and is_narrow and not (is_label or re.search(r"\d|^$", _cell(above, at))):
+                hint = "for a header, pass its name with --column; for a value, pass --column line"
+                raise self.file.error("it can be a header or a value", line=above_line, hint=hint)
+            count, total, above_line, above = count + bool(number), total + number, line, row
+            low, high = min(low, number or low), max(high, number)
             yield line, row[at]
 
     def _of_json(self, found: Reading, text: str) -> Cells:
@@ -214,8 +216,8 @@ class ListReader:
             value = value["items"] if isinstance(_at(value, "items"), list) else value
             items += [(line, one) for one in (value if isinstance(value, list) else [value])]
         keys = [key for _, item in items if isinstance(item, dict) for key in item]
-        nested = self.column or self.path
-        keys += [nested] if nested and any(_at(item, nested) for _, item in items) else []
+        if (nested := self.column or self.path) and any(_at(item, nested) for _, item in items):
+            keys.append(nested)
         if (keys := list(dict.fromkeys(keys))) and len(named := self._named(keys)) != 1:
             raise self._ask(f"{len(named) or 'none'} of its keys have the expected name", keys)
         found.key = keys[named[0]] if keys else ""

@@ -61,6 +61,11 @@ class Reading:
         return cells[0].strip() if cells else ""
 
     @property
+    def width(self) -> int:
+        """The number of names in the header."""
+        return sum(bool(cell.strip()) for cell in self.header[1]) if self.header else 0
+
+    @property
     def is_jobs(self) -> bool:
         """True for a table of jobs, whose kinds and queues can have any name."""
         return bool(self.header) and "kind" in map(str.lower, self.names)

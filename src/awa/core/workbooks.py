@@ -48,6 +48,9 @@ def _rows(file: File, archive: ZipFile, sheet: Any) -> Iterator[Row]:
         for line, row in enumerate(sheet.iter_rows(), 1):
             if (cells := cells + len(row) + 1) > SHEET_MAX_CELLS:
                 raise file.error(f"it has over {SHEET_MAX_CELLS:,} cells", hint="save it as CSV")
+            if any(cell.value is not None and cell.font.strike for cell in row):
+                problem = "it is struck through, so it may or may not be meant"
+                raise file.error(problem, line=line, hint="delete the row, or clear its format")
             if row:
                 yield line, list(map(_text, row))
 

@@ -152,6 +152,10 @@ class Rule:
         found = []
         if self.filter.created_at_lt is not None and self.filter.created_at_lt <= now:
             found.append("No new job matches, because the filter limits the time of creation.")
+        if (due := self.filter.run_at_lt) is not None:
+            found.append(
+                f"The time is fixed: no job that is due after {due:%Y-%m-%d %H:%M %Z} matches."
+            )
         if self.filter.reads_args:
             fate = "held" if isinstance(self.spec, Hold) else "left alone"
             large = "" if self.filter.large_args else "are above 1 MiB or "

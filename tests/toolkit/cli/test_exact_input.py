@@ -27,6 +27,14 @@ def test_set_takes_the_whole_value(value: str) -> None:
     assert read_repeated(KINDS["edit_args"], "set", [f"url={value}"]) == {"url": value}
 
 
+@pytest.mark.parametrize(
+    "pair", ["v=1.20", "v=12e34", "v=False", "v=None", "v='a'", "a[0]=1", "v+=1", "$.c=x"]
+)
+def test_set_refuses_the_spellings_of_other_languages(pair: str) -> None:
+    with pytest.raises(ValidationError):
+        read_repeated(KINDS["edit_args"], "set", [pair])
+
+
 def test_a_comma_that_may_begin_another_argument_is_refused(awa: Awa) -> None:
     ran = awa("bulk", "edit-args", "kind:a", "--set", "url=crop?w=1,h=2", "--preview")
     assert (ran.code, "repeat --set" in ran.err) == (2, True)
@@ -60,6 +68,11 @@ def test_an_exclusion_that_excludes_nothing_gets_a_remark(awa: Awa) -> None:
         assert vip.startswith("-tag:VIP")
         assert vip.endswith("Did you mean 'vip'?")
         assert gold.startswith("-tag:gold")
+
+
+def test_an_exclusion_is_not_taken_for_an_option(awa: Awa) -> None:
+    seen = awa("bulk", "cancel", "kind:a", "-tag:vip", "--preview", "--json").document
+    assert seen["filter"] == {"kind": "a", "tags_none": ["vip"]}
 
 
 def test_rules_take_values_and_short_ids(awa: Awa) -> None:

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.batch.kinds import Kind
+from awa.batch.kinds.edit_args import PYTHON_VALUE
 from awa.core.errors import invalid_field
 from awa.core.json import loads_strictly
 from awa.toolkit.cli.search import complete_queue
@@ -112,6 +113,8 @@ def _text_of(pair: str) -> str | None:
     """Return the value of NAME=VALUE, unless it is JSON or begins like it."""
     name, equals, value = pair.partition("=")
     if not equals or name.lstrip().startswith("{") or value.lstrip().startswith(('"', "{", "[")):
+        return None
+    if PYTHON_VALUE.fullmatch(value.strip()):  # which the kind refuses
         return None
     try:
         loads_strictly(value)

@@ -28,6 +28,10 @@ VALUES_MAX_BYTES: Final = 65_536
 
 _NAME: Final = re.compile(r"\s*([^=,\n]+?)\s*=[ \t]*")
 _NEXT_PAIR: Final = re.compile(r"\s*(?:[,\n]\s*(?=[^\s=,]+\s*=)|\Z)")
+_EXPRESSION: Final = re.compile(r"^\$\.|\[\d*\]|[-+*]$")
+PYTHON_VALUE: Final = re.compile(r"(?i)true|false|null|'.*'|(?-i:None)")
+_PYTHON: Final = 'write true, false or null in lower case, and a text in double quotes: "True"'
+_DIGITS: Final = 'a value such as 1.20 can be a number or a text; write 1.2 or "1.20"'
 _COMMA: Final = "the comma can be part of the value, or end it; quote the value, or add a space"
 
 
@@ -77,22 +81,32 @@ def _split_pairs(given: object, info: ValidationInfo) -> object:
     while at < len(text):
         if not (name := _NAME.match(text, at)) or name[1] in pairs:
             raise PydanticCustomError("awa", "expected NAME=VALUE, and each name only once")
+        if _EXPRESSION.search(name[1]):
+            raise PydanticCustomError("awa", "expected a path such as a.b, without $., [0] or +=")
         pairs[name[1]], at = _value_at(text, name.end(), is_json=info.field_name == "set")
     return pairs
 
 
 def _value_at(text: str, start: int, *, is_json: bool) -> tuple[Any, int]:
     """Return a value, and where the next pair begins. A value that isn't JSON is a text."""
+    value, past = None, start
     with suppress(ValueError, RecursionError):
         value, past = STRICT.raw_decode(text, start)
-        if is_json and (end := _NEXT_PAIR.match(text, past)):
-            return value, end.end()
+    if is_json and past > start and (end := _NEXT_PAIR.match(text, past)):
+        if isinstance(value, float) and text[start:past] not in (
+            repr(value),
+            f"{value:.9f}".rstrip("0"),
+        ):
+            raise PydanticCustomError("awa", _DIGITS)
+        return value, end.end()
     if text[start : start + 1] in ('"', "{", "["):
         raise PydanticCustomError("awa", "a value that begins with a quote or bracket must be JSON")
     end = _NEXT_PAIR.search(text, start)
     assert end is not None, "the pattern matches the end of the text"
     if is_json and end[0].endswith(","):
         raise PydanticCustomError("awa", _COMMA)
+    if is_json and PYTHON_VALUE.fullmatch(text[start : end.start()]):
+        raise PydanticCustomError("awa", _PYTHON)
     return text[start : end.start()], end.end()
 
 

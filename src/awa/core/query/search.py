@@ -223,7 +223,7 @@ def _names(term: SearchTerm) -> dict[str, Any]:
         raise _Wrong(f"{name}: a wildcard is only allowed at the end (kind:send_*); {literal}")
     if any(value.starred for value in term.values):
         if name not in {"kind", "tag"}:
-            raise _Wrong(f"{name}: wildcards only work for kind and tag; {literal}")
+            raise _Wrong(f"{name}: wildcards only work in kind: and tag:; {literal}")
         return {f"{name}_prefix": _prefix(term)}
     listed = [value.text for value in term.values]
     if len(listed) > 1:
@@ -243,10 +243,9 @@ def _prefix(term: SearchTerm) -> str:
 
 
 def _ids(term: SearchTerm) -> list[int]:
+    _refuse_thousands(term)
     if term.values == (Value(NO_IDS),):
         return []
-    if any(re.fullmatch(r"0\d\d", value.text) for value in term.values[1:]):
-        raise _Wrong("id: commas separate ids, so write 17000 for 17,000")
     return [_whole(term, value.text) for value in term.values if value.text]
 
 
@@ -254,11 +253,18 @@ def _values(term: SearchTerm) -> dict[str, Any]:
     path, equals, first = _only(term).partition("=")
     if not equals or any(value.starred for value in term.values):
         raise _Wrong(f"in: expected an argument and whole values, such as {term.word.example}")
+    _refuse_thousands(term)
     values = [first, *(value.text for value in term.values[1:])]
     typed = (text for text, value in zip(values, term.values, strict=True) if not value.quoted)
     if doubt := next(filter(None, map(doubt_about, typed)), None):
         raise _Wrong(f"in: {doubt}")
     return {"args_in": {"path": path, "values": [value for value in values if value]}}
+
+
+def _refuse_thousands(term: SearchTerm) -> None:
+    if re.search(r"[:=,]\d{1,3},0\d\d(?:,|$)", re.sub(r'"(?:[^"\\]|\\.)*"', "_", term.text)):
+        both = "17,000 can be one number or two values; write 17000"
+        raise _Wrong(f'{term.word.name}: {both}, or 17,"000"')
 
 
 def _state(term: SearchTerm) -> dict[str, Any]:
@@ -293,6 +299,8 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
     is_past = term.word.name != "run"
     if is_past and duration(value) is not None:
         return _age(term, now)
+    if value.lower() == "now":
+        return _bound(name, term.operator, now)
     if not is_past and (length := duration(value.removeprefix("-"))) is not None:
         return _bound(name, term.operator, now - length if value[0] == "-" else now + length)
     try:

@@ -23,6 +23,8 @@ _NEGATED_TAG: Final = re.compile(
     re.IGNORECASE,
 )
 _FIELD_INSIDE: Final = re.compile(rf"(?:^|\W)(?:{'|'.join(BY_NAME)})(?:[.\[].*)?:", re.IGNORECASE)
+# A shell removes the quotes of error:"timed out".
+_WITH_SPACES: Final = frozenset({"error", "in", "anywhere", "-tag"})
 _AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 
@@ -86,9 +88,10 @@ def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> Search
     if not isinstance(before, SearchTerm) or _NAME.match(word := term.text):
         return term
     is_time = before.word.compared and (word.lower() in _AFTER_TIMES or duration(word))
-    if is_time or before.text.endswith(","):
+    is_open = before.word.name in _WITH_SPACES and not before.values[-1].quoted
+    if is_time or is_open or before.text.endswith(","):
         both = f"{shortened(word, 60)!r} can belong to {before.word.name}: or be free text"
-        raise Unreadable(term.end, f"{both}; remove the space, or put text: before it")
+        raise Unreadable(term.end, f"{both}; quote a value with spaces, or put text: before it")
     return term
 
 
@@ -115,6 +118,9 @@ def _word(text: str, start: int) -> SearchTerm:
     if word.takes == "json":
         found, end = _json(text, at)
         return SearchTerm(start, end, text[start:end], word, json=found)
+    if word.takes == "values" and (pair := re.fullmatch(r'([\w.]+=)"([^"]*")', text[at:end])):
+        meant = f'in:"{pair[1]}{pair[2]}'
+        raise Unreadable(end, f"in: the quotes begin before the argument: {meant[:100]}", meant)
     values, end = _values(word, text, at)
     if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):
         raise Unreadable(
@@ -131,9 +137,11 @@ def _check_free_text(text: str, start: int, end: int) -> None:
     if negated := _NEGATED_TAG.match(text, start):
         meant = f"-{negated[1]}"
         raise Unreadable(negated.end(), f"to exclude a tag, write {meant[:100]}", meant)
-    if argument := re.fullmatch(r"args?\.([\w.]+)[:=]([\w@.,-]+)", written):
-        meant = f"in:{argument[1]}={argument[2]}"
-        raise Unreadable(end, f"to select by an argument, write {meant[:100]}", meant)
+    if pair := re.fullmatch(r"(?:args?\.([\w.]+):|(?:args?\.)?([\w.]+)==?)([\w@.,-]+)", written):
+        name = pair[1] or pair[2]
+        is_field = name in BY_NAME and not written.startswith("arg")
+        meant = f"{name}:{pair[3]}" if is_field else f"in:{name}={pair[3]}"
+        raise Unreadable(end, f"{shown!r} is not a term; write {meant[:100]}", meant)
     if written.isdecimal() or re.match(r'-\w|["$]', written):
         raise _without_name(written, end)
     if advice := operators.advice_for_word(written):
@@ -178,6 +186,8 @@ def _known(name: str, text: str, start: int, at: int) -> Word:
     ):
         tag = None if name.startswith("-") else f"tag:{text[start:end]}"
         advice = f"to search for a tag, write {tag[:100]}; otherwise use" if tag else "expected"
+        if tag and rest.isdecimal():
+            advice = f"for an argument, write in:{name}={rest[:40]}; {advice}"
         known = ", ".join(word.name for word in WORDS)
         raise Unreadable(end, f"unknown search field {name!r}; {advice} one of {known}", tag)
     message = f"unknown search field {name!r}; did you mean {meant!r}?"

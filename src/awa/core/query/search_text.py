@@ -189,7 +189,8 @@ def _item(*parts: str) -> str:
     """Return a value of `in:`, or a path and a value, in quotes if one of them needs them."""
     is_plain = all(quoted(part) == part and not doubt_about(part) for part in parts if part)
     text = "=".join(parts)
-    return quoted(text) if is_plain else json.dumps(text, ensure_ascii=False)
+    has_zero = len(text) == len("007") and text.startswith("0")  # 17,007 may be one number
+    return quoted(text) if is_plain and not has_zero else json.dumps(text, ensure_ascii=False)
 
 
 def _listed(values: list[str]) -> str:

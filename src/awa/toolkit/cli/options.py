@@ -71,8 +71,8 @@ def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
             # No database has such a name, so a repeated option is refused instead of ignored.
             repeated = name == "--database" and found.get(name, value) != value
             found[name] = f"{found[name]} {value}" if repeated else value
-        else:
-            rest.append(word)
+        else:  # with a space, the parser doesn't take a search for the option -t
+            rest.append(f" {word}" if word.startswith(("-tag:", "-is:")) else word)
     as_json = "--json" in found or _JSON_LOGS in " ".join(rest).replace("=", " ")
     return Options(
         database_url=found.get("--database-url"),

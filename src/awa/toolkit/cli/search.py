@@ -101,7 +101,7 @@ SearchWords = Annotated[
 def read_search(words: list[str] | None) -> JobFilter:
     """Return the filter of a search, which is one argument or one for each term."""
     words = words or []
-    if len(words) > 1 and any(" " in word for word in words):
+    if len(words) > 1 and any(" " in word.strip() for word in words):
         hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
         raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
     return search.parse(" ".join(words), now=datetime.now(UTC)).filter
