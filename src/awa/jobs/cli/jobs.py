@@ -44,6 +44,11 @@ def job_document(job: Job[Any]) -> dict[str, Any]:
     return shown({name: getattr(job, name) for name in JOB_COLUMNS})
 
 
+def _result(job: Job[Any]) -> Any:
+    columns = {"id": job.id, "args": job.args, "metadata": job.metadata, "result": job.result}
+    return shown(columns)["result"]
+
+
 def job_line(job: Job[Any]) -> dict[str, Any]:
     """Return the row of a table."""
     return {
@@ -78,7 +83,7 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     if job.result is not None:
         parts += [
             Text("result", style="bold"),
-            _json(shown({"id": job.id, "result": job.result})["result"]),
+            _json(_result(job)),
         ]
     if errors:
         parts.append(Text("errors, oldest first", style="bold"))
@@ -211,7 +216,7 @@ async def show(
         place = await whereabouts.read(conn, job_id, with_stack=stack)
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
-        more = {"unique": key, "result": job.result, "whereabouts": place}
+        more = {"unique": key, "result": _result(job), "whereabouts": place}
         session.out.json({**where, **job_document(job), **more})
     else:
         session.out.show(job_page(job, key, **where))
