@@ -88,6 +88,16 @@ def test_cancel_retries_a_locked_job(
         assert client.cancel_sync(job.id).state == "cancelled"
 
 
+def test_signal_belongs_to_the_transaction(client: Any, task: Any, django_db: Any) -> None:
+    job = task.options(run_at=LATER).enqueue_sync()
+    with transaction.atomic():
+        lost = client.signal_sync(job, "paid", idempotency_key="e1")
+        transaction.set_rollback(True)
+    with transaction.atomic():
+        kept = client.signal_sync(job, "paid", idempotency_key="e1")
+    assert lost != kept == async_to_sync(client.signal)(job, "paid", idempotency_key="e1")
+
+
 def test_test_helpers_redirect_blocking_calls(
     client: Any, task: Any, django_db: Any, database_url: str
 ) -> None:

@@ -47,7 +47,10 @@ WAYS = """
                    FROM awa.cancelled_children)
 """
 RESCUED = "SELECT ARRAY(SELECT job_id FROM awa.deferred_jobs WHERE state = 'retryable')"
-STARTING = "SELECT count(*) FROM unnest(%s::int[]) p WHERE p NOT IN (SELECT pid FROM awa.runtimes)"
+STARTING = """
+    SELECT count(*) FROM unnest(%s::int[]) p WHERE p NOT IN (
+        SELECT pid FROM awa.runtimes WHERE heartbeat_at > started_at + interval '0.1 s')
+"""
 ACTIVE = "SELECT count(*) FROM awa.batch_operations WHERE state <> 'completed'"
 UNDONE = """
     SELECT %s - count(*) FROM awa.finished_jobs WHERE kind = 'order' AND state = 'completed'

@@ -39,7 +39,7 @@ def is_same(given: Any, read: Any) -> bool:
         return is_same(fields, _fields(read))
     if isinstance(given, datetime) and _zone(given) != _zone(read):
         return False
-    return kind.__eq__ is object.__eq__ or bool(given == read)
+    return not any("__eq__" in vars(base) for base in kind.__mro__[:-1]) or bool(given == read)
 
 
 def _fields(value: Any) -> dict[str, Any] | None:

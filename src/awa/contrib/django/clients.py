@@ -24,8 +24,10 @@ from awa.bridge.facade import Facade
 from awa.contrib.django.backend import AwaBackend
 from awa.contrib.django.library import task_backends
 from awa.contrib.django.tasks import DjangoTasks
+from awa.core.context import CURRENT_REPLAY
 from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
+from awa.core.job import Job
 from awa.toolkit.connector import Connector, Scope
 
 P = ParamSpec("P")
@@ -134,7 +136,24 @@ class DjangoClient(AsyncClient):
     set_job_priority, set_job_priority_sync = _for_views(AsyncClient.set_job_priority)
     reschedule_job, reschedule_job_sync = _for_views(AsyncClient.reschedule_job)
     move_job, move_job_sync = _for_views(AsyncClient.move_job)
-    signal, signal_sync = _for_views(AsyncClient.signal)
+    _signal_in_view, signal_sync = _for_views(AsyncClient.signal)
+
+    async def signal(
+        self,
+        job: Job[Any] | int,
+        name: str,
+        payload: object = None,
+        *,
+        connection: object = None,
+        by: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> int:
+        """As `AsyncClient.signal`. Without `connection`, a view uses Django's connection."""
+        is_own = connection is not None or CURRENT_REPLAY.get() is not None
+        send = super().signal if is_own else self._signal_in_view
+        return await send(
+            job, name, payload, connection=connection, by=by, idempotency_key=idempotency_key
+        )
 
     def _load_tasks(self) -> None:
         import_related(app.name for app in apps.get_app_configs() if app.name != __package__)
