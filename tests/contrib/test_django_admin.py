@@ -74,12 +74,13 @@ def test_action_applies_only_to_selected_jobs(client: awa.Client) -> None:
     assert [one["filter"] for one in client.list_batch_operations()] == [{"ids": ids}]
 
 
-def test_queue_that_grew_after_the_preview_is_previewed_again(client: awa.Client) -> None:
+def test_jobs_that_arrive_after_the_preview_are_left_out(client: awa.Client) -> None:
     web = browser("view_queue", "change_job")
     page = web.post(QUEUES, {"action": "cancel", "selected": "email"}, follow=True)
     client.insert_many([{}] * 60, kind="mail", queue="email")
-    assert "Cancel 120 jobs" in confirm(web, page).text
-    assert client.list_batch_operations() == []
+    confirm(web, page)
+    (operation,) = client.list_batch_operations()
+    assert (operation["confirmed"], operation["arrived_later"]) == (60, 60)
 
 
 def test_queues_are_paused_and_resumed(client: awa.Client) -> None:

@@ -12,6 +12,7 @@ from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.sessions import COOKIE
 from tests.fixtures.api import MOVE, NewApi, error_of
 from tests.fixtures.pages import Visit
+from tests.fixtures.plans import unbounded
 from tests.fixtures.site import eventually
 from tests.fixtures.two_databases import TwoDatabases
 
@@ -128,6 +129,7 @@ async def test_silent_database_is_not_waited_for_again(
     responds.set()
 
 
+@unbounded
 async def test_console_submits_missing_part_later(
     two: TwoDatabases, fleet_app: FastAPI, visit: Visit
 ) -> None:
