@@ -163,7 +163,8 @@ async def test_filters_parse_large_arguments_only_on_request(
         listed = await api.get("/api/jobs", params={"q": search_text.write(wanted)})
         seen = (await api.post("/api/batch-ops/preview", json=MOVE | {"filter": wanted})).json()
         assert len(listed.json()["items"]) == seen["total_matched"] == jobs
-        assert sum("large" in warning for warning in seen["warnings"]) == warnings
+        assert sum("above 1 MiB" in warning for warning in seen["warnings"]) == warnings
+        assert seen["unchecked"] == warnings
     assert fields_of(await api.post("/api/batch-ops", json=MOVE | {"filter": include}))
     with pytest.raises(psycopg.DataError, match="empty"):
         await world.conn.execute(

@@ -8,6 +8,7 @@ import orjson
 import pytest
 from fastapi import Request
 
+from awa.apps.server.app import create_app
 from awa.core.formatting import Count
 from awa.core.json import to_json
 from awa.toolkit.http.context import with_etag
@@ -47,9 +48,13 @@ def test_unsupported_value_raises_a_type_error() -> None:
     ],
 )
 def test_unchanged_response_returns_304(given: str, status: int) -> None:
+    app = create_app("postgresql:///unused")
+
     def request(tag: str) -> Request:
         headers = [(b"if-none-match", tag.encode())]
-        return Request({"type": "http", "method": "GET", "path": "/", "headers": headers})
+        return Request(
+            {"type": "http", "method": "GET", "path": "/", "headers": headers, "app": app}
+        )
 
     tag = with_etag(request(""), {"a": 1}).headers["etag"]
     response = with_etag(request(given.replace("TAG", tag)), {"a": 1})
