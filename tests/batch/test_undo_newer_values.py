@@ -65,11 +65,9 @@ async def test_migration_frees_the_place_of_a_parked_job(world):
 
 @pytest.mark.parametrize("add", [add_jobs, add_scheduled])
 @pytest.mark.parametrize("queue", ["default", "esc"])
-async def test_undo_of_a_move_takes_a_replaced_job_to_the_queue_of_its_call(
-    conn, runner, add, queue
-):
+async def test_undo_of_a_move_takes_a_replaced_job_back(conn, runner, add, queue):
     await add(conn, 1, **UNIQUE)
     first = await apply(conn, runner, "move_queue")
     await add(conn, 1, queue=queue, **UNIQUE)
-    await undo(conn, runner, first, **({"changed_since": 1} if queue == "esc" else {}))
-    assert [(job["queue"], job["priority"]) for job in await pictures(conn)] == [(queue, 2)]
+    await undo(conn, runner, first)
+    assert [(job["queue"], job["priority"]) for job in await pictures(conn)] == [("default", 2)]

@@ -221,7 +221,8 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     awa("enqueue", "--kind", "wait")
     program = work("--processes", "2", AWA_RUNTIME_STALE_S="60")
     reported(program, "begun")
-    eventually(lambda: rows("SELECT count(*) FROM awa.runtimes") == [(2,)])
+    started = "SELECT count(*) FROM awa.runtimes WHERE heartbeat_at > started_at + '0.1 s'"
+    eventually(lambda: rows(started) == [(2,)])
     program.process.kill()
     (tmp_path / "go").touch()
     reported(program, "done")

@@ -1,4 +1,4 @@
-"""A replaced job gets the options of its duplicate, and nothing that described its old arguments."""
+"""A replaced job gets what belongs to its new arguments, and keeps nothing of the old ones."""
 
 import pytest
 
@@ -46,7 +46,7 @@ async def test_concurrency_key_follows_the_template_if_the_producer_lacks_the_ta
 
 
 @pytest.mark.parametrize("later_s", [-60, 60])
-async def test_replaced_job_gets_every_option_of_its_duplicate(world, later_s):
+async def test_job_that_another_task_replaces_gets_its_queue_and_keys(world, later_s):
     old = {"own": 1, "_awa_call": {"exact": "{}"}, "_awa_progress": {}, "_awa_expires": 5}
     job = await put(world, tags=["a"], metadata=old, run_at=await world.now(later_s=later_s))
     await world.force_shards("other", 4)
@@ -54,15 +54,17 @@ async def test_replaced_job_gets_every_option_of_its_duplicate(world, later_s):
     (peer,) = await world.enqueue(**new)
     await put(world, "renamed", metadata={"more": 2}, **new)
     row, like = await world.job(job), await world.job(peer)
-    assert (row["kind"], row["metadata"]) == ("renamed", {"own": 1, "more": 2})
-    for field in ("queue", "tags", "max_attempts", "enqueue_shard"):
+    assert (row["kind"], row["metadata"]) == ("renamed", {"own": 1})
+    assert (row["tags"], row["max_attempts"]) == (["a"], 25)
+    for field in ("queue", "enqueue_shard"):
         assert row[field] == like[field]
 
 
 async def test_replaced_job_stays_where_an_operator_has_moved_it(world):
     job = await put(world)
     await world.move([job], "quarantine")
-    await put(world)
+    await put(world, queue="other")
+    await put(world, "renamed")
     assert await world.claim_ids(queue="quarantine") == [job]
 
 

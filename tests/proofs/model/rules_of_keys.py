@@ -86,7 +86,7 @@ class UniqueKeyRules(OperatorRules):
                 "ignored" if policy == "ignore" else "replaced",
             )
             if policy == "replace":
-                self._replaced(holder, like, metadata.get("_awa_original_queue"))
+                self._replaced(holder, like)
 
     async def _new(self, like: Job, recipe: Unique, policy: str) -> NewJob:
         opts = {
@@ -117,13 +117,10 @@ class UniqueKeyRules(OperatorRules):
         if producer.is_open:
             producer.pending.append(job_id)
 
-    def _replaced(self, holder: int, like: Job, original_queue: str | None) -> None:
+    def _replaced(self, holder: int, like: Job) -> None:
         job = self.model.jobs[holder]
         before = job.state
         job.priority, job.replacements = like.priority, job.replacements + 1
-        job.max_attempts = max(like.max_attempts, job.attempt + 1)
-        if like.queue != original_queue:
-            job.queue = like.queue
         if like.state == "available":
             job.state = "available"
         elif before == "available":

@@ -225,10 +225,23 @@ class Estimate(fields_of(rows.Estimate)):  # type: ignore[misc]
 
 
 _Preview = fields_of(
-    rows.PreviewSummary, optional=["unmatched"], sample=list[SampleJob], estimate=Estimate
+    rows.PreviewSummary,
+    optional=["unmatched", "descendants", "unchecked"],
+    sample=list[SampleJob],
+    estimate=Estimate,
 )
 _Operation = fields_of(
-    rows.OperationSummary, optional=["throttle", "trial", "approval"], state=OperationState
+    rows.OperationSummary,
+    optional=[
+        "throttle",
+        "trial",
+        "approval",
+        "confirmed",
+        "arrived_later",
+        "unchecked",
+        "remains",
+    ],
+    state=OperationState,
 )
 
 

@@ -55,8 +55,8 @@ BEGIN
     RETURN 'replaced';
 END $$;
 
--- Returns a job with the arguments and options of its duplicate. It keeps its id, attempts and
--- errors, and the tags, metadata and keys that the duplicate doesn't have.
+-- Returns a job with the arguments, priority and run_at of its duplicate, and with what belongs to
+-- these arguments: the kind, the keys and Awa's own metadata.
 -- index: queue_meta and task_keys primary keys
 CREATE OR REPLACE FUNCTION awa.replaced_job(p_job awa.deferred_jobs, p_args json, o awa.job_options)
 RETURNS awa.deferred_jobs
@@ -71,19 +71,20 @@ BEGIN
     job.args := p_args;
     job.priority := o.priority;
     job.run_at := coalesce(o.run_at, job.replaced_at);
-    job.max_attempts := greatest(o.max_attempts, job.attempt + 1);
-    job.tags := coalesce(nullif(o.tags, '{}'), job.tags);
     IF job.state = 'available' AND job.run_at > job.replaced_at THEN
         job.state := 'scheduled';
     END IF;
-    -- If the application names the same queue as before, an operator's move stays in force.
-    IF o.queue <> coalesce(job.metadata ->> '_awa_original_queue', job.queue) THEN
-        job.queue := o.queue;
-        outdated := outdated || '_awa_original_queue'::text;
+    IF o.kind <> p_job.kind THEN
+        outdated := outdated || '_awa_workflow'::text;
+        -- Another task needs its own queue. If that is the same, an operator's move stays in force.
+        IF o.queue <> coalesce(job.metadata ->> '_awa_original_queue', job.queue) THEN
+            job.queue := o.queue;
+            outdated := outdated || '_awa_original_queue'::text;
+        END IF;
     END IF;
-    IF o.kind <> p_job.kind THEN outdated := outdated || '_awa_workflow'::text; END IF;
-    job.metadata := nullif((coalesce(job.metadata, '{}') - outdated) || coalesce(o.metadata, '{}'),
-                           '{}');
+    job.metadata := nullif((coalesce(job.metadata, '{}') - outdated) || coalesce(
+        (SELECT jsonb_object_agg(m.key, m.value) FROM jsonb_each(o.metadata) m
+          WHERE starts_with(m.key, '_awa_')), '{}'), '{}');
     IF o.concurrency_key IS NOT NULL THEN
         job.concurrency_key := o.concurrency_key;
         job.concurrency_limit := o.concurrency_limit;
