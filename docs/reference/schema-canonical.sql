@@ -926,18 +926,7 @@ CREATE SEQUENCE awa.job_positions
     NO MINVALUE
     NO MAXVALUE
     CACHE 1;
-CREATE TABLE awa.job_results (
-    job_id bigint NOT NULL,
-    slot smallint NOT NULL,
-    value json NOT NULL
-)
-PARTITION BY LIST (slot);
 CREATE VIEW awa.job_records AS
- SELECT r.job_id,
-    r.value AS doc,
-    NULL::bytea AS bytes
-   FROM awa.job_results r
-UNION ALL
  SELECT r.job_id,
     NULL::json AS doc,
     r.value AS bytes
@@ -958,6 +947,12 @@ UNION ALL
     s.payload AS doc,
     NULL::bytea AS bytes
    FROM awa.workflow_signals s;
+CREATE TABLE awa.job_results (
+    job_id bigint NOT NULL,
+    slot smallint NOT NULL,
+    value json NOT NULL
+)
+PARTITION BY LIST (slot);
 CREATE TABLE awa.kept_unique_keys (
     job_id bigint NOT NULL,
     key bytea NOT NULL,
