@@ -202,3 +202,28 @@ async def test_doctor_and_metrics_report_unread_events_and_changed_code(client, 
     assert await codes() == {"workflows_changed", "workflows_not_woken"}
     await service.update_gauges(conn)
     assert "awa_workflows_changed" in str(read_metrics(of_database=True))
+
+
+async def test_races_patches_and_blockers_are_shown(client, api, command):
+    @client.task(queue="elsewhere")
+    async def refund() -> None: ...
+
+    @client.workflow
+    async def flow(is_first: bool):
+        if is_first:
+            await awa.continue_as_new(False)
+        await awa.on_cancel(refund.draft())
+        await awa.patched("check")
+        await awa.first(awa.sleep(0), awa.sleep(60))
+        await awa.gather(refund.run(), awa.receive("count", int))
+
+    job = await flow.enqueue(True)
+    unread = await client.signal(job, "count", "many")
+    await drain(client, "default", reraise=True)
+    page = (await api.get(f"/jobs/{job.id}")).text
+    for text in (page, (await command("workflow", "show", job.id)).out):
+        for words in ("continued as new", "enqueued if", "new path", "won by", "has no worker"):
+            assert words in " ".join(text.split())
+    assert "/remove-signal" in page
+    await command("workflow", "remove-signal", job.id, unread)
+    assert (await client.get_workflow(job.id))["unreceived_signals"] == []
