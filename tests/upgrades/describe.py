@@ -56,7 +56,7 @@ def python():
 
 def python_name(path, thing):
     yield path
-    if not is_ours(thing) or not (inspect.isclass(thing) or inspect.isfunction(thing)):
+    if not is_ours(thing) or not callable(thing):
         return
     if not inspect.isclass(thing):
         yield from calls(path, thing)
