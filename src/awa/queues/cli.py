@@ -6,8 +6,9 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from awa import rules
+from awa import batch, rules
 from awa.core.checks import check_queue
+from awa.core.db import run as statements
 from awa.core.db.reasons import because
 from awa.core.formatting import format_span, limit_words, outlook_words, quantity, rate_words
 from awa.core.query import remarks
@@ -199,14 +200,18 @@ async def drain(
     session.if_interrupted = "Interrupted. Nothing was cancelled."
     async with session.client.connection() as conn:
         await service.require(conn, queue)
+        asked_at = None if yes else await statements.value(conn, "db/now")
     if not yes:
         confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
     session.if_interrupted = (
         "Interrupted. Some jobs were cancelled. Run the command again to continue."
     )
-    drained = await session.client.drain_queue(queue, reason=reason)
-    words = f"Cancelled {quantity(drained, 'waiting job')} of the queue {queue}."
-    session.out.result({"queue": queue, "cancelled": drained}, words)
+    bulk = batch.Bulk(session.client.pool, session.client.settings)
+    done = await service.drain(bulk, queue, reason, asked_at)
+    remarks.log(done.warnings)
+    words = f"Cancelled {quantity(done.changed, 'waiting job')} of the queue {queue}."
+    newer = " Jobs that arrived after the question are left out." if asked_at else ""
+    session.out.result({"queue": queue, "cancelled": done.changed}, words + newer)
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:

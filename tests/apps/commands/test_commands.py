@@ -211,3 +211,11 @@ def test_enqueue_accepts_a_concurrency_key(awa: Awa, rows: Rows) -> None:
     add(awa, "--concurrency-key", "tenant-7", "--concurrency-limit", "2")
     assert rows("SELECT key, place FROM awa.concurrency_admissions") == [("tenant-7", 1)]
     assert awa("enqueue", "--kind", "send", "--concurrency-limit", "2").code == 2
+
+
+def test_drain_leaves_out_the_jobs_that_arrive_during_the_question(awa, rows, monkeypatch):
+    enqueue = "SELECT awa.enqueue('send', '{}', 'mail')"
+    rows(enqueue)
+    monkeypatch.setattr("awa.queues.cli.confirm", lambda *_: rows(enqueue))
+    assert "left out" in awa("queue", "drain", "mail").out
+    assert rows("SELECT state FROM awa.jobs ORDER BY id") == [("cancelled",), ("available",)]
