@@ -27,6 +27,13 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
                        j.metadata - '{celery,_awa_parent,_awa_workflow,_awa_awaits}'::text[],
                        j.metadata #> '{celery,stamps}', j.progress - 'percent'), p_values))
     UNION
+    SELECT 'job', k.job_id::text
+      FROM (SELECT job_id, concurrency_key FROM awa.ready_entries
+            UNION ALL SELECT job_id, concurrency_key FROM awa.deferred_jobs
+            UNION ALL SELECT job_id, concurrency_key FROM awa.finished_jobs) k
+     WHERE k.job_id >= p_from AND k.job_id < p_below AND k.concurrency_key IS NOT NULL
+       AND awa.text_mentions(k.concurrency_key, p_values)
+    UNION
     SELECT 'job', r.job_id::text FROM awa.job_records r
      WHERE r.job_id >= p_from AND r.job_id < p_below
        AND (awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values))

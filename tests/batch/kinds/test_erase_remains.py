@@ -35,6 +35,7 @@ async def test_an_erasure_names_the_places_that_keep_its_value(conn, runner, wor
         *await world.enqueue(args_json=json.dumps({"cc": ADA})),
         *await world.enqueue(tags=[f"by:{ADA}"]),
         *await world.enqueue(metadata={"by": ADA}),
+        *await world.enqueue_keyed(key=f"mail:{ADA}"),
     ]
     await world.enqueue(args_json=json.dumps({"customer": "n" + ADA}))
     await world.enqueue(args_json=json.dumps({"customer": ADA}))

@@ -39,6 +39,8 @@ DOCUMENTS = [
     ("Zoë", {"name": "Zoë"}, True),
     ("Zoë", {"body": json.dumps({"name": "Zoë"})}, True),
     ('a "b" (c\\d)', {"name": 'so a "b" (c\\d)'}, True),
+    ("user", {"user": 1, "order": {"user": 2}}, False),
+    ("17", {"totals": {"17": 5}}, True),
     ("%", {"name": "all"}, False),
 ]
 

@@ -64,7 +64,8 @@ BEGIN
                SELECT FROM jsonb_path_query(doc, 'strict $.**') v
                 WHERE CASE jsonb_typeof(v)
                       WHEN 'object' THEN EXISTS (SELECT FROM jsonb_object_keys(v) k
-                                                  WHERE awa.text_mentions(k, p_values))
+                                                  WHERE k !~ '^[A-Za-z_]\w*$'  -- the name of a field
+                                                    AND awa.text_mentions(k, p_values))
                       WHEN 'number' THEN awa.list_key(v) = ANY (p_values)
                                          OR v::text = ANY (p_values)
                       WHEN 'string' THEN awa.text_mentions(v #>> '{}', p_values)
