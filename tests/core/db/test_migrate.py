@@ -37,6 +37,12 @@ async def test_second_migration_changes_nothing(empty_database_url: str) -> None
         await check_schema(conn)
 
 
+async def test_migration_repairs_a_function_that_was_dropped(conn: AsyncConnection[Any]) -> None:
+    await conn.execute("DROP FUNCTION awa.set_node_number")
+    assert await migrate(conn) == []
+    await conn.execute("SELECT awa.set_node_number(1)")
+
+
 async def test_migrations_work_in_separate_transactions(
     empty_database_url: str,
 ) -> None:

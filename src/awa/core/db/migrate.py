@@ -68,7 +68,7 @@ async def _migrate(
         missing = await _missing(conn, chosen)
         now = [name for name in missing if not _is_concurrent(name)]
         left = [name for name in missing if name not in now]
-        if now or (not await is_newer(conn) and await run.value(conn, "db/is_exposed")):
+        if now or (not await is_newer(conn) and await run.value(conn, "db/needs_repair")):
             scripts = _scripts(now, chosen, postpones=found is not None and LAST_BLOCKING in now)
             if found:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]

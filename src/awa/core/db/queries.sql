@@ -142,10 +142,14 @@ SELECT m.name, m.checksum, m.applied_at, coalesce((to_jsonb(m) ->> 'version')::i
 SET LOCAL check_function_bodies = off
 
 
--- name: is_exposed
--- Returns whether everybody may execute functions that need a right, as after a restore without
--- privileges.
-SELECT bool_or(has_function_privilege('public', f, 'EXECUTE')) FROM awa.guarded_functions() f
+-- name: needs_repair
+-- Returns whether functions and views must be defined again although they are of this version. A
+-- restore can open the functions that need a right to everybody, and can reword a view.
+SELECT EXISTS (SELECT FROM awa.guarded_functions() f
+                WHERE has_function_privilege('public', f, 'EXECUTE'))
+    OR EXISTS (SELECT kind, name, digest, server FROM awa.schema_objects
+                WHERE kind IN ('function', 'view')
+               EXCEPT SELECT kind, name, digest, server FROM awa.present_objects())
 
 
 -- name: migrations_table
