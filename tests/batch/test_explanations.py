@@ -70,7 +70,7 @@ async def test_new_values_of_arguments_stay_out_of_urls(conn: Conn, console: Vis
     await add_jobs(conn, 1, args={"n": 1})
     page = await console.get("/operations/new")
     fields = {"q": "in:n=1,2", "op_kind": "edit_args", "edit_args.set": "key=hunter2", "check": "1"}
-    for action, more in (("check", {}), ("list", {"values": "1,2", "arg": "n"})):
+    for action, more in (("check", {}), ("list", {"values": "1\n2", "arg": "n"})):
         shown = await console.send(page, f"/operations/new/{action}", 200, **fields, **more)
         links = [one.attributes.get("href", "") for one in shown.all("a")]
         assert "hunter2" not in "".join(links)
@@ -94,7 +94,8 @@ def test_windows_1252_is_read_and_mentioned_if_it_matters(awa: Awa) -> None:
     for arg in ("order_id", "name"):
         options = ("--op-kind", "cancel", "--values-from", "orders.csv", "--arg", arg, "--json")
         ran = awa("batch-ops", "preview", *options)
-        assert (ran.document["total_matched"], "1252" in ran.err) == (1, arg == "name")
+        assert ran.document["total_matched"] == 1
+        assert ("1252" in ran.document["list_read"]) == (arg == "name")
 
 
 async def test_misspelt_argument_and_formatted_numbers_get_hints(conn: Conn) -> None:

@@ -25,15 +25,20 @@ class Declined(awa.TerminalError):
         self.code = code
 
 
-def define(client, *, is_new):  # noqa: C901
-    """Return the workflow, and the result of each of its ways."""
+async def book(tx: awa.Transaction, what: str) -> None:
+    await tx.execute("INSERT INTO effects VALUES ($1)", what)
+
+
+async def shared(branch, state, arguments):
+    await awa.gather(branch(state, argument) for argument in arguments)
+
+
+def define_steps(client, *, is_new):
+    """Return the steps and the task that the workflow calls."""
 
     async def note(what: str) -> None:
         async with client.connection() as conn:
             await conn.execute("INSERT INTO effects VALUES (%s)", [what])
-
-    async def book(tx: awa.Transaction, what: str) -> None:
-        await tx.execute("INSERT INTO effects VALUES ($1)", what)
 
     async def decline(way: str) -> None:
         await note(f"{way} decline")
@@ -50,6 +55,12 @@ def define(client, *, is_new):  # noqa: C901
         await note(what)
         return 1, 2
 
+    return note, decline, flaky, work
+
+
+def define(client, *, is_new):
+    """Return the workflow, and the result of each of its ways."""
+    note, decline, flaky, work = define_steps(client, is_new=is_new)
     later = work.options(queue="later")
 
     async def numbered(numbers, name):
@@ -76,9 +87,6 @@ def define(client, *, is_new):  # noqa: C901
         if not is_new:
             await work.run("removed")
         await awa.receive("go")
-
-    async def shared(branch, state, arguments):
-        await awa.gather(branch(state, argument) for argument in arguments)
 
     ways = {
         "child": (lambda: later.run("child"), [1, 2]),

@@ -7,25 +7,25 @@ LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
     -- Each string becomes ~, which the grammar doesn't use.
     code constant text := regexp_replace(
-        p_text, '"([^"\\\x01-\x1f]|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*"', '~', 'g');
+        p_text, E'"([^"\\\\\\x01-\\x1f]|\\\\["\\\\/bfnrt]|\\\\u[0-9a-fA-F]{4})*"', '~', 'g');
     depth int := 0;  -- of parentheses, counted from the outermost filter
     mark text;
 BEGIN
     IF length(p_text) > 1000 THEN
         RETURN 'at most 1000 characters';
-    ELSIF code ~ '["\\{}#'']|/\*|\$[\w~]' THEN
+    ELSIF code ~ E'["\\\\{}#'']|/\\*|\\$[\\w~]' THEN
         RETURN 'write strings in double quotes as in JSON, and use no variables or comments; '
                'an argument is named as in $.amount';
-    ELSIF code ~* '\.\s*(\*|keyvalue\s*\()' THEN
+    ELSIF code ~* E'\\.\\s*(\\*|keyvalue\\s*\\()' THEN
         RETURN 'wildcards are not allowed; name each key, as in $.items[*].price > 5';
-    ELSIF code ~* '\[(?!([\s0-9*-]|last|to)*\])' THEN
+    ELSIF code ~* E'\\[(?!([\\s0-9*-]|last|to)*\\])' THEN
         RETURN 'expected one index or range, as in [0], [1 to last] or [*]';
-    ELSIF code ~* '\m[0-9][0-9_.]*e[-+]?[0-9]' THEN
+    ELSIF code ~* E'\\m[0-9][0-9_.]*e[-+]?[0-9]' THEN
         RETURN 'write numbers without an exponent';
-    ELSIF code ~* '\.\s*(number|decimal)\s*\(' THEN
+    ELSIF code ~* E'\\.\\s*(number|decimal)\\s*\\(' THEN
         RETURN 'use .double() to convert a string to a number';
     END IF;
-    FOR mark IN SELECT m[1] FROM regexp_matches(code, '\?\s*\(|[()$]', 'g') m LOOP
+    FOR mark IN SELECT m[1] FROM regexp_matches(code, E'\\?\\s*\\(|[()$]', 'g') m LOOP
         IF mark = '$' THEN
             IF depth > 0 THEN
                 RETURN '$ is not allowed inside ? (...); use @ for the current item';
@@ -53,14 +53,15 @@ BEGIN
     FOR pattern IN
         SELECT m[2]::json #>> '{}'
           FROM regexp_matches(p_predicate::text,
-                              '(like_regex )?("(?:[^"\\]|\\.)*")( flag "[a-z]*")?', 'g') m
+                              E'(like_regex )?("(?:[^"\\\\]|\\\\.)*")( flag "[a-z]*")?', 'g') m
          WHERE m[1] IS NOT NULL AND strpos(coalesce(m[3], ''), 'q') = 0
     LOOP
-        pattern := regexp_replace(regexp_replace(pattern, '\\\\', '_', 'g'), '\\[^1-9]', '_', 'g');
-        refers_back := refers_back OR pattern ~ '\\[1-9]';
-        looks_around := looks_around OR pattern ~ '\(\?<?[=!]';
+        pattern := regexp_replace(regexp_replace(pattern, E'\\\\\\\\', '_', 'g'),
+                                  E'\\\\[^1-9]', '_', 'g');
+        refers_back := refers_back OR pattern ~ E'\\\\[1-9]';
+        looks_around := looks_around OR pattern ~ E'\\(\\?<?[=!]';
         size := length(pattern); factor := 1;
-        FOR bound IN SELECT regexp_matches(pattern, '(\)?)\{(?:\d*,)?(\d{1,3}),?\}', 'g') LOOP
+        FOR bound IN SELECT regexp_matches(pattern, E'(\\)?)\\{(?:\\d*,)?(\\d{1,3}),?\\}', 'g') LOOP
             IF bound[1] = '' THEN
                 size := size + bound[2]::int;
             ELSE
@@ -75,8 +76,8 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.rule_predicate_problem(p_text text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT coalesce(awa.predicate_problem(p_text), CASE
-        WHEN c.refers_back THEN 'a regular expression with a back reference, such as \1, can take '
-                                'minutes for one job, and would stop the queue'
+        WHEN c.refers_back THEN E'a regular expression with a back reference, such as \\1, can '
+                                'take minutes for one job, and would stop the queue'
         WHEN c.states > 5000 THEN 'the repetitions of the regular expression are too large, and '
                                   'would slow down the queue; use * or + instead of {n}' END)
       FROM awa.regex_cost(p_text::jsonpath) c;
@@ -110,8 +111,8 @@ BEGIN
                                  CASE WHEN awa.predicate_problem(p_text) IS NOT NULL THEN 4096
                                       WHEN cost.looks_around THEN 8192 END) END;
     IF EXISTS (SELECT FROM regexp_split_to_table(
-                               regexp_replace(p_text, '"([^"\\]|\\.)*"', '', 'g'),
-                               '&&|\|\||\?(?=[\s(!]*(exists[\s(]*)?@)') part
+                               regexp_replace(p_text, E'"([^"\\\\]|\\\\.)*"', '', 'g'),
+                               E'&&|\\|\\||\\?(?=[\\s(!]*(exists[\\s(]*)?@)') part
                 WHERE part ~ '[$@].*[$@]') THEN
         max_values := 3000;
     END IF;

@@ -82,7 +82,7 @@ BEGIN
                                             AND octet_length(words) <= 65536
         WHEN p_field = 'args_in' THEN given - '{path,values}'::text[] = '{}'
             AND jsonb_typeof(given -> 'path') = 'string' AND length(given ->> 'path') <= 200
-            AND given ->> 'path' ~ '^(?!\$\.)[^].=[*[:cntrl:]]+(\.[^].=[*[:cntrl:]]+)*$'
+            AND given ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
             AND CASE jsonb_typeof(given -> 'values') WHEN 'array' THEN (
                 SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
                   FROM jsonb_array_elements(given -> 'values') e) END
@@ -91,12 +91,12 @@ BEGIN
         WHEN p_field = 'workflow_id' THEN awa.is_number(given, 1, 9223372036854775807, true)
         WHEN p_field ~ '^attempt_' THEN awa.is_number(given, 0, 32767, true)
                                         AND (words::int < below::int) IS NOT FALSE
-        WHEN p_field ~ '_at_' THEN words ~* '\d:\d\d(\.\d+)? ?(Z|UTC|[-+][\d:]+)$'
+        WHEN p_field ~ '_at_' THEN words ~* E'\\d:\\d\\d(\\.\\d+)? ?(Z|UTC|[-+][\\d:]+)$'
                                    AND (words::timestamptz < below::timestamptz) IS NOT FALSE
         WHEN jsonb_typeof(given) = 'array' THEN jsonb_array_length(given) <= 1000 AND (
-            SELECT bool_and(jsonb_typeof(e) = 'string' AND e #>> '{}' ~ '\S')
+            SELECT bool_and(jsonb_typeof(e) = 'string' AND e #>> '{}' ~ E'\\S')
               FROM jsonb_array_elements(given) e)
-        ELSE words ~ '\S' AND length(words) <= 1000 END) IS TRUE;
+        ELSE words ~ E'\\S' AND length(words) <= 1000 END) IS TRUE;
 END $$;
 
 -- Checks a rule, however it is written: one that a claim can't read would stop its queues.

@@ -70,6 +70,6 @@ LANGUAGE sql STABLE AS $$
     SELECT j.workflow_id, j.type, j.id, j.key, j.number, j.time_s, j.value, j.child_count,
            j.children
       FROM awa.read_journals(p_ids, p_max_bytes, p_now) j
-     WHERE CASE j.type WHEN 'handled' THEN j.key !~ '^#\d+!$'
+     WHERE CASE j.type WHEN 'handled' THEN j.key !~ E'^#\\d+!$'
                        WHEN 'pending' THEN NOT j.compensates ELSE true END;
 $$;

@@ -30,7 +30,7 @@ BEGIN
         UPDATE awa.deferred_jobs d
            SET args = u.args, attempt = 0,
                metadata = d.metadata - '_awa_call' || jsonb_build_object(
-                   '_awa_continued', CASE WHEN d.metadata ->> '_awa_continued' ~ '^\d{1,15}$'
+                   '_awa_continued', CASE WHEN d.metadata ->> '_awa_continued' ~ E'^\\d{1,15}$'
                                           THEN (d.metadata ->> '_awa_continued')::bigint + 1
                                           ELSE 1 END)
                    || CASE WHEN u.shape = 'null' THEN '{}'

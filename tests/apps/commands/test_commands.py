@@ -155,7 +155,8 @@ def test_doctor_fails_without_the_schema(bare: Awa, empty_database_url: str) -> 
     assert ran.code == 1
     assert ran.document["severity"] == "problem"
     (problem,) = [one for one in ran.document["findings"] if one["severity"] == "problem"]
-    assert (problem["code"], problem["command"]) == ("schema_not_migrated", "awa migrate")
+    assert problem["code"] == "schema_not_migrated"
+    assert problem["command"] == f"awa migrate --database-url '{empty_database_url}'"
 
 
 def test_bench_reports_its_results(awa: Awa, rows: Rows) -> None:

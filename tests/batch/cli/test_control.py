@@ -85,5 +85,5 @@ def test_submit_accepts_rate_priority_and_start_time(awa: Awa) -> None:
     row = ran.document
     assert (row["priority"], row["max_rows_per_second"], row["max_jobs"]) == (1, 500, 10)
     assert str(row["not_before"]).startswith("2999-01-01")
-    wrong = awa(*SUBMIT, "--spec", '{"priority": 1}', "--yes", "--not-before", "tomorrow")
+    wrong = awa(*SUBMIT, "--spec", '{"priority": 1}', "--yes", "--not-before", "soon")
     assert wrong.code == 2

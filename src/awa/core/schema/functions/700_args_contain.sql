@@ -11,17 +11,19 @@ BEGIN
         RETURN p_args::jsonb;
     EXCEPTION WHEN data_exception OR feature_not_supported THEN
         -- Afterwards, each \u begins an escape.
-        doc := replace(p_args::text, '\\', '\u005c');
+        doc := replace(p_args::text, E'\\\\', E'\\u005c');
     END;
     doc := regexp_replace(
-        doc, '\\u0000|\\ud[89ab]..(?!\\ud[c-f])|(?<!\\ud[89ab]..)\\ud[c-f]..', '\\u001a', 'gi');
+        doc, E'\\\\u0000|\\\\ud[89ab]..(?!\\\\ud[c-f])|(?<!\\\\ud[89ab]..)\\\\ud[c-f]..',
+        E'\\\\u001a', 'gi');
     IF getdatabaseencoding() <> 'UTF8' THEN
-        doc := regexp_replace(doc, '\\ud[89ab]..\\ud[c-f]..', '\\u001a', 'gi');
-        FOR escaped IN SELECT DISTINCT m[1] FROM regexp_matches(doc, '\\u....', 'g') m LOOP
+        doc := regexp_replace(doc, E'\\\\ud[89ab]..\\\\ud[c-f]..',
+        E'\\\\u001a', 'gi');
+        FOR escaped IN SELECT DISTINCT m[1] FROM regexp_matches(doc, E'\\\\u....', 'g') m LOOP
             BEGIN
                 PERFORM ('"' || escaped || '"')::jsonb;
             EXCEPTION WHEN data_exception OR feature_not_supported THEN
-                doc := replace(doc, escaped, '\u001a');
+                doc := replace(doc, escaped, E'\\u001a');
             END;
         END LOOP;
     END IF;

@@ -4,16 +4,15 @@
 -- isn't found in 170 or 17.5. Digits continue over the separators of dates and times, and an address
 -- over the characters that its name may have.
 CREATE OR REPLACE FUNCTION awa.word_pattern(p_value text) RETURNS text
-LANGUAGE sql IMMUTABLE AS $$
-    SELECT concat(
+LANGUAGE sql IMMUTABLE
+    RETURN concat(
         CASE WHEN p_value ~ '^[[:alnum:]]' THEN '(?<![[:alnum:]]|[[:alnum:]][.])' END,
         CASE WHEN p_value ~ '^[[:alnum:]].*@' THEN '(?<![[:alnum:]][_+''-])' END,
         CASE WHEN p_value ~ '^[0-9]' THEN '(?<![0-9][:/-])' END,
-        regexp_replace(p_value, '[][\\^$.|?*+(){}]', '\\\&', 'g'),
+        regexp_replace(p_value, E'[][\\\\^$.|?*+(){}]', E'\\\\\\&', 'g'),
         CASE WHEN p_value ~ '[[:alnum:]]$' THEN '(?![.]?[[:alnum:]])' END,
         CASE WHEN p_value ~ '@.*[[:alnum:]]$' THEN '(?!-[[:alnum:]])' END,
         CASE WHEN p_value ~ '[0-9]$' THEN '(?![:/-][0-9])' END);
-$$;
 
 -- Returns whether a text contains one of the values as a whole word, ignoring case.
 CREATE OR REPLACE FUNCTION awa.text_mentions(p_text text, p_values text[]) RETURNS boolean
@@ -23,9 +22,9 @@ DECLARE
     value text COLLATE "default";
 BEGIN
     -- A text may be a URL or JSON itself, so it is also searched without their commonest escapes.
-    IF strpos(lowered, '\') > 0 OR strpos(lowered, '%40') > 0 THEN
+    IF strpos(lowered, E'\\') > 0 OR strpos(lowered, '%40') > 0 THEN
         lowered := lowered || ' '
-                || regexp_replace(replace(lowered, '%40', '@'), '\\[nrt]', ' ', 'g');
+                || regexp_replace(replace(lowered, '%40', '@'), E'\\\\[nrt]', ' ', 'g');
     END IF;
     FOREACH value IN ARRAY p_values LOOP
         IF strpos(lowered, lower(value)) > 0 THEN
@@ -53,7 +52,7 @@ DECLARE
     doc jsonb;
 BEGIN
     -- Most documents are excluded without parsing them.
-    IF raw IS NULL OR strpos(raw, '\') = 0 AND strpos(raw, '"secret_body"') = 0
+    IF raw IS NULL OR strpos(raw, E'\\') = 0 AND strpos(raw, '"secret_body"') = 0
        AND NOT awa.text_mentions(replace(raw, '.0', ' '), p_values)
        AND NOT awa.text_mentions(raw, p_values) THEN
         RETURN false;
@@ -64,12 +63,12 @@ BEGIN
                SELECT FROM jsonb_path_query(doc, 'strict $.**') v
                 WHERE CASE jsonb_typeof(v)
                       WHEN 'object' THEN EXISTS (SELECT FROM jsonb_object_keys(v) k
-                                                  WHERE k !~ '^[A-Za-z_]\w*$'  -- the name of a field
+                                                  WHERE k !~ E'^[A-Za-z_]\\w*$'  -- not a name
                                                     AND awa.text_mentions(k, p_values))
                       WHEN 'number' THEN awa.list_key(v) = ANY (p_values)
                                          OR v::text = ANY (p_values)
                       WHEN 'string' THEN awa.text_mentions(v #>> '{}', p_values)
-                           OR v #>> '{}' ~ '^[[{]["{[].*\\u.*[]}]$'  -- JSON in a string
+                           OR v #>> '{}' ~ E'^[[{]["{[].*\\\\u.*[]}]$'  -- JSON in a string
                               AND awa.bytes_mention(convert_to(v #>> '{}', 'UTF8'), p_values) END)
         OR awa.bytes_mention(convert_to(doc ->> 'secret_canvas', 'UTF8'), p_values)
         OR awa.bytes_mention(awa.from_base64(doc -> 'secret_body' ->> 0), p_values);
@@ -115,7 +114,8 @@ BEGIN
     -- The frames of a traceback are code and line numbers. Its other lines are messages.
     RETURN EXISTS (SELECT FROM jsonb_array_elements(p_errors) e
                     WHERE awa.text_mentions(concat_ws(E'\n', e ->> 'error', regexp_replace(
-                              e ->> 'traceback', 'File "[^\n]*", line [^\n]*(\n[ |]{4}[^\n]*)?',
+                              e ->> 'traceback',
+                              E'File "[^\\n]*", line [^\\n]*(\\n[ |]{4}[^\\n]*)?',
                               '', 'g')), p_values));
 END $$;
 
