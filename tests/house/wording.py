@@ -124,7 +124,8 @@ def command_output(url: str, seen: ExampleData) -> Iterator[str]:
         with redirect_stdout(output), redirect_stderr(output):
             code = main(["--database-url", url, *line])
         yield normal(f"$ awa {' '.join(line)[:INPUT_MAX_CHARS]} [{code}]")
-        lines = user.sub("<user>", output.getvalue()).splitlines()
+        printed = re.sub(r"(?<=--database-url )'[^']*'", "<url>", output.getvalue())
+        lines = user.sub("<user>", printed).splitlines()
         yield from (f"  {normal(text)}" for text in lines if text.strip())
 
 
