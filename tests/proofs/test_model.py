@@ -19,12 +19,14 @@ STEPS = 100
 EPISODES = 16
 
 
+@pytest.mark.storage
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_database_agrees_with_the_reference_model_after_random_actions(database_url: str) -> None:
     compare(database_url, examples=EXAMPLES, derandomize=True)
 
 
+@pytest.mark.storage
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 async def test_features_keep_their_promises_in_random_combinations(database_url, conn) -> None:

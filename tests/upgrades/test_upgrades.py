@@ -23,6 +23,7 @@ def newer(url: str) -> Version:
     return Version(ROOT, url)
 
 
+@pytest.mark.storage
 def test_older_program_works_beside_a_newer_worker(older: OnDatabase, database_url: str) -> None:
     with newer(database_url).working():
         older(database_url).run(str(PROGRAM), "use")

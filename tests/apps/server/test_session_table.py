@@ -73,6 +73,7 @@ async def log_out(browser: httpx.AsyncClient) -> httpx.Response:
     return await browser.delete("/api/session", headers=await signed(browser))
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("read_only", [False, True])
 async def test_session_works_on_all_servers_until_logout(
     *, new_server: NewServer, clock: Clock, read_only: bool
@@ -87,6 +88,7 @@ async def test_session_works_on_all_servers_until_logout(
     assert (await there.get("/api/queues", headers=other)).status_code == 200
 
 
+@pytest.mark.server
 async def test_session_is_looked_up_once_per_interval(
     new_server: NewServer, clock: Clock, conn: Conn
 ) -> None:
@@ -100,6 +102,7 @@ async def test_session_is_looked_up_once_per_interval(
     error_of(await browser.get("/api/queues", headers=cookie), 401, "unauthorized")
 
 
+@pytest.mark.server
 async def test_expired_session_is_refused(new_server: NewServer, conn: Conn) -> None:
     browser = new_server()
     await log_in(browser)
@@ -108,6 +111,7 @@ async def test_expired_session_is_refused(new_server: NewServer, conn: Conn) -> 
     error_of(await browser.get("/api/queues"), 401, "unauthorized")
 
 
+@pytest.mark.server
 @pytest.mark.parametrize(
     "tokens",
     [
@@ -129,6 +133,7 @@ async def test_session_ends_when_its_api_token_changes(
     error_of(await browser.get("/api/queues"), 401, "unauthorized")
 
 
+@pytest.mark.server
 async def test_table_contains_no_token(new_server: NewServer, conn: Conn) -> None:
     browser = new_server()
     await log_in(browser)
@@ -139,6 +144,7 @@ async def test_table_contains_no_token(new_server: NewServer, conn: Conn) -> Non
     assert "deploy,operator," in row
 
 
+@pytest.mark.server
 async def test_session_cannot_be_forged_by_writing_to_the_table(
     new_server: NewServer, clock: Clock, conn: Conn
 ) -> None:
@@ -155,6 +161,7 @@ async def test_session_cannot_be_forged_by_writing_to_the_table(
     assert (await admin.get("/api/queues")).status_code == 200
 
 
+@pytest.mark.server
 async def test_ended_session_cannot_be_inserted_again(new_server: NewServer, conn: Conn) -> None:
     browser = new_server()
     cookie = await cookie_of(browser)
@@ -164,6 +171,7 @@ async def test_ended_session_cannot_be_inserted_again(new_server: NewServer, con
     error_of(await browser.get("/api/queues", headers=cookie), 401, "unauthorized")
 
 
+@pytest.mark.server
 async def test_console_redirects_to_the_login_page_when_the_session_has_ended(
     new_server: NewServer, new_api: NewApi, pool: Pool
 ) -> None:
@@ -174,6 +182,7 @@ async def test_console_redirects_to_the_login_page_when_the_session_has_ended(
     assert (response.status_code, response.headers["location"]) == (303, "/login?next=%2Fqueues")
 
 
+@pytest.mark.server
 async def test_live_stream_ends_with_its_session(
     database_url: str, monkeypatch: pytest.MonkeyPatch, new_server: NewServer
 ) -> None:
@@ -194,6 +203,7 @@ async def test_live_stream_ends_with_its_session(
         assert (await client.get(events_path)).status_code == 401
 
 
+@pytest.mark.server
 async def test_bearer_token_needs_no_session_table(new_server: NewServer, conn: Conn) -> None:
     await conn.execute("DROP TABLE awa.http_sessions")
     bearer = {"Authorization": f"Bearer {OPERATOR}"}
@@ -221,6 +231,7 @@ async def read_only_pool(
     await conn.execute(sql.SQL("DROP ROLE {}").format(role))
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("read_only_pool", ["viewer"], indirect=True)
 async def test_change_that_the_database_role_may_not_make_is_forbidden(
     new_api: NewApi, read_only_pool: Pool, clock: Clock
@@ -233,6 +244,7 @@ async def test_change_that_the_database_role_may_not_make_is_forbidden(
     assert "awa.grant_role" in error["hint"]
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("read_only_pool", ["standby", "viewer"], indirect=True)
 async def test_login_on_a_read_only_database_points_to_bearer_tokens(
     new_api: NewApi, new_server: NewServer, read_only_pool: Pool, clock: Clock
@@ -249,6 +261,7 @@ async def test_login_on_a_read_only_database_points_to_bearer_tokens(
     error_of(response, 403, "read_only")
 
 
+@pytest.mark.server
 async def test_sessions_return_503_while_the_database_is_away(
     own_server: Server, new_api: NewApi, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -275,6 +288,7 @@ async def test_sessions_return_503_while_the_database_is_away(
     await pool.close()
 
 
+@pytest.mark.server
 def test_openapi_lists_503_for_every_route_that_accepts_a_session() -> None:
     app = create_app("postgresql:///nowhere")
     described = app.openapi()["paths"]
@@ -287,6 +301,7 @@ def test_openapi_lists_503_for_every_route_that_accepts_a_session() -> None:
             assert "503" in described[path][method.lower()]["responses"], (method, path)
 
 
+@pytest.mark.server
 async def test_maintenance_deletes_expired_sessions(conn: Conn) -> None:
     await conn.execute(
         "INSERT INTO awa.http_sessions (digest, actor, role, api_token_hmac, expires_at) "

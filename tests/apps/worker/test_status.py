@@ -23,6 +23,7 @@ class Work:
     n: int = 0
 
 
+@pytest.mark.server
 async def test_slot_is_lost_if_a_thread_runs_past_the_deadline(
     client: awa.AsyncClient,
     worker_of: Callable[[awa.AsyncClient], Worker],
@@ -80,6 +81,7 @@ async def stored_trouble(client: awa.AsyncClient) -> tuple[int, list[str], float
     return row["lost_slots"], row["lost_kinds"], row["blocked_s"], row["blocked_by"]
 
 
+@pytest.mark.server
 async def test_status_can_be_read_while_the_event_loop_is_blocked(
     client: awa.AsyncClient, worker_of: Callable[[awa.AsyncClient], Worker]
 ) -> None:
@@ -104,6 +106,7 @@ async def test_status_can_be_read_while_the_event_loop_is_blocked(
     assert (status.slots, status.busy, status.lost, status.stopping) == (2, 1, 0, False)
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("heartbeat_interval_s", [0.2, 300.0], ids=["late", "not late"])
 async def test_blocked_event_loop_is_stored_while_it_is_blocked(
     database_url: str, monkeypatch: pytest.MonkeyPatch, heartbeat_interval_s: float
