@@ -1,4 +1,4 @@
-"""What was read from a list file, for previews."""
+"""The report of a list file's reading, for previews."""
 
 import re
 from collections import Counter

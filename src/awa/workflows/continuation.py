@@ -1,4 +1,4 @@
-"""What the end of an attempt writes for workflows, in the transaction that ends it."""
+"""The records of workflows that are written in the transaction that ends an attempt."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Continuation:
 
 
 class Continued(Snooze):
-    """How the attempt of a workflow ends that continues as new."""
+    """The end of an attempt whose workflow continues as new."""
 
     writes: Continuation
 

@@ -196,7 +196,7 @@ class Events:
 
     @property
     def has_recorded(self) -> bool:
-        """Whether events of the recorded order wait for an added step."""
+        """True if events of the recorded order wait for an added step."""
         return bool(self._recorded)
 
     async def _repeat_timeout(self, branch: Branch, place: str, depth: int) -> bool:

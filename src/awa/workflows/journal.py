@@ -48,12 +48,12 @@ class Entry:
 
     @property
     def is_round(self) -> bool:
-        """Whether its value lists events in the order in which the workflow saw them."""
+        """True if its value lists events in the order in which the workflow saw them."""
         return self.type == "handled" and _ROUND.fullmatch(self.key) is not None
 
     @property
     def is_progress(self) -> bool:
-        """Whether recording it gives the workflow its attempts back."""
+        """True if recording it gives the workflow its attempts back."""
         return self.type not in ("handled", "rejected")
 
     def child_ids(self) -> list[int]:

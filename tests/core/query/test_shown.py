@@ -1,4 +1,4 @@
-"""What `shown` hides in a document, and what it leaves as it is."""
+"""`shown` hides the secrets of a document, and leaves the rest as it is."""
 
 from awa.core.masking import DEFAULT_MASK, MASKED, NO_MASK, masking
 from awa.core.query.shown import shown

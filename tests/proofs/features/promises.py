@@ -1,4 +1,4 @@
-"""What Awa promises about its jobs, however features are combined."""
+"""Awa's promises about its jobs, however features are combined."""
 
 from collections import Counter
 from dataclasses import replace

@@ -60,7 +60,7 @@ class Seen:
 
 @dataclass(frozen=True)
 class Change:
-    """What an operation did to a job. `version` is that of the job before it."""
+    """An operation's change of a job. `version` is that of the job before it."""
 
     before: Seen
     after: Seen

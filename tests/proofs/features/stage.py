@@ -26,7 +26,7 @@ EMPTY_TABLES = """
 
 @dataclass
 class Stage:
-    """What all episodes share. `other_client` has no tasks."""
+    """The objects that all episodes share. `other_client` has no tasks."""
 
     client: awa.AsyncClient
     other_client: awa.AsyncClient

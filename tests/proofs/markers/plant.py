@@ -31,7 +31,7 @@ def args(way):
 
 @dataclass
 class Planted:
-    """What routes and commands can be asked about."""
+    """The ids and names that routes and commands can be asked about."""
 
     jobs: list = field(default_factory=list)
     operations: list = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""What people type means one thing in every command, and suggestions keep their scope."""
+"""Typed input means one thing in every command, and suggestions keep their scope."""
 
 import shlex
 import sys
