@@ -140,8 +140,12 @@ async def test_terminal_error_in_a_branch_runs_once_until_the_workflow_is_retrie
     assert ((await drain(client))[-1].job.state, tries) == ("completed", [1, 1])
 
 
-async def test_winner_stays_when_a_deploy_adds_a_step_before_the_race(client):
+@pytest.mark.parametrize("late", ["slow", "default"])
+async def test_winner_stays_when_a_deploy_adds_a_step_before_the_race(client, late):
     orders, version = [], 1
+
+    async def added(queue: str) -> None:
+        await asyncio.sleep(0.1 if queue == late else 0)  # either step may end first
 
     @client.task
     async def ask() -> None: ...
@@ -152,7 +156,7 @@ async def test_winner_stays_when_a_deploy_adds_a_step_before_the_race(client):
 
         async def offer(queue):
             if version > 1:
-                await awa.step(len, queue)
+                await awa.step(added, queue)
             await ask.options(queue=queue).run()
             if not chosen:
                 chosen.append(queue)

@@ -194,6 +194,11 @@ class Events:
         missing = self._history[self._next_rank].removeprefix(_AT_ONCE)
         return any(missing.startswith(branch.path) for step in steps for branch in step.waiters)
 
+    def holds_new(self, steps: Iterator[Wait]) -> bool:
+        """Return whether new events must wait, because added steps hold up the recorded ones."""
+        is_behind = self._next_rank < len(self._history) and self._replay.unreached.entries
+        return bool(self._recorded or (is_behind and self._is_held_up(steps)))
+
     @property
     def has_recorded(self) -> bool:
         """True if events of the recorded order wait for an added step."""

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import copy_context
+from itertools import chain
 from typing import Any, Final
 
 from awa.core.context import CURRENT_REPLAY
@@ -136,7 +137,7 @@ class _Runner:
             replay.branches.explain_cancellation()
         if events.has_recorded and await events.deliver_recorded(self._unfinished()):
             return True
-        if events.has_recorded or not (
+        if events.holds_new(self._unfinished()) or not (
             events.deliver_timeout() or events.deliver_due(replay.clock())
         ):
             if replay.unreached.entries and (replay.new or replay.steps):
@@ -148,7 +149,7 @@ class _Runner:
         return True
 
     def _unfinished(self) -> Iterator[Step[Any]]:
-        return iter([*self._replay.steps, *self._replay.running.values()])
+        return chain(self._replay.steps, self._replay.running.values())
 
     async def _skip_time(self) -> bool:
         """Deliver a timer that a test has declared expired."""
@@ -200,7 +201,7 @@ class _Runner:
         self._reload_at_s = self._reload_at_s or now_s + self._reload_s
         looks_outside = len(events.parked) > len(replay.steps) + len(replay.running)
         times = [self._reload_at_s if looks_outside else None]
-        times.append(None if events.has_recorded else events.next_due_s)
+        times.append(None if events.holds_new(self._unfinished()) else events.next_due_s)
         until_s = min((time_s for time_s in times if time_s is not None), default=None)
         await asyncio.wait(
             [*replay.running, *(line[0].awaited for line in replay.branches.lines.values())],
