@@ -17,11 +17,14 @@ RELEASES = (
     "ce6fe0d797f7d2939339519472c11144671bbf8f",  # 0.2.1
     "7c86e4afe6db3e49bdf4b55f7daebd5ceb1306fc",  # 0.3
     "ecda541f57691cea15213a088422c61f88065175",  # 0.3.1
+    "4b4719a6fa2ecedfdb6b2e97e29883e78d24954d",  # 0.4.0
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
 # The releases that began a format of the data.
-FORMATS = (RELEASES[0], RELEASES[1], RELEASES[3])
+FORMATS = (RELEASES[0], RELEASES[1], RELEASES[3], RELEASES[5])
+# The last release without `set_kind`, `dedupe` and `set_concurrency`.
+BEFORE_REPAIR_KINDS = RELEASES[4]
 # The last release without trials, approvals and workflows.
 BEFORE_GATES = RELEASES[2]
 

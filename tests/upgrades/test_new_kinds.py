@@ -3,7 +3,7 @@
 import pytest
 
 import awa
-from tests.upgrades.releases import OLDER_COMMIT, Version
+from tests.upgrades.releases import BEFORE_REPAIR_KINDS, Version
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
@@ -12,7 +12,7 @@ WHERE = {"queue": "unserved"}
 
 def test_older_leader_fails_the_new_kinds_and_still_edits_and_undoes(checkout, database_url):
     with (
-        Version(checkout(OLDER_COMMIT), database_url).working(),
+        Version(checkout(BEFORE_REPAIR_KINDS), database_url).working(),
         awa.Client(database_url) as client,
     ):
         options = {"kind": "old", "concurrency_key": "k", **WHERE}
