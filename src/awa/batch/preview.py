@@ -269,6 +269,8 @@ async def preview_candidates(
         "spec": masked_spec(subject.spec),
         "total_matched": count.jobs,
         "noop": count.noop,
+        "skipped": 0,
+        "consequences": [],
         "descendants": descendants,
         "unchecked": 0,
         "sample": shown_sample(sample, jobs.renames),

@@ -123,11 +123,27 @@ class Estimate(TypedDict):
     ]
 
 
+class Consequence(TypedDict):
+    """What an operation means for those of its jobs that have a tie, such as a hold."""
+
+    tie: Annotated[str, "the name that the search terms `is:` and `-is:` take"]
+    jobs: int
+    is_estimate: Annotated[bool, "whether the number comes from a sample"]
+    skip_reason: Annotated[
+        str | None, "why the operation skips these jobs or leaves them out; null if it changes them"
+    ]
+    text: Annotated[str, "the consequence in words; one of the `warnings` begins with it"]
+    without: Annotated[str | None, "the search term that leaves these jobs out"]
+    only: Annotated[str | None, "the search term that selects skipped jobs, so that they change"]
+    needs_consent: Annotated[bool, "whether prompts ask about these jobs separately"]
+
+
 class PreviewSummary(TypedDict):
     """The fields of a preview that the HTTP API describes."""
 
     total_matched: Annotated[int, "jobs that match the filter and can be changed"]
     noop: Annotated[int, "matched jobs that already have the requested values"]
+    skipped: Annotated[int, "matched jobs that will be skipped; `consequences` has the reasons"]
     unchecked: Annotated[
         int, "jobs that are left out, because the filter can't evaluate their arguments"
     ]
@@ -149,6 +165,7 @@ class PreviewSummary(TypedDict):
     warnings: Annotated[
         list[str], "what to know before submitting, such as changes that can't be undone"
     ]
+    consequences: Annotated[list[Consequence], "the warnings about jobs with ties, with counts"]
     plan_token: Annotated[str | None, "for submit; null where the database role may not submit"]
     plan_expires_at: Annotated[datetime | None, "when the token expires"]
 

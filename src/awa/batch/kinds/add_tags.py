@@ -4,6 +4,7 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Tags, register
 
 
@@ -16,6 +17,7 @@ class AddTags(Kind):
     summary = "Add tags to the waiting jobs of a search."
     verb = ("Tag", "Tagging", "tagged")
     icon = "plus"
+    effect = Effect.EDITS
     sql = "amend"
     undo_moves_jobs = False
 

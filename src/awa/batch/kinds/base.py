@@ -13,6 +13,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationIn
 from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
+from awa.batch.effects import Effect
 from awa.batch.sources import UNDONE, UNDONE_EDITS, WAITING, JobSource
 from awa.core.checks import check_max_attempts, check_priority, check_queue, check_tags
 from awa.core.errors import FieldProblem, invalid_field, invalid_fields, suggestion
@@ -120,6 +121,8 @@ class Kind(BaseModel):
     """Three forms, such as "Move", "Moving" and "moved"."""
     icon: ClassVar[str]
     """The name of a picture in `awa.toolkit.console.render`."""
+    effect: ClassVar[Effect] = Effect.NONE
+    """What the kind does to its jobs."""
     sql: ClassVar[str]
     """The name of the kind's SQL in this folder.
 

@@ -4,6 +4,7 @@ from typing import Annotated, Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import OF_CHILDREN, Kind, Sentences, register
 from awa.batch.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
 from awa.core.checks import check_reason
@@ -21,6 +22,7 @@ class Cancel(Kind):
     help_rank = 2
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "stop"
+    effect = Effect.STOPS
     sql = "cancel"
     has_noops = False
     eligible = WAITING_STATES | {JobState.WAITING_EXTERNAL, JobState.RUNNING}

@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Read, number_of_jobs, register
 from awa.batch.sources import DUPLICATES
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_field
@@ -31,6 +32,7 @@ class Dedupe(Kind):
     summary = "Cancel the duplicates among the waiting jobs of a search."
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "copy"
+    effect = Effect.STOPS | Effect.MERGES
     source = DUPLICATES
     has_noops = False
     leads_to_runs = False

@@ -12,6 +12,7 @@ from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic_core import PydanticCustomError
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register, split_list
 from awa.batch.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
@@ -125,6 +126,7 @@ class EditArgs(EditingKind):
     summary = "Set, remove or rename arguments of the jobs of a search."
     verb = ("Edit", "Editing", "edited")
     icon = "check"
+    effect = Effect.EDITS
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
     source = EDITABLE
     changes_args = True

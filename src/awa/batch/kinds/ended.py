@@ -4,6 +4,7 @@ from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
     OF_WORKFLOWS,
@@ -43,6 +44,7 @@ class MoveToDlq(EndedKind):
     summary = "Keep the failed jobs of a search as dead letters."
     verb = ("Move", "Moving", "moved")
     icon = "inbox"
+    effect = Effect.EDITS
     source = FAILED
     leads_to_runs = undo_moves_jobs = False
 
@@ -69,6 +71,7 @@ class RetryFromDlq(EndedKind):
     summary = "Retry the dead letters of a search."
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
+    effect = Effect.RERUNS
     source = DEAD_LETTERS
     expects_conflicts = runs_again = True
     descendants = "revived"
@@ -123,6 +126,7 @@ class Discard(EndedKind):
     summary = "Delete the failed and cancelled jobs of a search."
     verb = ("Delete", "Deleting", "deleted")
     icon = "close"
+    effect = Effect.DELETES
     sql = "delete"
     eligible = frozenset({JobState.FAILED, JobState.CANCELLED})
     source = FAILED_OR_CANCELLED

@@ -2,6 +2,7 @@
 
 from typing import Any, ClassVar
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import OF_CHILDREN, OF_WORKFLOWS, Kind, Read, Sentences, register
 from awa.batch.sources import EVERYTHING
 from awa.core.states import JobState
@@ -19,6 +20,7 @@ class Erase(Kind):
     summary = "Delete the jobs of a search in any state, with all data that is kept about them."
     verb = ("Erase", "Erasing", "erased")
     icon = "close"
+    effect = Effect.STOPS | Effect.DELETES
     eligible = frozenset(JobState)
     source = EVERYTHING
     undoable = has_noops = leads_to_runs = False

@@ -4,6 +4,7 @@ from typing import Any
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Priority, QueueName, register
 
 
@@ -18,6 +19,7 @@ class MoveQueue(Kind):
     help_rank = 4
     verb = ("Move", "Moving", "moved")
     icon = "move"
+    effect = Effect.MOVES
     sql = "relocate"
     can_be_rule = True
 

@@ -4,6 +4,7 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Tags, register, tag_words
 
 
@@ -16,6 +17,7 @@ class RemoveTags(Kind):
     summary = "Remove tags from the waiting jobs of a search."
     verb = ("Strip", "Stripping", "stripped")
     icon = "close"
+    effect = Effect.EDITS
     sql = "amend"
     undo_moves_jobs = False
 

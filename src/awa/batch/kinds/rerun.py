@@ -4,6 +4,7 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
     OF_WORKFLOWS,
@@ -32,6 +33,7 @@ class Rerun(Kind):
     help_rank = 3
     verb = ("Rerun", "Rerunning", "copied")
     icon = "retry"
+    effect = Effect.RERUNS
     eligible = frozenset({JobState.COMPLETED})
     source = COMPLETED
     undo_source = UNDONE_COPIES

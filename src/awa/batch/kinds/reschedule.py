@@ -5,6 +5,7 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     Kind,
     Read,
@@ -31,6 +32,7 @@ class Reschedule(Kind):
     help_rank = 6
     verb = ("Reschedule", "Rescheduling", "rescheduled")
     icon = "clock"
+    effect = Effect.TIMES
     sql = "reschedule"
     holds_by_default = True
     relatives: ClassVar[Sentences] = {

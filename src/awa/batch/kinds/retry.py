@@ -4,6 +4,7 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
     Kind,
@@ -43,6 +44,7 @@ class Retry(Kind):
     help_rank = 1
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
+    effect = Effect.RERUNS
     sql = "retry"
     eligible = frozenset({JobState.FAILED, JobState.CANCELLED, JobState.RETRYABLE})
     source = RETRIABLE

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final
 from pydantic import BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.sources import UNDONE_WAITING_EDITS
 from awa.core.checks import check_concurrency_limit
@@ -37,6 +38,7 @@ class SetConcurrency(EditingKind):
     summary = "Change or remove the concurrency limit of the waiting jobs of a search."
     verb = ("Give", "Giving", "given")
     icon = "lock"
+    effect = Effect.EDITS
     undo_source = UNDONE_WAITING_EDITS
 
     limit: Annotated[Limit | None, BeforeValidator(_read_limit)] = Field(

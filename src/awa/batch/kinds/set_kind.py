@@ -6,6 +6,7 @@ from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register
 from awa.batch.sources import EDITABLE
 from awa.core.checks import check_kind
@@ -25,6 +26,7 @@ class SetKind(EditingKind):
     summary = "Change the kind of the jobs of a search, after their task was renamed."
     verb = ("Rename", "Renaming", "renamed")
     icon = "check"
+    effect = Effect.EDITS
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
     source = EDITABLE
     expects_conflicts = True

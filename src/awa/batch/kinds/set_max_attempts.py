@@ -5,6 +5,7 @@ from typing import Any
 from psycopg.types.json import Jsonb
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, MaxAttempts, register
 from awa.core.units.formatting import quantity
 
@@ -18,6 +19,7 @@ class SetMaxAttempts(Kind):
     summary = "Change the maximum number of attempts of the waiting jobs of a search."
     verb = ("Limit", "Limiting", "limited")
     icon = "retry"
+    effect = Effect.EDITS
     sql = "amend"
     undo_moves_jobs = False
 

@@ -4,6 +4,7 @@ from typing import Any
 
 from pydantic import Field
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Priority, register
 
 
@@ -17,6 +18,7 @@ class SetPriority(Kind):
     help_rank = 5
     verb = ("Give", "Giving", "given")
     icon = "priority"
+    effect = Effect.MOVES
     sql = "relocate"
     can_be_rule = True
 
