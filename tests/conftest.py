@@ -58,8 +58,6 @@ PATIENCE = {
     "awa.batch.runner.pace.CHUNK_TARGET_SHARE": 600.0,
     "awa.batch.runner.pace.PAGE_AIM": 600.0,
     "awa.jobs.export.PAGE_TARGET_S": 60.0,
-    "awa.batch.runner.small.MEASURE_MAX_S": 60.0,
-    "awa.batch.runner.small.COUNT_MAX_MS": 60_000,
     "awa.core.query.exclusions.CHECK_MAX_MS": 60_000,
     "awa.batch.preview.INELIGIBLE_MAX_MS": 60_000,
     "awa.batch.since.COUNT_MAX_MS": 60_000,

@@ -4,6 +4,7 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Tags, register
 
@@ -13,6 +14,7 @@ class AddTags(Kind):
     """The jobs get more tags. They keep their place in the queue."""
 
     name = "add_tags"
+    changes = Changes("tags")
     title = "Add tags"
     summary = "Add tags to the waiting jobs of a search."
     verb = ("Tag", "Tagging", "tagged")

@@ -13,6 +13,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationIn
 from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.sources import UNDONE, UNDONE_EDITS, WAITING, JobSource
 from awa.core.checks import check_max_attempts, check_priority, check_queue, check_tags
@@ -131,6 +132,8 @@ class Kind(BaseModel):
     """
     eligible: ClassVar[frozenset[JobState]] = WAITING_STATES
     """The states of the jobs that the kind can change."""
+    changes: ClassVar[Changes | None] = None
+    """What it changes of a job. Without it, the runner assumes that it can change anything."""
     source: ClassVar[JobSource] = WAITING
     undoable: ClassVar[bool] = True
     """If false, every confirmation warns about it, and the server requires the role admin."""

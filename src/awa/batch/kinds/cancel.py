@@ -4,6 +4,7 @@ from typing import Annotated, Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import OF_CHILDREN, Kind, Sentences, register
 from awa.batch.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
@@ -17,6 +18,7 @@ class Cancel(Kind):
     """The jobs end without running. They can be retried later."""
 
     name = "cancel"
+    changes = Changes("errors", "finalized_at", to=["cancelled"])
     title = "Cancel"
     summary = "Cancel the waiting jobs of a search."
     help_rank = 2

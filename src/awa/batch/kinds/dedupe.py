@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Read, number_of_jobs, register
 from awa.batch.sources import DUPLICATES
@@ -28,6 +29,7 @@ class Dedupe(Kind):
     """Of the jobs with the same kind and value, one is kept and the others are cancelled."""
 
     name = sql = "dedupe"
+    changes = Changes("errors", "finalized_at", to=["cancelled"])
     title = "Remove duplicates"
     summary = "Cancel the duplicates among the waiting jobs of a search."
     verb = ("Cancel", "Cancelling", "cancelled")

@@ -12,6 +12,7 @@ from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic_core import PydanticCustomError
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register, split_list
 from awa.batch.sources import EDITABLE
@@ -122,6 +123,7 @@ class EditArgs(EditingKind):
     """The jobs get other arguments. They keep their id, state and history."""
 
     name = sql = "edit_args"
+    changes = Changes("args")
     title = "Edit arguments"
     summary = "Set, remove or rename arguments of the jobs of a search."
     verb = ("Edit", "Editing", "edited")

@@ -4,6 +4,7 @@ from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
+from awa.batch.changes import DEAD_LETTER, DUE, GONE, Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
@@ -40,6 +41,7 @@ class MoveToDlq(EndedKind):
     """Failed jobs become dead letters, which are kept for review."""
 
     name = sql = "move_to_dlq"
+    changes = Changes(to=[DEAD_LETTER])
     title = "Move to the dead letters"
     summary = "Keep the failed jobs of a search as dead letters."
     verb = ("Move", "Moving", "moved")
@@ -67,6 +69,7 @@ class RetryFromDlq(EndedKind):
     """Dead letters run again, with all their attempts."""
 
     name = sql = "retry_from_dlq"
+    changes = Changes("queue", "priority", "attempt", "max_attempts", "run_at", to=DUE)
     title = "Retry dead letters"
     summary = "Retry the dead letters of a search."
     verb = ("Retry", "Retrying", "retried")
@@ -122,6 +125,7 @@ class Discard(EndedKind):
     """Failed and cancelled jobs are deleted, but not their older copies. Dead letters stay."""
 
     name = "discard"
+    changes = Changes(to=[GONE])
     title = "Discard"
     summary = "Delete the failed and cancelled jobs of a search."
     verb = ("Delete", "Deleting", "deleted")

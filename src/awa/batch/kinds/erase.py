@@ -2,6 +2,7 @@
 
 from typing import Any, ClassVar
 
+from awa.batch.changes import GONE, Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import OF_CHILDREN, OF_WORKFLOWS, Kind, Read, Sentences, register
 from awa.batch.sources import EVERYTHING
@@ -16,6 +17,7 @@ class Erase(Kind):
     """
 
     name = sql = "erase"
+    changes = Changes(to=[GONE])
     title = "Erase"
     summary = "Delete the jobs of a search in any state, with all data that is kept about them."
     verb = ("Erase", "Erasing", "erased")

@@ -4,6 +4,7 @@ from typing import Any
 
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Priority, QueueName, register
 
@@ -13,6 +14,7 @@ class MoveQueue(Kind):
     """The jobs wait in another queue, behind its existing jobs."""
 
     name = "move_queue"
+    changes = Changes("queue", "priority")
     title = "Move to another queue"
     summary = "Move the waiting jobs of a search to another queue."
     command_name = "move"

@@ -4,6 +4,7 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Tags, register, tag_words
 
@@ -13,6 +14,7 @@ class RemoveTags(Kind):
     """The jobs lose these tags. They keep their place in the queue."""
 
     name = "remove_tags"
+    changes = Changes("tags")
     title = "Remove tags"
     summary = "Remove tags from the waiting jobs of a search."
     verb = ("Strip", "Stripping", "stripped")

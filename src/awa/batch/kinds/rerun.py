@@ -4,6 +4,7 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.changes import DUE, Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
@@ -28,6 +29,7 @@ class Rerun(Kind):
     """Completed jobs run again, as new jobs with the same arguments, tags and keys."""
 
     name = sql = "rerun"
+    changes = Changes("id", "queue", "priority", "attempt", "created_at", "run_at", to=DUE)
     title = "Rerun"
     summary = "Run the completed jobs of a search again."
     help_rank = 3

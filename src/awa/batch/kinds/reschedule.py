@@ -5,6 +5,7 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
+from awa.batch.changes import DUE, Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     Kind,
@@ -27,6 +28,7 @@ class Reschedule(Kind):
     """The jobs run at another time. Available jobs are scheduled again."""
 
     name = "reschedule"
+    changes = Changes("run_at", to=DUE)
     title = "Reschedule"
     summary = "Change when the waiting jobs of a search are due."
     help_rank = 6

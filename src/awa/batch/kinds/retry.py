@@ -4,6 +4,7 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
+from awa.batch.changes import DUE, Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import (
     OF_CHILDREN,
@@ -39,6 +40,7 @@ class Retry(Kind):
     """Failed and cancelled jobs run again, and retryable ones run now. Dead letters are skipped."""
 
     name = "retry"
+    changes = Changes("attempt", "max_attempts", "run_at", to=DUE)
     title = "Retry"
     summary = "Retry the failed and cancelled jobs of a search, and offer its dead letters."
     help_rank = 1

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final
 from pydantic import BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.sources import UNDONE_WAITING_EDITS
@@ -34,6 +35,7 @@ class SetConcurrency(EditingKind):
     """Jobs with a concurrency key get another limit, or lose the key. Running jobs keep theirs."""
 
     name = sql = "set_concurrency"
+    changes = Changes("concurrency_key", "concurrency_limit")
     title = "Change the concurrency limit"
     summary = "Change or remove the concurrency limit of the waiting jobs of a search."
     verb = ("Give", "Giving", "given")

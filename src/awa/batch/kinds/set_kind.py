@@ -6,6 +6,7 @@ from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register
 from awa.batch.sources import EDITABLE
@@ -22,6 +23,7 @@ class SetKind(EditingKind):
     """Another task runs the jobs. They keep their id, state, arguments and history."""
 
     name = sql = "set_kind"
+    changes = Changes("kind")
     title = "Change the kind"
     summary = "Change the kind of the jobs of a search, after their task was renamed."
     verb = ("Rename", "Renaming", "renamed")

@@ -5,6 +5,7 @@ from typing import Any
 from psycopg.types.json import Jsonb
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, MaxAttempts, register
 from awa.core.units.formatting import quantity
@@ -15,6 +16,7 @@ class SetMaxAttempts(Kind):
     """Changes after how many attempts the jobs fail. Each job keeps at least one attempt."""
 
     name = "set_max_attempts"
+    changes = Changes("max_attempts")
     title = "Change the maximum number of attempts"
     summary = "Change the maximum number of attempts of the waiting jobs of a search."
     verb = ("Limit", "Limiting", "limited")

@@ -4,6 +4,7 @@ from typing import Any
 
 from pydantic import Field
 
+from awa.batch.changes import Changes
 from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, Priority, register
 
@@ -13,6 +14,7 @@ class SetPriority(Kind):
     """The jobs stay in their queue and run sooner or later than before."""
 
     name = "set_priority"
+    changes = Changes("priority")
     title = "Change the priority"
     summary = "Change the priority of the waiting jobs of a search."
     help_rank = 5
