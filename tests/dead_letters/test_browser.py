@@ -7,8 +7,9 @@ from playwright.async_api import expect
 
 import awa
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
 from tests.fixtures.steps import COMPLETED, DONE, button_to, follow, submit_button
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 

@@ -15,7 +15,7 @@ from awa.cron.ticks import latest_tick
 from awa.testing import drain
 from tests.fixtures import deploys
 from tests.fixtures.engine import World
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 from tests.rules import kit
 
 

@@ -16,7 +16,7 @@ from tests.docs.pages import blocks
 from tests.fixtures.commands import Awa
 from tests.fixtures.duties import duty
 from tests.fixtures.refusals import details
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 from tests.house.walk import ROOT
 from tests.upgrades.test_upgrades import PROGRAM, newer
 

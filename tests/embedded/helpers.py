@@ -2,8 +2,6 @@
 
 import subprocess
 import sys
-import threading
-from collections.abc import Callable
 from pathlib import Path
 
 import psycopg
@@ -63,15 +61,3 @@ def run(server: Server, statement: str) -> None:
     """Run a statement and commit."""
     with psycopg.connect(server.url(), autocommit=True) as conn:
         conn.execute(statement.encode())
-
-
-def eventually(condition: Callable[[], bool], limit_s: float = 240) -> None:
-    """Wait until the condition is true."""
-    timer = threading.Event()
-    alarm = threading.Timer(limit_s, timer.set)
-    alarm.start()
-    try:
-        while not condition():
-            assert not timer.wait(0.01), f"{condition} was not met within {limit_s} s"
-    finally:
-        alarm.cancel()

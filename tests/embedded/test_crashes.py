@@ -14,14 +14,15 @@ from awa.embedded.pidfile import IMPOSSIBLE_PID, is_alive
 from awa.embedded.postgres import Server, start_server
 from awa.embedded.process import ProgressTimeout
 from awa.embedded.temporary import remove_abandoned, temporary_server
-from tests.embedded.helpers import QUICK, Sharer, ask, eventually, run
+from tests.embedded.helpers import QUICK, Sharer, ask, run
+from tests.fixtures.waiting import until
 
 
 def kill_server(server: Server) -> int:
     pid = server.pid
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
-    eventually(lambda: server.pid is None)
+    until(lambda: server.pid is None)
     return pid
 
 
@@ -44,9 +45,7 @@ def test_start_waits_for_processes_of_a_killed_server(data_dir: Path) -> None:
     busy = conn.info.backend_pid
     busy_query = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b"
     conn.pgconn.send_query(busy_query.encode())
-    eventually(
-        lambda: ask(server, f"SELECT state FROM pg_stat_activity WHERE pid = {busy}") == "active"
-    )
+    until(lambda: ask(server, f"SELECT state FROM pg_stat_activity WHERE pid = {busy}") == "active")
     kill_server(server)
 
     started: list[Server] = []
@@ -55,7 +54,7 @@ def test_start_waits_for_processes_of_a_killed_server(data_dir: Path) -> None:
     )
     starter.start()
     try:
-        eventually(lambda: "shared memory block" in server.log.read_text())
+        until(lambda: "shared memory block" in server.log.read_text())
         assert not started
     finally:
         os.kill(busy, signal.SIGKILL)

@@ -10,7 +10,7 @@ import pytest
 import awa
 from tests.conftest import PATIENCE
 from tests.fixtures.api import MOVE, error_of
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 pytestmark = pytest.mark.shipped_limits
 # Much longer than the shipped limits, and shorter than the raised ones.

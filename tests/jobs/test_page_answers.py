@@ -16,7 +16,8 @@ from tests.core.query.test_causes import fail
 from tests.fixtures.engine import World
 from tests.fixtures.pages import Visit, Visitor
 from tests.fixtures.reading import Page
-from tests.fixtures.site import SETTINGS, eventually
+from tests.fixtures.site import SETTINGS
+from tests.fixtures.waiting import eventually
 from tests.jobs.slow_handler import slow
 
 

@@ -1,7 +1,6 @@
 """Waiting for jobs: notifications, their races, and polling without them."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -10,6 +9,7 @@ import awa
 from awa.jobs.waiting import BUCKETS
 from tests.conftest import Connect
 from tests.fixtures.engine import World
+from tests.fixtures.waiting import eventually
 
 LOCKS = """FROM pg_locks l JOIN pg_database d ON d.oid = l.database
             WHERE l.classid = 4721 AND d.datname = current_database()"""
@@ -21,16 +21,11 @@ def _no_periodic_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("awa.jobs.waiting.RECONNECT_S", 0.01)
 
 
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
-
-
 async def asleep(client: awa.AsyncClient, *ids: int) -> asyncio.Future[list[awa.Job[Any]]]:
     """Start waiting, and return when only a notification can end the wait."""
     waiting = asyncio.gather(*map(client.wait_job, ids))
     watches = client._waiters._watches
-    await until(lambda: all(i in watches and watches[i].announced for i in ids))
+    await eventually(lambda: all(i in watches and watches[i].announced for i in ids))
     with pytest.raises(awa.NotFound):  # so that the reads of the others have ended
         await client.wait_job(2**40)
     return waiting
@@ -72,7 +67,7 @@ async def test_ends_are_announced_only_while_somebody_waits(
     waiting = await asleep(client, ids[2])
     await world.finish(await world.claim(3), "completed")
     await waiting
-    await until(lambda: not client._waiters._locked)
+    await eventually(lambda: not client._waiters._locked)
     await world.finish(await world.claim(), "failed")
     await world.conn.execute("NOTIFY awa_ended, 'last'")
     _, *heard = [one.payload async for one in spy.notifies(stop_after=3)]  # without the test
@@ -87,7 +82,7 @@ async def test_end_that_found_no_waiter_and_commits_late_is_seen(
     async with world.conn.transaction():
         await world.finish(claimed, "completed")
         waiting = asyncio.create_task(client.wait_job(job_id))
-        await until(lambda: client._waiters._locked)
+        await eventually(lambda: client._waiters._locked)
         with pytest.raises(awa.NotFound):
             await client.wait_job(2**40)
     assert (await waiting).state == "completed"

@@ -20,7 +20,7 @@ from awa.monitoring.diagnosis import examine
 from awa.monitoring.findings import Finding, Severity
 from awa.monitoring.notices import Notifier, record
 from tests.batch.kit import new_runner, operate, value
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 from tests.pooler.conftest import pooler
 
 pytestmark = pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # by Apprise
@@ -198,7 +198,7 @@ async def test_slow_receiver_delays_neither_the_others_nor_jobs_nor_the_shutdown
                 return mock.events(code) or None
 
             # The slow receiver gets only the first notice, which may be about a slow machine.
-            await eventually(lambda: asyncio.sleep(0, slow.requests))
+            await eventually(lambda: slow.requests)
             await eventually(lambda: has(quick, "rule_active"))
             await charge.options(run_at=datetime.now(UTC) + timedelta(seconds=0.1)).enqueue(
                 "hunter2"

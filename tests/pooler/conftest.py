@@ -13,7 +13,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from awa.embedded.account import choose_account
 from awa.embedded.temporary import temporary_base
-from tests.embedded.helpers import eventually
+from tests.fixtures.waiting import until
 
 PORT = 6432
 SERVER_CONNECTIONS = 3
@@ -49,7 +49,7 @@ def pooler(database_url: str) -> Iterator[str]:
         process = start(program, folder, database_url)
         try:
             url = database_url_through(folder, database_url)
-            eventually(lambda: accepts_connections(url, process))
+            until(lambda: accepts_connections(url, process))
             yield url
         finally:
             process.kill()

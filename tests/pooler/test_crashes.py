@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 import awa
-from tests.embedded.helpers import eventually
+from tests.fixtures.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
@@ -45,4 +45,4 @@ def test_workflow_learns_that_its_child_killed_the_worker(pooled_url, second_url
         assert [error["kind"] for error in child.errors] == ["RuntimeLost"] * 3 + ["WorkerKilled"]
     with psycopg.connect(second_url, autocommit=True) as conn:
         completed = "SELECT count(*) FROM awa.jobs WHERE state = 'completed'"
-        eventually(lambda: conn.execute(completed).fetchone() == (3,))
+        until(lambda: conn.execute(completed).fetchone() == (3,), invariant=True)

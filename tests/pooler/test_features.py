@@ -9,16 +9,17 @@ import pytest
 
 import awa
 from awa.core.db.migrate import migrate
+from tests.fixtures.waiting import eventually
 
 NOTHING: dict[str, Any] = {}
 LIMIT_S = 60.0
 
 
-async def until(client: awa.AsyncClient, id_: int, state: str) -> None:
-    """Wait until the job is in this state."""
-    async with asyncio.timeout(LIMIT_S):
-        while (await client.get_job(id_)).state != state:  # noqa: ASYNC110 -- nobody announces it
-            await asyncio.sleep(0.02)
+async def reaches(client: awa.AsyncClient, id_: int, state: str) -> None:
+    async def is_in_state() -> bool:
+        return (await client.get_job(id_)).state == state
+
+    await eventually(is_in_state)
 
 
 async def test_only_one_of_many_concurrent_inserts_gets_the_unique_key(pooled_url: str) -> None:
@@ -112,9 +113,9 @@ async def test_job_waits_for_its_callback_and_continues(pooled_url: str) -> None
     async with client:
         job = await client.insert(NOTHING, kind="charge")
         await client.start([("default", 2)])
-        await until(client, job.id, "waiting_external")
+        await reaches(client, job.id, "waiting_external")
         await client.resume_external(tokens[0], {"card": "visa"})
-        await until(client, job.id, "completed")
+        await reaches(client, job.id, "completed")
         with pytest.raises(awa.Conflict):
             await client.resume_external(tokens[0], {"card": "visa"})
         await client.shutdown(timeout=60)
@@ -132,10 +133,10 @@ async def test_dead_letter_can_be_retried_in_another_queue(pooled_url: str) -> N
         await client.set_dlq("default", enabled=True)
         job = await client.insert(NOTHING, kind="fragile")
         await client.start([("default", 2), ("other", 2)])
-        await until(client, job.id, "failed")
+        await reaches(client, job.id, "failed")
         assert [letter["id"] for letter in await client.list_dlq()] == [job.id]
         await client.retry_from_dlq(job.id, queue="other")
-        await until(client, job.id, "completed")
+        await reaches(client, job.id, "completed")
         await client.shutdown(timeout=60)
 
 
@@ -154,7 +155,7 @@ async def test_schedule_enqueues_jobs(pooled_url: str) -> None:
             while not await client.list_cron_jobs():  # noqa: ASYNC110 -- as above
                 await asyncio.sleep(0.02)
         job = await client.trigger_cron_job("ticking")
-        await until(client, job.id, "completed")
+        await reaches(client, job.id, "completed")
         await client.shutdown(timeout=60)
     assert fired == [job.id]
 
@@ -178,7 +179,7 @@ async def test_canonical_storage_works(pooled_url: str) -> None:
         ended = await client.wait_batch_operation(operation["id"], timeout=60)
         assert ended["processed"] == 60
         for job in jobs:
-            await until(client, job.id, "completed")
+            await reaches(client, job.id, "completed")
         await client.shutdown(timeout=60)
     assert sorted(seen) == sorted(job.id for job in jobs)
 

@@ -11,6 +11,7 @@ from psycopg.conninfo import make_conninfo
 import awa
 from awa.apps.worker import finisher, queue_loop
 from awa.apps.worker.runners import Runners
+from tests.fixtures.waiting import eventually
 from tests.pooler.conftest import pooler
 
 FAST = awa.Settings(heartbeat_interval_s=0.1, runtime_stale_s=30.0, poll_max_ms=50)
@@ -78,14 +79,14 @@ async def relay(request, database_url, conn):
         writer.close()
 
 
-async def until(client, ids, state):
+async def all_in(client, ids, state):
     """Return the jobs when all are in this state."""
-    async with asyncio.timeout(60):
-        while True:
-            jobs = {job.id: job for job in await client.list_jobs(state=state, limit=500)}
-            if jobs.keys() >= set(ids):
-                return [jobs[job_id] for job_id in ids]
-            await asyncio.sleep(0.05)
+
+    async def listed():
+        jobs = {job.id: job for job in await client.list_jobs(state=state, limit=500)}
+        return jobs.keys() >= set(ids) and [jobs[job_id] for job_id in ids]
+
+    return await eventually(listed, invariant=True)
 
 
 async def test_job_of_a_claim_without_response_runs_in_its_first_attempt(relay, client):
@@ -94,7 +95,7 @@ async def test_job_of_a_claim_without_response_runs_in_its_first_attempt(relay, 
     async with awa.AsyncClient(relay.url, settings=FAST, listen=False) as worker:
         worker.task(dict, kind="k")(lambda job: None)
         await worker.start(["default"], roles=["worker"])
-        (done,) = await until(client, [job.id], "completed")
+        (done,) = await all_in(client, [job.id], "completed")
     assert (relay.lost, done.attempt, done.errors) == ({"response": 1}, 1, ())
 
 
@@ -187,9 +188,9 @@ async def test_every_job_completes_although_claims_responses_and_results_are_los
             worker.task(dict, kind=kind)(handle)
         await worker.start([("default", 10)], roles=["worker"])
         relay.fate = fate
-        jobs = await until(client, ids, "completed")
+        jobs = await all_in(client, ids, "completed")
         release.set()
-        (held,) = await until(client, [long.id], "completed")
+        (held,) = await all_in(client, [long.id], "completed")
 
     assert set(dropped.values()) == {"claim", "attempt", "result"}
     assert relay.lost.keys() == {"request", "response"}

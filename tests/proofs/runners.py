@@ -14,6 +14,7 @@ from awa.core.engine import leases
 from awa.core.settings import Settings
 from tests.batch.kit import Row, add_jobs, check_sums, lead, pool_of, run_to_end
 from tests.fixtures.engine import Connection
+from tests.fixtures.waiting import StagingFailed
 from tests.proofs.stage import STOP_LIMIT_S, Stage
 
 IN_A_CHUNK = "change.after_locks"
@@ -95,7 +96,8 @@ class Leader:
             if pid is not None:
                 return int(pid)
             assert not step.done(), f"the step did not stop: {step.result()!r}"
-            assert monotonic() < until_s, "the step did not stop in time"
+            if monotonic() > until_s:
+                raise StagingFailed("the step did not stop in time")
 
 
 @asynccontextmanager

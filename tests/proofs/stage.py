@@ -27,6 +27,7 @@ from psycopg import AsyncConnection
 
 from awa.core.db import catalog
 from tests.fixtures.engine import Connection, World
+from tests.fixtures.waiting import StagingFailed
 
 T = TypeVar("T")
 Action = Coroutine[Any, Any, T]
@@ -187,7 +188,8 @@ class Stage:
                 return
             if action.done():
                 raise AssertionError(f"the session did not stop {where}: {action.result()!r}")
-            assert monotonic() < until_s, f"the session did not stop {where} in time"
+            if monotonic() > until_s:
+                raise StagingFailed(f"the session did not stop {where} in time")
 
 
 class Actor(World):

@@ -10,7 +10,7 @@ from awa.core.engine.change import retry_jobs
 from awa.rules import service
 from tests.batch.kit import rows, value
 from tests.fixtures.engine import World
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 from tests.proofs.kill.accounting import EFFECTS, STARTED_TWICE, WRONG_SUMS
 from tests.proofs.kill.processes import ProcessGroup
 from tests.rules.kit import on
@@ -95,7 +95,7 @@ async def test_every_job_is_accounted_for_when_processes_die_under_rules(
             return await value(conn, LEFT) < left
 
         while left := await value(conn, LEFT):
-            await eventually(more_have_ended)
+            await eventually(more_have_ended, invariant=True)
     assert sorted(await world.audit()) == jobs
     for query in (UNACCOUNTED, STARTED_TWICE, WRONG_SUMS):
         assert await rows(conn, query) == []

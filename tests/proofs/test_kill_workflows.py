@@ -19,7 +19,7 @@ from awa.core.engine.change import retry_jobs
 from tests.batch.kit import rows, value
 from tests.conftest import STORAGE
 from tests.fixtures.engine import World
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 from tests.proofs.kill import orders
 from tests.proofs.kill.accounting import WRONG_SUMS, nothing
 from tests.proofs.kill.chaos import FREE_LEASE, STALLED_S

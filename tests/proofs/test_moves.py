@@ -7,9 +7,10 @@ import pytest
 from psycopg import sql
 
 import awa
-from tests.core.db.test_other_servers import migrated, new, old, until  # noqa: F401
+from tests.core.db.test_other_servers import migrated, new, old, wait_for_sql  # noqa: F401
 from tests.core.engine.test_restore import carry_over
 from tests.embedded.helpers import run
+from tests.fixtures.waiting import eventually
 from tests.proofs.markers import plant
 
 TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'awa' AND tablename <> 'ring'"
@@ -31,7 +32,7 @@ def by_replication(source, target, folder):
     carry_over(target.binaries, source.url(), target.url(), folder / "dump", "--schema-only")
     run(source, "CREATE PUBLICATION p FOR ALL TABLES")
     run(target, f"CREATE SUBSCRIPTION s CONNECTION {sql.quote(source.url())} PUBLICATION p")
-    asyncio.run(until(target, "'r' = ALL (SELECT srsubstate FROM pg_subscription_rel)"))
+    wait_for_sql(target, "'r' = ALL (SELECT srsubstate FROM pg_subscription_rel)")
     run(target, "DROP SUBSCRIPTION s")
 
 
@@ -83,7 +84,7 @@ async def fill(server, effects):
         async def waits():
             return (await client.get_job(job.id)).metadata.get("waits")
 
-        await plant.until(waits)
+        await eventually(waits)
         await client.shutdown()
         await client.signal(job, "deposit", 5, idempotency_key="first")
     return planted, job.id

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.fixtures import deploys
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 STEPS_MAX = 4
 
@@ -36,7 +36,7 @@ async def test_bad_release_is_found_paused_and_rerun_with_a_trial(step, conn, cl
     async with deploys.fixed_release(database_url) as sent:
         search = f"kind:send_invoice release:{release}"
         await step("bulk", "rerun", search, "--trial", "3", "--yes", "--watch")
-        await eventually(lambda: asyncio.sleep(0, len(sent) >= len(deploys.BAD_ORDERS)))
+        await eventually(lambda: len(sent) >= len(deploys.BAD_ORDERS))
     assert sorted(sent) == list(deploys.BAD_ORDERS)
     (operation,) = await client.list_batch_operations()
     assert (operation["processed"], operation["trial"]["state"]) == (len(sent), "passed")

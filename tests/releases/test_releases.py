@@ -14,7 +14,7 @@ from awa.monitoring import diagnosis
 from awa.timeline import marks
 from tests.batch.kit import new_runner, operate
 from tests.fixtures.deploys import pass_days, worker_of
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 ERROR = {"error": "no", "kind": "Error"}
 

@@ -11,8 +11,8 @@ import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.commands import with_limits
-from tests.fixtures.site import eventually
 from tests.fixtures.steps import DONE, button_to, follow
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 pytestmark = pytest.mark.long
@@ -53,7 +53,7 @@ class Traffic:
         finally:
             stop.set()
             await producer
-        await eventually(self._all_have_started)
+        await eventually(self._all_have_started, invariant=True)
         assert {times for kind in self.started.values() for times in kind.values()} == {1}
 
     async def more_mails_start(self):

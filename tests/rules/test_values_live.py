@@ -8,8 +8,8 @@ from celery import Celery
 import awa
 from awa.contrib.celery import client_for, database
 from tests.batch.kit import value
-from tests.fixtures.site import eventually
-from tests.rules.test_workers import until, url  # noqa: F401 - a fixture
+from tests.fixtures.waiting import eventually
+from tests.rules.test_workers import url  # noqa: F401 - a fixture
 
 app = Celery("payments", broker="awa://", backend="awa://", set_as_current=False)
 STATE = "SELECT state FROM awa.rule_values"
@@ -45,7 +45,7 @@ async def test_other_tenant_passes_a_flood_of_a_workflows_children(url, conn, mo
         await client.start([("default", 1), ("sync", 1)])
         workflow = await import_all.enqueue()
         await eventually(lambda: has_state(conn, "noisy"))
-        await until(lambda: started)
+        await eventually(lambda: started)
         await sync.enqueue("quiet", 0)
         for _ in range(31):
             slots.release()

@@ -1,7 +1,6 @@
 """Rules with real workers and a leader."""
 
 import asyncio
-from time import monotonic
 
 import pytest
 
@@ -9,14 +8,8 @@ import awa
 from awa.apps.worker import queue_loop, slots
 from awa.core.engine import confirm
 from tests.fixtures.process_tasks import mark_and_wait
+from tests.fixtures.waiting import eventually
 from tests.pooler.conftest import pooler
-
-
-async def until(condition):
-    deadline_s = monotonic() + 60
-    while not condition():
-        assert monotonic() < deadline_s, "not in time"
-        await asyncio.sleep(0.005)
 
 
 async def holding(client, rule, jobs):
@@ -55,14 +48,14 @@ async def test_jobs_that_were_claimed_ahead_dont_start_after_a_hold(url, monkeyp
         for number in range(8):
             await work.options(tags=["odd"] if number % 2 else []).enqueue(number)
         await client.start([("default", 2)])
-        await until(lambda: len(started) == 2)
+        await eventually(lambda: len(started) == 2)
         rule = await client.create_rule("hold", {}, {"tag": "odd"})
         assert rule["unconfirmed"] == []
         go_on.set()
         await client.wait_job(await work.enqueue(8), timeout=60)
         assert started == [0, 1, 2, 4, 6, 8]
         await client.end_rule(rule["id"])
-        await until(lambda: len(started) == 9)
+        await eventually(lambda: len(started) == 9)
         assert started[6:] == [3, 5, 7]
 
 
@@ -84,7 +77,7 @@ async def test_two_workers_together_stay_within_a_limit(url):
         await second.start([("default", 10)])
         for number in range(30):
             await task.enqueue(number)
-        await until(lambda: len(done) == 30)
+        await eventually(lambda: len(done) == 30, invariant=True)
     assert (most[0] <= 2, sorted(done)) == (True, list(range(30)))
 
 
@@ -124,7 +117,7 @@ async def test_jobs_that_wait_for_a_process_dont_start_after_a_hold(
         held = await work.options(tags=["bad"]).enqueue(str(tmp_path), "held")
         last = await work.enqueue(str(tmp_path), "last")
         await client.start([("default", 3)])
-        await until((tmp_path / "first").exists)
+        await eventually((tmp_path / "first").exists)
         rule = await client.create_rule("hold", {}, {"tag": "bad"})
         (tmp_path / "go").touch()
         for job in (first, last):

@@ -8,9 +8,9 @@ import asyncio
 import os
 import sys
 from datetime import UTC, datetime, timedelta
-from time import monotonic
 
 import awa
+from tests.fixtures.waiting import eventually
 
 WAIT_S = 120.0
 BACKLOG = 60
@@ -55,14 +55,6 @@ async def callback(job):
     return awa.WaitForCallback(token)
 
 
-async def until(read, is_done):
-    until_s = monotonic() + WAIT_S
-    while not is_done(found := await read()):
-        assert monotonic() < until_s, found
-        await asyncio.sleep(0.05)
-    return found
-
-
 async def states(queue):
     return sorted(
         (job.kind, str(job.state)) for job in await client.list_jobs(queue=queue, limit=200)
@@ -70,7 +62,14 @@ async def states(queue):
 
 
 async def reaches(queue, *wanted):
-    await until(lambda: states(queue), lambda found: found == sorted(wanted))
+    async def is_reached():
+        return await states(queue) == sorted(wanted)
+
+    await eventually(is_reached, invariant=True)
+
+
+async def has_begun(operation):
+    return (await client.get_batch_operation(operation["id"]))["processed"]
 
 
 async def ended(operation):
@@ -122,7 +121,7 @@ async def fill():
     half = await client.submit_batch_operation(
         "move_queue", {"queue": "halved"}, {"queue": "half"}, max_rows_per_second=5
     )
-    await until(lambda: client.get_batch_operation(half["id"]), lambda found: found["processed"])
+    await eventually(lambda: has_begun(half))
     await client.pause_batch_operation(half["id"])
     await client.submit_batch_operation(
         "set_priority", {"priority": 1}, {"queue": "moved"}, not_before=TOMORROW

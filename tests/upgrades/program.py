@@ -7,12 +7,11 @@ both versions have.
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from time import monotonic
 from typing import Any
 
 import awa
+from tests.fixtures.waiting import eventually
 
 WAIT_S = 120.0
 
@@ -64,15 +63,6 @@ async def callback(job: awa.Job[Any]) -> Any:
 client.periodic("nightly", "0 3 * * *", dict, {}, kind="plain")
 
 
-async def until(check: Callable[[], Awaitable[Any]]) -> Any:
-    """Repeat a check until its result is true, and return it."""
-    until_s = monotonic() + WAIT_S
-    while not (found := await check()):
-        assert monotonic() < until_s, "the condition was never met"
-        await asyncio.sleep(0.05)
-    return found
-
-
 async def ended(job: awa.Job[Any], state: str) -> awa.Job[Any]:
     """Wait until the job is in this state."""
 
@@ -80,7 +70,7 @@ async def ended(job: awa.Job[Any], state: str) -> awa.Job[Any]:
         seen = await client.get_job(job.id)
         return seen if seen.state == state else None
 
-    found: awa.Job[Any] = await until(check)
+    found: awa.Job[Any] = await eventually(check, invariant=True)
     return found
 
 

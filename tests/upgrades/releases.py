@@ -61,7 +61,7 @@ class Version:
     def __init__(self, checkout: Path, database_url: str) -> None:
         self._environment = {
             **os.environ,
-            "PYTHONPATH": str(checkout / "src"),
+            "PYTHONPATH": os.pathsep.join((str(checkout / "src"), str(ROOT))),
             "AWA_DATABASE_URL": database_url,
         }
 

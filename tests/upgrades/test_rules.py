@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 import awa
-from tests.embedded.helpers import eventually
+from tests.fixtures.waiting import until
 from tests.upgrades.releases import RELEASES, Version
 
 BEFORE_VALUES = RELEASES[4]
@@ -43,15 +43,15 @@ def test_older_worker_and_leader_enforce_the_rules_and_lose_no_job(checkout, dat
         with older.working(PROGRAM):
             client.create_rule("breaker", PER | {"min_attempts": 5}, {"queue": "breaker"})
             enqueue("breaker", "broken", 5)
-            eventually(lambda: rows(STATE, "broken", "open") and rows(STATE, "noisy", "noisy"))
+            until(lambda: rows(STATE, "broken", "open") and rows(STATE, "noisy", "noisy"))
             enqueue("breaker", "broken", 5)
             enqueue("breaker", "sound", 5)
             enqueue("fair", "quiet", 1)
-            eventually(lambda: rows("SELECT FROM starts WHERE queue = 'fair'"))
+            until(lambda: rows("SELECT FROM starts WHERE queue = 'fair'"))
             conn.execute("SELECT pg_advisory_unlock_all()")
-            eventually(lambda: not rows(UNFINISHED, "broken"))
+            until(lambda: not rows(UNFINISHED, "broken"), invariant=True)
             conn.execute("DELETE FROM down")
-            eventually(has_recovered)
+            until(has_recovered)
         order = rows("SELECT tenant FROM starts WHERE queue = 'fair' ORDER BY no LIMIT 2")
         assert ("quiet",) in order
         assert rows("SELECT max(running) FROM starts WHERE queue = 'limit'") == [(1,)]

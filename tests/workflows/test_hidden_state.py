@@ -8,7 +8,7 @@ import pytest
 
 import awa
 from awa.testing import drain, run_job
-from tests.proofs.markers.plant import until
+from tests.fixtures.waiting import eventually
 from tests.workflows.test_changes import App
 
 
@@ -170,7 +170,7 @@ async def test_object_that_a_step_changes_is_not_taken_for_another(client):
 
     await client.start(["default"])
     job = await flow.options(max_attempts=1).enqueue()
-    await until(lambda: is_waiting(client, job))
+    await eventually(lambda: is_waiting(client, job))
     for _ in range(2):
         await client.signal(job, "go")
     await client.result(job, timeout=60)

@@ -10,7 +10,7 @@ import pytest
 import awa
 from awa.testing import drain
 from tests.fixtures.duties import duty
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 
 def later(**span):
@@ -260,5 +260,5 @@ async def test_lost_connection_costs_neither_a_step_nor_an_attempt(client, conn)
     job = await flow.enqueue()
     await client.start(["default"])
     done = "SELECT max(attempt) FROM awa.finished_jobs WHERE state = 'completed'"
-    assert await eventually(lambda: value_of(conn, done)) == 1, job
+    assert await eventually(lambda: value_of(conn, done), invariant=True) == 1, job
     assert calls == ["cut", "next"]

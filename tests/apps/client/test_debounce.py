@@ -9,7 +9,8 @@ import pytest
 import awa
 import awa.testing
 from tests.batch.kit import new_runner, operate, pool_of
-from tests.fixtures.site import WAIT_S, eventually
+from tests.fixtures.site import WAIT_S
+from tests.fixtures.waiting import eventually
 
 SLOW = awa.Debounce(key="product-{product}", seconds=100, max_seconds=1000)
 
@@ -149,7 +150,7 @@ async def test_worker_runs_the_last_of_many_concurrent_calls_last(client):
     await client.start([("default", 4)])
     await asyncio.wait_for(asyncio.gather(*(keep_calling() for _ in range(3))), WAIT_S)
     await index.enqueue(1)
-    await eventually(has_run)
+    await eventually(has_run, invariant=True)
     assert all(len(together) == 1 for together in ran)
 
 

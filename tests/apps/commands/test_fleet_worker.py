@@ -10,8 +10,8 @@ import awa
 from awa.apps.commands.worker_databases import select_databases
 from awa.toolkit.cli.options import Options
 from tests.fixtures.commands import Start, with_limits
-from tests.fixtures.site import eventually
 from tests.fixtures.two_databases import TwoDatabases
+from tests.fixtures.waiting import eventually
 
 APPLICATION = """
 import os

@@ -10,7 +10,7 @@ from awa.core.fleet import placement
 from awa.core.fleet.placement import CitusNode, in_different_clusters, rendezvous
 from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, sql
 from tests.fixtures.commands import Awa
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 
 @pytest.fixture(autouse=True)

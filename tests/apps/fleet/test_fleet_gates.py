@@ -14,7 +14,8 @@ from awa.core.engine.leases import LeaseGuard
 from tests.apps.fleet.conftest import Line, fill, sql
 from tests.apps.fleet.test_fleet_operations import MAIL, by_database
 from tests.batch.test_trial import work
-from tests.fixtures.site import TOKENS, eventually, site_of
+from tests.fixtures.site import TOKENS, site_of
+from tests.fixtures.waiting import eventually
 
 
 @pytest.mark.parametrize(("min_success", "state"), [(0.7, "completed"), (0.9, "paused")])

@@ -14,7 +14,8 @@ from awa.core.fleet import gather
 from awa.core.fleet.config import configured_databases
 from awa.core.fleet.placement import rendezvous
 from awa.testing import use_database
-from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, fill, sql, until
+from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, fill, sql
+from tests.fixtures.waiting import eventually
 
 EU, US = "postgresql://a:1,b:2/eu?sslmode=require", "postgresql://ada:hunter2@b/us"
 
@@ -261,7 +262,7 @@ async def test_database_outside_the_citus_cluster_does_not_decide(
     key = next(key for key in "123456789" if rendezvous(fleet.databases, key) == "eu")
     line.silence()
     placing = asyncio.create_task(fleet.database_for(key))
-    await until(lambda: fleet._members.placement._groups)
+    await eventually(lambda: fleet._members.placement._groups)
     line.repair()
     if was_a_node:
         assert await placing == "us"

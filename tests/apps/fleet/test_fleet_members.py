@@ -10,8 +10,9 @@ import pytest
 import awa
 from awa.apps.fleet import members
 from awa.core.fleet.placement import rendezvous
-from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, sql, until
+from tests.apps.fleet.conftest import CITUS, PATIENT, Line, Mail, sql
 from tests.fixtures.commands import Awa
+from tests.fixtures.waiting import eventually
 
 
 async def test_unique_jobs_stay_in_the_database_that_had_them(urls: dict[str, str]) -> None:
@@ -106,7 +107,7 @@ async def test_wait_that_begins_during_an_outage_continues(
     caplog.set_level("DEBUG", "awa")
     line.cut()
     waiting = asyncio.create_task(fleet.wait_job(job))
-    await until(lambda: waiting.done() or "waiting for jobs" in caplog.text)
+    await eventually(lambda: waiting.done() or "waiting for jobs" in caplog.text)
     line.repair()
     assert (await waiting).state == "cancelled"
 

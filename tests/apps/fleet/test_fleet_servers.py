@@ -19,9 +19,9 @@ from awa.core.fleet.placement import citus_nodes_outside
 from awa.embedded.binaries import PostgresBinaries, binaries_in
 from awa.embedded.postgres import Server
 from awa.embedded.temporary import memory_base, temporary_server
-from tests.apps.fleet.conftest import sql, until
+from tests.apps.fleet.conftest import sql
 from tests.conftest import STORAGE, TEST_SETTINGS
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -103,7 +103,10 @@ class Shop:
         self.crashed.set()
         assert not await lift_limit()
         others = {job for job in self.orders if job >> 48 != 2}
-        await until(lambda: len(self.runs) >= len(others) and others <= dict(self.runs).keys())
+        await eventually(
+            lambda: len(self.runs) >= len(others) and others <= dict(self.runs).keys(),
+            invariant=True,
+        )
         partial = await fleet.get_batch_operation(operation)
         assert (partial["state"], list(partial["unreachable"])) == ("running", ["c"])
 

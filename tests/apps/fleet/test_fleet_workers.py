@@ -12,8 +12,9 @@ from awa.apps.fleet import members, sharing
 from awa.apps.fleet.node import FleetNode
 from awa.core.engine import metrics
 from awa.core.engine.outage import MEMBER_OUTAGE
-from tests.apps.fleet.conftest import Line, Mail, fill, until
+from tests.apps.fleet.conftest import Line, Mail, fill
 from tests.conftest import Connect
+from tests.fixtures.waiting import eventually
 
 
 class Handler:
@@ -34,7 +35,7 @@ class Handler:
         self.running -= 1
 
     async def started(self, jobs: int) -> None:
-        await until(lambda: len(self.nodes) >= jobs)
+        await eventually(lambda: len(self.nodes) >= jobs, invariant=True)
 
 
 def node_of(fleet: awa.Fleet) -> FleetNode:
@@ -88,7 +89,7 @@ async def test_hanging_claim_loses_its_slots_and_returns_its_excess(
     await fleet.start(["mail"], max_workers=2, roles=["worker"])
     await handler.started(2)
     await blocker.rollback()
-    await until(lambda: node_of(fleet).workers["eu"].finisher.returned)
+    await eventually(lambda: node_of(fleet).workers["eu"].finisher.returned)
     assert handler.nodes == [1, 1]
     for _ in range(4):
         handler.permits.release()
@@ -126,7 +127,7 @@ async def test_schedules_dead_letters_hooks_and_middleware_span_the_fleet(fleet:
     assert declared == {"each": ["eu", "us"], "once": ["us"]}
     for name in declared:
         await fleet.trigger_cron_job(name)
-    await until(lambda: len(failed) == 3)
+    await eventually(lambda: len(failed) == 3)
     assert (await fleet.dlq_depth())[0]["depth"] == 3
     first, cursor = await fleet.dlq_page(limit=2)
     letters = first + await fleet.list_dlq(cursor=cursor)

@@ -46,7 +46,7 @@ class Probe:
 
         return Duty(name, interval_s, bound, run_once, statement_max_ms)
 
-    async def until(self, name: str, runs: int) -> None:
+    async def has_run(self, name: str, runs: int) -> None:
         async with asyncio.timeout(60), self.changed:
             await self.changed.wait_for(lambda: self.runs[name] >= runs)
 
@@ -94,8 +94,8 @@ async def test_slow_duty_does_not_delay_the_others(term: Term, pool: Pool) -> No
     slow = probe.duty("slow", sleep_in_the_database, statement_max_ms=600_000)
     quick = probe.duty("good", work)
     async with kept(term, pool, slow, quick):
-        await probe.until("slow", 1)
-        await probe.until("good", 20)
+        await probe.has_run("slow", 1)
+        await probe.has_run("good", 20)
         assert probe.runs["slow"] == 1
 
 
@@ -104,8 +104,8 @@ async def test_exception_in_a_duty_stops_neither_it_nor_the_others(
 ) -> None:
     probe = Probe()
     async with kept(term, pool, probe.duty("bad", fail), probe.duty("good", work)):
-        await probe.until("bad", 3)
-        await probe.until("good", 20)
+        await probe.has_run("bad", 3)
+        await probe.has_run("good", 20)
     assert any("bad" in one and "a duty's surprise" in one for one in caplog.messages)
 
 
@@ -138,7 +138,7 @@ async def test_duty_that_reaches_its_limit_is_repeated_at_once(term: Term, pool:
 
     probe = Probe()
     async with kept(term, pool, probe.duty("busy", backlog, interval_s=3600)):
-        await probe.until("busy", 5)
+        await probe.has_run("busy", 5)
 
 
 async def test_statement_of_a_duty_has_a_timeout_on_the_server(
@@ -168,8 +168,8 @@ async def test_duty_that_hangs_outside_the_database_is_cancelled(
 async def test_duties_end_with_the_term_of_the_leader(term: Term, pool: Pool) -> None:
     probe = Probe()
     async with kept(term, pool, probe.duty("idle", nothing), probe.duty("busy", work)):
-        await probe.until("idle", 1)
-        await probe.until("busy", 2)
+        await probe.has_run("idle", 1)
+        await probe.has_run("busy", 2)
 
 
 @pytest.mark.parametrize("shared_max_s", [0.0, 60.0], ids=["slow", "quick"])
@@ -187,4 +187,4 @@ async def test_duty_that_found_nothing_runs_again_when_a_job_is_due(
     await conn.execute("UPDATE awa.deferred_jobs SET run_at = now()")
     probe = Probe()
     async with kept(term, pool, probe.duty("promotion", nothing), sleeper=never_polls):
-        await probe.until("promotion", 4)
+        await probe.has_run("promotion", 4)

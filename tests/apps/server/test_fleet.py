@@ -13,8 +13,8 @@ from awa.toolkit.http.sessions import COOKIE
 from tests.fixtures.api import MOVE, NewApi, error_of
 from tests.fixtures.pages import Visit
 from tests.fixtures.plans import unbounded
-from tests.fixtures.site import eventually
 from tests.fixtures.two_databases import TwoDatabases
+from tests.fixtures.waiting import eventually
 
 CHECK = "/operations/new?q=queue:email&check=1&op_kind=move_queue&move_queue.queue=slow"
 

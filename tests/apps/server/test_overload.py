@@ -21,7 +21,7 @@ from awa.toolkit.http import context, forms, route, shares, watch
 from awa.toolkit.http.tokens import parse_tokens
 from tests.apps.server.test_serve import serving
 from tests.fixtures.api import AS_LOCAL, LOCAL_TOKEN, MOVE, NewApi, error_of, local_app
-from tests.fixtures.site import eventually
+from tests.fixtures.waiting import eventually
 
 NOWHERE = "postgresql://127.0.0.1:1/nowhere"
 LOG_IN = b"POST /api/session HTTP/1.1\r\nHost: localhost\r\n"

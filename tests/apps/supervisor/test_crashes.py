@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 import awa as library
-from tests.embedded.helpers import eventually
+from tests.fixtures.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -96,9 +96,9 @@ def test_operation_ends_and_rule_is_released_while_a_handler_blocks_the_only_wor
     assert producer.wait_batch_operation(operation["id"], timeout=60)["processed"] == 3
     rule = producer.create_rule("hold", {}, {"kind": "held", "queue": "other"})
     held = "SELECT count(*) FROM awa.deferred_jobs WHERE held_by IS NOT NULL"
-    eventually(lambda: rows(held) == [(3,)])
+    until(lambda: rows(held) == [(3,)])
     producer.end_rule(rule["id"])
-    eventually(lambda: rows(held) == [(0,)])
+    until(lambda: rows(held) == [(0,)])
     assert rows("SELECT roles FROM awa.runtimes ORDER BY 1") == [(["maintenance"],), (["worker"],)]
 
 
@@ -109,7 +109,7 @@ def test_worker_runs_maintenance_if_the_application_can_be_imported_only_once(
     (tmp_path / "only-once").touch()
     program = start("worker", "run", "shop:client")
     leaders = "SELECT r.roles FROM awa.runtimes r JOIN awa.leases l ON l.holder = r.id"
-    eventually(lambda: rows(leaders) == [(["maintenance", "worker"],)])
+    until(lambda: rows(leaders) == [(["maintenance", "worker"],)])
     program.process.terminate()
     assert "may allow only one process" in program.end().err
 
@@ -122,7 +122,7 @@ def test_jobs_that_a_killed_process_had_not_started_lose_no_attempt(
     producer.wait_job(producer.insert({}, kind="note_pid"))
     calls = [{"how": how} for how in ("worker", "", "")]
     producer.insert_many(calls, kind="in_pool", max_attempts=1)
-    eventually(all_ended)
+    until(all_ended, invariant=True)
     assert [row[1:3] for row in rows(ENDS)[1:]] == [
         ("failed", "WorkerKilled"),
         *[("completed", None)] * 2,
@@ -136,7 +136,7 @@ def test_two_culprits_are_stopped_and_named_and_their_neighbours_complete(
     culprits = [producer.insert({"how": how}, kind="poison").id for how in ("segfault", "kill")]
     producer.insert_many([{}] * 4, kind="sound", max_attempts=2)
     program = start("worker", "run", "shop:client", **PATIENT)
-    eventually(all_ended)
+    until(all_ended, invariant=True)
     segfault, kill, *sound = rows(ENDS)
     assert segfault[1:3] == kill[1:3] == ("failed", "WorkerKilled")
     assert "SIGSEGV" in segfault[3]
@@ -161,7 +161,7 @@ def test_culprit_is_stopped_without_a_supervisor(producer, rows, all_ended, tmp_
         environment = {**os.environ, "AWA_DATABASE_URL": database_url}
         with subprocess.Popen(command, cwd=tmp_path, env=environment) as worker:
             try:
-                eventually(lambda: worker.poll() or all_ended())
+                until(lambda: worker.poll() or all_ended(), invariant=True)
             finally:
                 worker.send_signal(signal.SIGKILL)
         rows(f"UPDATE awa.runtimes SET state = 'dead' WHERE pid = {worker.pid} RETURNING 1")
@@ -175,7 +175,7 @@ def test_culprit_is_stopped_without_a_supervisor(producer, rows, all_ended, tmp_
 def test_job_that_kills_processes_of_the_pool_fails_at_the_fourth(producer, start, rows, all_ended):
     producer.insert({"how": "exit"}, kind="in_pool")
     start("worker", "run", "shop:client")
-    eventually(all_ended)
+    until(all_ended, invariant=True)
     assert rows(ENDS) == [("in_pool", "failed", "WorkerKilled", "ended with exit code 3")]
     assert rows("SELECT attempt FROM awa.jobs") == [(4,)]
     assert rows("SELECT action FROM awa.events") == [("worker.killed_by_job",)]

@@ -8,8 +8,9 @@ import httpx
 import orjson
 import pytest
 
-from tests.apps.supervisor.test_health import FAST, WAIT_S, until
+from tests.apps.supervisor.test_health import FAST, WAIT_S
 from tests.fixtures.commands import Start
+from tests.fixtures.waiting import until
 
 MODULE = """
 import os, pathlib, awa, psycopg.conninfo, psycopg_pool

@@ -3,11 +3,10 @@
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
-from time import monotonic, sleep
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,6 +24,7 @@ from awa.apps.supervisor.supervisor import Supervisor
 from awa.core.telemetry.metrics import Family
 from tests.fixtures.commands import Awa, Start
 from tests.fixtures.two_databases import outage
+from tests.fixtures.waiting import until
 
 MODULE = """
 import asyncio, awa
@@ -43,15 +43,6 @@ FAST = {
     "AWA_RUNTIME_STALE_S": "2",
     "AWA_SHUTDOWN_TIMEOUT_S": "0",
 }
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    """Call `condition` until its result is true, and return the result."""
-    until_s = monotonic() + WAIT_S
-    while not (result := condition()):
-        assert monotonic() < until_s, "the condition was never met"
-        sleep(0.05)
-    return result
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from awa.embedded.pidfile import is_alive
-from tests.embedded.helpers import eventually
 from tests.fixtures.commands import KILL_AFTER, LAST_REPLY, UNWIND, Awa, Program, Start, with_limits
+from tests.fixtures.waiting import until
 
 Rows = Callable[[str], list[tuple[Any, ...]]]
 
@@ -25,14 +25,14 @@ if os.path.exists("broken"):
 def say(word):
     os.write(1, f"{word} {os.getpid()}\\n".encode())  # one write, because processes share the pipe
 
-async def until(path):
+async def file_exists(path):
     while not os.path.exists(path):
         await asyncio.sleep(0.01)
 
 @client.task(dict, kind="wait")
 async def wait(job):
     say("begun")
-    await until("go")
+    await file_exists("go")
     say("done")
 
 @client.task(dict, kind="crash")
@@ -86,7 +86,7 @@ async def ignore_cancellation(job):
     say("begun")
     while True:
         try:
-            await until("never")
+            await file_exists("never")
         except asyncio.CancelledError:
             pass
 """
@@ -223,7 +223,7 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     program = work("--processes", "2")
     reported(program, "begun")
     started = "SELECT count(*) FROM awa.runtimes WHERE heartbeat_at > started_at + '0.1 s'"
-    eventually(lambda: rows(started) == [(3,)])  # with the maintenance process
+    until(lambda: rows(started) == [(3,)])  # with the maintenance process
     program.process.kill()
     (tmp_path / "go").touch()
     reported(program, "done")
@@ -308,7 +308,7 @@ def test_process_is_replaced_if_a_handler_shuts_down_its_client(
     awa("enqueue", "--kind", "shutdown")
     program = work()
     first = reported(program, "done")
-    eventually(lambda: not is_alive(first))
+    until(lambda: not is_alive(first))
     awa("enqueue", "--kind", "wait")
     assert reported(program, "begun") != first
 

@@ -1,20 +1,12 @@
-"""A client on a database of its own, and a way to wait for conditions."""
+"""A client on a database of its own."""
 
-import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from time import monotonic
-from typing import TypeVar
+from collections.abc import AsyncIterator, Callable
 
 import pytest
 
 import awa
 from awa.apps.node import Node
 from awa.apps.worker.runtime import Worker
-
-T = TypeVar("T")
-Eventually = Callable[[Callable[[], Awaitable[T | None]]], Awaitable[T]]
-
-WAIT_S = 60.0
 
 
 @pytest.fixture
@@ -43,17 +35,3 @@ def worker_of() -> Callable[[awa.AsyncClient], Worker]:
         return client._node.worker
 
     return find
-
-
-@pytest.fixture
-def eventually() -> Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]:
-    """Repeat a query until its result is true."""
-
-    async def ask(query: Callable[[], Awaitable[object]]) -> object:
-        until_s = monotonic() + WAIT_S
-        while not (result := await query()):
-            assert monotonic() < until_s, "no result in time"
-            await asyncio.sleep(0.01)
-        return result
-
-    return ask

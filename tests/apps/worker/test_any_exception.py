@@ -10,6 +10,7 @@ import pytest
 
 import awa
 from awa.apps.worker.exceptions import is_from_outside
+from tests.fixtures.waiting import eventually
 
 
 class WithoutText(Exception):
@@ -62,7 +63,7 @@ PROBLEMS: dict[str, tuple[Callable[[], Any], str]] = {
 
 @pytest.mark.parametrize("is_async", [True, False])
 async def test_any_exception_ends_the_attempt(
-    client: awa.AsyncClient, eventually: Any, is_async: bool, request: pytest.FixtureRequest
+    client: awa.AsyncClient, is_async: bool, request: pytest.FixtureRequest
 ) -> None:
     # Pytest's test processes can't send a captured log with a surrogate.
     logging.disable()
@@ -125,7 +126,7 @@ async def test_any_exception_of_a_hook_leaves_the_others_working(
 
 @pytest.mark.parametrize("which", ["on_completed", "on_failed"])
 async def test_any_exception_of_a_follow_up_function_ends_the_attempt(
-    client: awa.AsyncClient, eventually: Any, which: str
+    client: awa.AsyncClient, which: str
 ) -> None:
     def ask(job: awa.Job[Any]) -> None:
         raise SystemExit

@@ -11,8 +11,7 @@ import pytest
 import awa
 from awa.core.callback import CallbackToken
 from tests.fixtures.refusals import details, fields
-
-Eventually = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -41,7 +40,7 @@ def callbacks() -> CallbackLog:
 
 @pytest.fixture
 async def waiting(
-    client: awa.AsyncClient, callbacks: CallbackLog, eventually: Eventually
+    client: awa.AsyncClient, callbacks: CallbackLog
 ) -> Callable[..., Awaitable[tuple[int, CallbackToken]]]:
     """Start a job whose handler returns WaitForCallback; return its id and token once it
     waits.
@@ -87,7 +86,7 @@ async def test_waiting_job_is_completed_by_its_callback(
 
 
 async def test_resumed_job_receives_the_payload_of_the_callback(
-    client: awa.AsyncClient, callbacks: CallbackLog, waiting: Any, eventually: Eventually
+    client: awa.AsyncClient, callbacks: CallbackLog, waiting: Any
 ) -> None:
     job_id, token = await waiting()
     assert (await client.resume_external(token.id, ["go", 1]))["state"] == "available"
@@ -146,7 +145,7 @@ async def test_job_that_waits_for_a_callback_cannot_be_moved_or_retried(
 
 
 async def test_job_fails_when_its_callback_times_out(
-    client: awa.AsyncClient, callbacks: CallbackLog, eventually: Eventually
+    client: awa.AsyncClient, callbacks: CallbackLog
 ) -> None:
     @client.task(Charge)
     async def handle(job: awa.Job[Charge]) -> Any:
@@ -161,7 +160,7 @@ async def test_job_fails_when_its_callback_times_out(
 
 @pytest.mark.parametrize("token", ["no token", "", 7, None, uuid4()])
 async def test_handler_that_returns_an_invalid_token_fails(
-    client: awa.AsyncClient, eventually: Eventually, token: Any
+    client: awa.AsyncClient, token: Any
 ) -> None:
     @client.task(Charge)
     async def handle(job: awa.Job[Charge]) -> Any:
@@ -219,7 +218,6 @@ async def test_running_handler_receives_the_response_of_a_callback(
     *,
     client: awa.AsyncClient,
     callbacks: CallbackLog,
-    eventually: Eventually,
     plain: bool,
     action: str,
     received: Any,
@@ -245,7 +243,7 @@ async def test_running_handler_receives_the_response_of_a_callback(
 
 @pytest.mark.parametrize("plain", [False, True])
 async def test_callback_of_a_running_handler_times_out_without_a_leader(
-    *, client: awa.AsyncClient, callbacks: CallbackLog, eventually: Eventually, plain: bool
+    *, client: awa.AsyncClient, callbacks: CallbackLog, plain: bool
 ) -> None:
     Inside(client, callbacks, plain=plain, timeout_s=0.05)
     job = await client.insert(Charge())

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
@@ -15,8 +14,7 @@ from awa.core.checks import METADATA_MAX_BYTES
 from awa.core.engine.duties import rescue
 from awa.core.options import merge_metadata
 from awa.testing import run_job
-
-Eventually = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -40,7 +38,7 @@ class Seen:
 @pytest.mark.parametrize("flushed", [True, False])
 @pytest.mark.parametrize("result", [awa.RetryAfter(0), awa.Snooze(0), RuntimeError("no")])
 async def test_progress_and_metadata_survive_a_retry(
-    *, client: awa.AsyncClient, eventually: Eventually, result: Any, flushed: bool
+    *, client: awa.AsyncClient, result: Any, flushed: bool
 ) -> None:
     seen = Seen()
 
@@ -88,7 +86,6 @@ async def test_flushed_progress_and_metadata_survive_the_death_of_the_worker(
     client: awa.AsyncClient,
     database_url: str,
     settings: awa.Settings,
-    eventually: Eventually,
 ) -> None:
     seen, written = Seen(), asyncio.Event()
 
@@ -139,9 +136,7 @@ async def test_plain_handler_can_flush_its_metadata(client: awa.AsyncClient) -> 
     assert await asyncio.wait_for(read.get(), 60) == {"step": 1}
 
 
-async def test_error_contains_attempt_time_runtime_and_duration(
-    client: awa.AsyncClient, eventually: Eventually
-) -> None:
+async def test_error_contains_attempt_time_runtime_and_duration(client: awa.AsyncClient) -> None:
     @client.task(Walk)
     async def handle(job: awa.Job[Walk]) -> None:
         raise RuntimeError("no")
@@ -201,7 +196,7 @@ async def test_update_metadata_rejects_values_that_are_not_objects(
 
 
 async def test_update_metadata_rejects_too_large_metadata_and_keeps_the_old(
-    client: awa.AsyncClient, eventually: Eventually
+    client: awa.AsyncClient,
 ) -> None:
     refused: list[awa.ValidationError] = []
     half = "x" * (METADATA_MAX_BYTES // 2)
@@ -224,9 +219,7 @@ async def test_update_metadata_rejects_too_large_metadata_and_keeps_the_old(
     assert str(METADATA_MAX_BYTES) in refused[0].message
 
 
-async def test_too_large_metadata_from_sql_can_shrink_but_not_grow(
-    client: awa.AsyncClient, eventually: Eventually
-) -> None:
+async def test_too_large_metadata_from_sql_can_shrink_but_not_grow(client: awa.AsyncClient) -> None:
     refused: list[str] = []
 
     @client.task(Walk, queue="default")

@@ -9,6 +9,7 @@ import pytest
 
 import awa
 from awa.apps.worker import failures
+from tests.fixtures.waiting import eventually
 
 SECRET = "hunter2"
 
@@ -165,7 +166,6 @@ async def test_counted_failures_are_logged_after_an_interval(
     client: awa.AsyncClient,
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
-    eventually: Any,
 ) -> None:
     monkeypatch.setattr(failures, "SUMMARY_INTERVAL_S", 0.05)
     monkeypatch.setattr(failures, "DETAILED_MAX_FAILURES", 0)

@@ -12,6 +12,7 @@ from psycopg import errors as pg
 import awa
 from awa.apps.worker import finisher
 from awa.core.errors import DatabaseError
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -259,7 +260,6 @@ async def test_on_failed_is_called_if_on_completed_raises_in_the_last_attempt(
 async def test_on_failed_is_called_if_the_last_attempt_exceeds_its_deadline(
     *,
     client: awa.AsyncClient,
-    eventually: Any,
     plain: bool,
     attempts: int,
     followed: list[object],

@@ -8,11 +8,10 @@ import pytest
 
 import awa
 from awa.apps.worker.event_loop import HandlerExecutor
+from tests.fixtures.waiting import eventually
 
 
-async def test_handler_that_cancels_its_own_task_fails_its_attempt(
-    client: awa.AsyncClient, eventually: Any
-) -> None:
+async def test_handler_that_cancels_its_own_task_fails_its_attempt(client: awa.AsyncClient) -> None:
     @client.task(max_attempts=1)
     async def cancel_itself() -> None:
         task = asyncio.current_task()
@@ -48,7 +47,6 @@ async def test_thread_that_stops_early_at_the_shutdown_timeout_is_requeued(
 async def test_hung_call_of_to_thread_is_logged_and_becomes_a_lost_slot(
     client: awa.AsyncClient,
     worker_of: Any,
-    eventually: Any,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:

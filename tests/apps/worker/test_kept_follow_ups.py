@@ -12,8 +12,8 @@ import awa
 from awa.callbacks import service as callbacks
 from tests.fixtures.engine import World, new_job
 from tests.fixtures.refusals import details
+from tests.fixtures.waiting import eventually
 
-Eventually = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 LATER = datetime(2040, 1, 2, 3, 4, 5, tzinfo=UTC)
 
 
@@ -45,7 +45,7 @@ async def other_client(database_url: str) -> AsyncIterator[awa.AsyncClient]:
 
 
 @pytest.fixture
-def waiting(client: awa.AsyncClient, eventually: Eventually) -> Callable[..., Awaitable[Any]]:
+def waiting(client: awa.AsyncClient) -> Callable[..., Awaitable[Any]]:
     """Start a job that waits for a callback; return the ids of both."""
 
     async def begin(
@@ -161,7 +161,7 @@ async def test_job_cancelled_while_it_waits_has_no_follow_ups(
 
 
 async def test_resumed_job_inserts_only_the_follow_ups_of_its_new_attempt(
-    client: awa.AsyncClient, eventually: Eventually, waiting: Any
+    client: awa.AsyncClient, waiting: Any
 ) -> None:
     job_id, token = await waiting()
     await client.resume_external(token, {"card": "visa"})
@@ -211,7 +211,6 @@ async def test_callback_resolved_before_the_wait_inserts_the_follow_ups(
     *,
     client: awa.AsyncClient,
     other_client: awa.AsyncClient,
-    eventually: Eventually,
     response: callbacks.Resolution,
     followed: list[str] | None,
 ) -> None:
@@ -237,7 +236,7 @@ async def test_callback_resolved_before_the_wait_inserts_the_follow_ups(
 
 
 async def test_attempt_fails_if_on_completed_needs_the_response_of_the_callback(
-    client: awa.AsyncClient, eventually: Eventually
+    client: awa.AsyncClient,
 ) -> None:
     """`on_completed` is called before the wait, because another program may receive the response."""
     tokens: list[Any] = []

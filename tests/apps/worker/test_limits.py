@@ -1,7 +1,6 @@
 """Limits: workers respect the limits of a queue, alone and together, and wait without polling."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from time import monotonic
 
@@ -12,8 +11,7 @@ from awa.apps.worker import pacing
 from awa.apps.worker.pacing import MARGIN_S, LimitWait, Rate
 from awa.core.engine.claim import Held
 from awa.queues import service as queues
-
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -88,7 +86,7 @@ async def test_wait_for_a_rate_limit_ends_at_shutdown() -> None:
 
 
 async def test_two_workers_together_respect_the_max_running_of_a_queue(
-    client: awa.AsyncClient, database_url: str, settings: awa.Settings, eventually: Eventually
+    client: awa.AsyncClient, database_url: str, settings: awa.Settings
 ) -> None:
     running, most, done = 0, 0, 0
 
@@ -111,14 +109,12 @@ async def test_two_workers_together_respect_the_max_running_of_a_queue(
         async def all_done() -> bool:
             return done == 60
 
-        await eventually(all_done)
+        await eventually(all_done, invariant=True)
         await other.shutdown()
     assert 1 <= most <= 3
 
 
-async def test_worker_respects_its_own_rate_limit(
-    client: awa.AsyncClient, eventually: Eventually
-) -> None:
+async def test_worker_respects_its_own_rate_limit(client: awa.AsyncClient) -> None:
     begun: list[float] = []
 
     @client.task(Work)
@@ -132,15 +128,13 @@ async def test_worker_respects_its_own_rate_limit(
     async def all_done() -> bool:
         return len(begun) == 50
 
-    await eventually(all_done)
+    await eventually(all_done, invariant=True)
     # Measured from before the first claim, because handlers may start late.
     assert all(at_s - before_s > 1.0 for at_s in begun[40:])
 
 
 @pytest.mark.lanes
-async def test_worker_respects_the_rate_limit_of_the_queue(
-    client: awa.AsyncClient, eventually: Eventually
-) -> None:
+async def test_worker_respects_the_rate_limit_of_the_queue(client: awa.AsyncClient) -> None:
     await client.set_queue_limits("default", rate_limit=5, rate_period_seconds=0.5)
     done = 0
 
@@ -155,7 +149,7 @@ async def test_worker_respects_the_rate_limit_of_the_queue(
     async def all_done() -> bool:
         return done == 14
 
-    await eventually(all_done)
+    await eventually(all_done, invariant=True)
     async with client.connection() as conn:
         cursor = await conn.execute(
             "SELECT c.claimed_at, sum(later.jobs) FROM awa.lane_claims c JOIN awa.lane_claims later"
@@ -168,7 +162,6 @@ async def test_worker_respects_the_rate_limit_of_the_queue(
 
 async def test_worker_rarely_claims_while_a_limit_is_reached(
     client: awa.AsyncClient,
-    eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It continues at once when the limit is removed."""
@@ -202,5 +195,5 @@ async def test_worker_rarely_claims_while_a_limit_is_reached(
     async def all_done() -> bool:
         return done == 3
 
-    await eventually(all_done)
+    await eventually(all_done, invariant=True)
     assert queries <= 3

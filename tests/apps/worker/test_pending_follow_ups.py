@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -15,8 +15,8 @@ from awa.apps.worker import pending_follow_ups
 from awa.core.engine import duties
 from awa.core.support.waiting import end_tasks
 from tests.apps.worker.test_stopping import Endless, WorkerOf, rescue_as_if_silent
+from tests.fixtures.waiting import eventually
 
-Eventually = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 Conn = psycopg.AsyncConnection[Any]
 
 
@@ -86,7 +86,7 @@ async def refunds(client: awa.AsyncClient) -> list[tuple[str, int, Any]]:
 
 
 async def test_another_worker_calls_on_failed_and_inserts_the_follow_up_once(
-    client: awa.AsyncClient, lost: Any, conn: Conn, database_url: str, eventually: Eventually
+    client: awa.AsyncClient, lost: Any, conn: Conn, database_url: str
 ) -> None:
     seen: list[awa.Job[Charge]] = []
 
@@ -97,12 +97,12 @@ async def test_another_worker_calls_on_failed_and_inserts_the_follow_up_once(
     (job_id,) = await lost(Charge(7))
     assert await duties.count_pending_hooks(conn) == 1
     async with other_worker(database_url, ask), other_worker(database_url, ask):
-        await eventually(lambda: refunds(client))
+        await eventually(lambda: refunds(client), invariant=True)
 
         async def none_is_pending() -> bool:
             return await duties.count_pending_hooks(conn) == 0
 
-        await eventually(none_is_pending)
+        await eventually(none_is_pending, invariant=True)
     assert await refunds(client) == [("refunds", 1, {"n": 7, "why": "RuntimeLost"})]
     (job,) = seen
     assert (job.id, job.state, job.args) == (job_id, awa.JobState.FAILED, Charge(7))
@@ -110,7 +110,7 @@ async def test_another_worker_calls_on_failed_and_inserts_the_follow_up_once(
 
 
 async def test_same_worker_inserts_the_follow_up_under_its_new_runtime_id(
-    client: awa.AsyncClient, conn: Conn, worker_of: WorkerOf, eventually: Eventually
+    client: awa.AsyncClient, conn: Conn, worker_of: WorkerOf
 ) -> None:
     handler: Any = Endless()
     client.task(Charge, on_failed=refund)(handler)
@@ -124,7 +124,7 @@ async def test_same_worker_inserts_the_follow_up_under_its_new_runtime_id(
 
 
 async def test_on_failed_of_a_task_registered_after_the_start_is_called(
-    client: awa.AsyncClient, conn: Conn, worker_of: WorkerOf, eventually: Eventually
+    client: awa.AsyncClient, conn: Conn, worker_of: WorkerOf
 ) -> None:
     await client.start([("default", 1)], roles={"worker"})
     handler: Any = Endless()
@@ -143,7 +143,7 @@ async def test_on_failed_of_a_task_registered_after_the_start_is_called(
 
 
 async def test_worker_without_on_failed_leaves_the_follow_up_to_others(
-    client: awa.AsyncClient, lost: Any, conn: Conn, database_url: str, eventually: Eventually
+    client: awa.AsyncClient, lost: Any, conn: Conn, database_url: str
 ) -> None:
     await lost(Charge())
     async with other_worker(database_url, None) as other:
@@ -169,7 +169,6 @@ async def test_broken_follow_ups_do_not_prevent_those_of_other_jobs(
     client: awa.AsyncClient,
     lost: Any,
     database_url: str,
-    eventually: Eventually,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def ask(job: awa.Job[Charge]) -> object:

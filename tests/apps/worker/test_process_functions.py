@@ -15,6 +15,7 @@ from awa import testing
 from awa.apps.worker.process_turns import Turns
 from tests.apps.worker.test_process_pool import gone, is_alive, pids_of
 from tests.fixtures import process_app as app
+from tests.fixtures.waiting import eventually
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs a subreaper and /proc")
 
@@ -61,13 +62,13 @@ async def test_wrapper_that_was_added_after_the_import_is_not_skipped(client, mo
 @pytest.mark.long
 @pytest.mark.parametrize(("depth", "polls"), [(2, False), (1, True)])
 async def test_handler_that_waits_makes_room_for_the_awaited_job(
-    client, database_url, worker_of, eventually, *, depth, polls
+    client, database_url, worker_of, *, depth, polls
 ):
     task = client.task(app.descend, executor="process", max_attempts=1)
     await client.start([(f"level{n}", 1) for n in range(3)], roles=["worker"])
     job = await task.options(queue=f"level{depth}").enqueue(database_url, depth, polls)
     assert await client.result(job, timeout=60) == depth
-    await eventually(lambda: asyncio.sleep(0, len(worker_of(client).processes.pids()) == 1))
+    await eventually(lambda: len(worker_of(client).processes.pids()) == 1)
 
 
 async def test_awaited_job_goes_first_and_others_keep_to_the_size():

@@ -13,6 +13,7 @@ import pytest
 import awa
 from awa import testing
 from tests.fixtures.process_tasks import Square, act, square
+from tests.fixtures.waiting import eventually
 
 SCRIPT = """
 import asyncio, ctypes, os, awa
@@ -66,7 +67,7 @@ async def gone(pids: list[str]) -> None:
 
 
 async def test_both_forms_of_task_share_a_process_and_use_their_job(
-    client: awa.AsyncClient, eventually: Any
+    client: awa.AsyncClient,
 ) -> None:
     client.task(Square, executor="process")(square)
     task = await start(client)

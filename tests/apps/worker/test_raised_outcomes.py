@@ -1,6 +1,5 @@
 """RetryAfter, Snooze and Cancel end an attempt in the same way if they are returned or raised."""
 
-import asyncio
 import pickle
 from contextlib import contextmanager
 from datetime import timedelta
@@ -10,6 +9,7 @@ import pytest
 import awa
 from awa import testing
 from tests.fixtures.process_tasks import postpone
+from tests.fixtures.waiting import eventually
 
 TEN_MINUTES = timedelta(minutes=10)
 
@@ -31,7 +31,7 @@ async def postpone_async(name: str, raises: bool):
 @pytest.mark.parametrize(
     ("function", "executor"), [(postpone, None), (postpone_async, None), (postpone, "process")]
 )
-async def test_delay_is_a_timedelta_and_can_be_raised(client, eventually, function, executor):
+async def test_delay_is_a_timedelta_and_can_be_raised(client, function, executor):
     raised, events = [], []
 
     @client.middleware
@@ -49,7 +49,7 @@ async def test_delay_is_a_timedelta_and_can_be_raised(client, eventually, functi
     calls = [(name, raises) for name in ("RetryAfter", "Snooze") for raises in (False, True)]
     jobs = await task.enqueue_many(calls)
     await client.start([("default", 1)], roles=["worker"])
-    await eventually(lambda: asyncio.sleep(0, len(events) == 4))
+    await eventually(lambda: len(events) == 4)
 
     jobs = [await client.get_job(job.id) for job in jobs]
     assert [(job.attempt, job.errors) for job in jobs] == [(1, ()), (1, ()), (0, ()), (0, ())]

@@ -3,16 +3,16 @@
 import asyncio
 import contextvars
 import gc
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 import awa
 from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.runtime import Worker
+from tests.fixtures.waiting import eventually
 
 WorkerOf = Callable[[awa.AsyncClient], Worker]
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
 
 
 @dataclass
@@ -127,7 +127,7 @@ async def test_busy_queue_does_not_delay_another_queue(client: awa.AsyncClient) 
 
 
 async def test_ended_attempts_are_not_kept_in_memory(
-    client: awa.AsyncClient, worker_of: WorkerOf, eventually: Eventually
+    client: awa.AsyncClient, worker_of: WorkerOf
 ) -> None:
     """Only the deadlines of a queue may keep some of them."""
     left, done, hold = 6_000, asyncio.Event(), asyncio.Event()

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 import awa
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.slots import SharedSlots, Slots, divide
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -154,9 +154,7 @@ def test_max_workers_of_a_queue_defaults_to_all_slots() -> None:
     ]
 
 
-async def test_handlers_of_all_queues_together_respect_max_workers(
-    client: awa.AsyncClient, eventually: Callable[[Callable[[], Awaitable[bool]]], Awaitable[bool]]
-) -> None:
+async def test_handlers_of_all_queues_together_respect_max_workers(client: awa.AsyncClient) -> None:
     running: Counter[str] = Counter()
     most: Counter[str] = Counter()
     done: list[str] = []
@@ -189,5 +187,5 @@ async def test_handlers_of_all_queues_together_respect_max_workers(
     async def all_done() -> bool:
         return len(done) == 120
 
-    await eventually(all_done)
+    await eventually(all_done, invariant=True)
     assert most["all"] == 8

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 import awa
 from awa.apps.worker.runtime import Worker
 from awa.core.engine import runtimes
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -126,7 +127,6 @@ async def test_thread_that_ends_just_after_the_timeout_completes_unless_it_was_t
 async def test_shutdown_does_not_wait_for_handlers_whose_attempt_has_ended(
     client: awa.AsyncClient,
     worker_of: Callable[[awa.AsyncClient], Worker],
-    eventually: Callable[[Callable[[], Awaitable[object]]], Awaitable[object]],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("awa.apps.worker.attempt.UNWIND_S", 0.0)

@@ -15,9 +15,9 @@ from awa.apps.worker.runtime import Worker
 from awa.core.engine import idle
 from awa.core.engine.idle import Rhythm
 from tests.conftest import Connect
+from tests.fixtures.waiting import eventually
 
 WorkerOf = Callable[[awa.AsyncClient], Worker]
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
 Asleep = Callable[[], Awaitable[None]]
 SOON = timedelta(seconds=0.3)
 
@@ -49,17 +49,17 @@ def ran(client: awa.AsyncClient) -> asyncio.Queue[int]:
 
 
 @pytest.fixture
-def asleep(client: awa.AsyncClient, worker_of: WorkerOf, eventually: Eventually) -> Asleep:
+def asleep(client: awa.AsyncClient, worker_of: WorkerOf) -> Asleep:
     """Waits until the queue and the leader sleep."""
 
-    async def until() -> None:
+    async def fall_asleep() -> None:
         async def all_idle() -> bool:
             sleepers = worker_of(client)._sleepers
             return sleepers["default"].idle and sleepers[rounds.LEADER_QUEUE].idle
 
         await eventually(all_idle)
 
-    return until
+    return fall_asleep
 
 
 async def test_sleeping_leader_starts_jobs_and_operations_when_they_are_due(

@@ -10,6 +10,7 @@ import awa
 from awa.apps.worker import slots as worker
 from awa.apps.worker.runtime import Worker
 from awa.apps.worker.slots import CLAIM_MAX_JOBS, Slots
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -116,7 +117,7 @@ async def test_wait_for_room_ends_when_a_slot_becomes_free() -> None:
 
 
 async def test_only_a_saturated_worker_collects_outcomes_between_calls(
-    client, monkeypatch, worker_of, eventually
+    client, monkeypatch, worker_of
 ):
     monkeypatch.setattr("awa.apps.worker.finisher.SATURATED_INTERVAL_S", 3600.0)
     monkeypatch.setattr(Slots, "_look_ahead", lambda self: setattr(self, "ahead", 6))

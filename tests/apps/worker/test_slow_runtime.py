@@ -5,7 +5,7 @@ The test blocks the event loop without a watchdog, while a real leader runs in a
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -15,8 +15,7 @@ import pytest
 import awa
 from awa.apps.worker.runtime import Worker
 from tests.fixtures.duties import duty
-
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -43,7 +42,6 @@ async def test_suspended_worker_drops_its_attempts_and_continues_under_a_new_id(
     database_url: str,
     settings: awa.Settings,
     worker_of: Callable[[awa.AsyncClient], Worker],
-    eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("awa.apps.worker.watchdog.Watchdog.start", lambda watchdog: None)

@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic, sleep
@@ -14,8 +14,7 @@ import awa
 from awa.apps.worker.runtime import Worker
 from awa.apps.worker.status import QueueStatus, WorkerStatus
 from awa.core.engine import runtimes
-
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
+from tests.fixtures.waiting import eventually
 
 
 @dataclass
@@ -27,7 +26,6 @@ class Work:
 async def test_slot_is_lost_if_a_thread_runs_past_the_deadline(
     client: awa.AsyncClient,
     worker_of: Callable[[awa.AsyncClient], Worker],
-    eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
@@ -14,9 +14,9 @@ import pytest
 
 import awa
 from awa.apps.worker.runtime import Worker
+from tests.fixtures.waiting import eventually
 
 WorkerOf = Callable[[awa.AsyncClient], Worker]
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
 
 
 @dataclass
@@ -76,7 +76,7 @@ async def test_cancelling_a_running_job_stops_its_handler(client: awa.AsyncClien
     "settings", [awa.Settings(heartbeat_interval_s=300, runtime_stale_s=3e3, cancel_grace_s=0)]
 )
 async def test_forged_notification_stops_no_handler(
-    client: awa.AsyncClient, worker_of: WorkerOf, eventually: Eventually
+    client: awa.AsyncClient, worker_of: WorkerOf
 ) -> None:
     handler = Endless()
     job = await started(client, handler)
@@ -179,7 +179,6 @@ async def test_attempt_fails_at_its_deadline(
 async def test_attempt_of_a_thread_fails_at_its_deadline_while_the_thread_runs(
     client: awa.AsyncClient,
     worker_of: WorkerOf,
-    eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Its slot stays taken until the thread ends."""
@@ -211,7 +210,6 @@ async def test_worker_declared_dead_drops_its_attempts_and_continues_under_a_new
     client: awa.AsyncClient,
     conn: psycopg.AsyncConnection[Any],
     worker_of: WorkerOf,
-    eventually: Eventually,
 ) -> None:
     handler = Endless()
     job = await started(client, handler)
@@ -246,7 +244,6 @@ async def test_leader_declared_dead_leads_again_under_a_new_id(
     client: awa.AsyncClient,
     conn: psycopg.AsyncConnection[Any],
     worker_of: WorkerOf,
-    eventually: Eventually,
 ) -> None:
     await client.start(roles=["maintenance"])
     worker = worker_of(client)
@@ -273,7 +270,6 @@ async def test_result_of_a_rescued_attempt_is_ignored(
     client: awa.AsyncClient,
     conn: psycopg.AsyncConnection[Any],
     worker_of: WorkerOf,
-    eventually: Eventually,
 ) -> None:
     """The handler returns after the rescue, before the worker knows of it."""
     ready, go_on = asyncio.Event(), asyncio.Event()
@@ -305,7 +301,6 @@ async def test_sleeping_worker_runs_a_new_job(
     database_url: str,
     settings: awa.Settings,
     worker_of: WorkerOf,
-    eventually: Eventually,
     listen: bool,
 ) -> None:
     """A notification wakes it, or it polls if there is no listener."""

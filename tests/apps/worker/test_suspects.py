@@ -21,6 +21,7 @@ from awa.apps.worker.starts import StartPage, new_file, read_starts
 from awa.core.engine import runtimes
 from awa.core.engine.duties import promote
 from awa.core.tasks.task import Tasks
+from tests.fixtures.waiting import eventually
 
 
 class Jobs:
@@ -62,37 +63,26 @@ def jobs(client, conn, monkeypatch):
     return Jobs(client, conn)
 
 
-@pytest.fixture
-def until(eventually):
-    async def wait(condition):
-        async def ask():
-            return condition()
-
-        await eventually(ask)
-
-    return wait
-
-
 async def start(client):
     await client.start([("default", 10)], roles=["worker"])
 
 
-async def test_suspects_take_turns_beside_ordinary_jobs(client, jobs, until):
+async def test_suspects_take_turns_beside_ordinary_jobs(client, jobs):
     for name, crashes in {"first": 2, "second": 2, "ordinary": 1}.items():
         await jobs.add(name, crashes)
     await start(client)
-    await until(lambda: jobs.running == {"first", "ordinary"})
+    await eventually(lambda: jobs.running == {"first", "ordinary"})
     assert await jobs.recorded("cardinality(suspects), runs_alone") == (1, False)
     jobs.end["first"].set()
-    await until(lambda: "second" in jobs.running)
+    await eventually(lambda: "second" in jobs.running)
     assert jobs.company["second"] == {"ordinary"}
 
 
-async def test_next_suspect_starts_when_one_has_outlasted_its_crashes(client, jobs, until):
+async def test_next_suspect_starts_when_one_has_outlasted_its_crashes(client, jobs):
     await jobs.add("long", 2, duration_s=0.0)
     await jobs.add("next", 2)
     await start(client)
-    await until(lambda: jobs.running == {"long", "next"})
+    await eventually(lambda: jobs.running == {"long", "next"})
     assert await jobs.recorded("cleared = suspects[:1], watched = suspects[2]") == (True, True)
 
 
@@ -103,7 +93,7 @@ def test_turns_are_shorter_the_more_jobs_shared_the_crash(longest_s, shared_by, 
     assert suspects.Suspect(None, Crashes(2, longest_s, shared_by), None).turn_s == turn_s
 
 
-async def test_suspect_without_a_turn_frees_its_slot(client, jobs, eventually, monkeypatch):
+async def test_suspect_without_a_turn_frees_its_slot(client, jobs, monkeypatch):
     monkeypatch.setattr(suspects, "TURN_WAIT_S", 0.05)
     await jobs.add("first", 2)
     second = await jobs.add("second", 2)
@@ -112,27 +102,27 @@ async def test_suspect_without_a_turn_frees_its_slot(client, jobs, eventually, m
     assert (job.id, job.attempt) == (second, 0)
 
 
-async def test_job_of_three_crashes_runs_alone(client, jobs, until, worker_of, monkeypatch):
+async def test_job_of_three_crashes_runs_alone(client, jobs, worker_of, monkeypatch):
     monkeypatch.setattr(suspects, "REPLACE_AFTER_S", 0.0)
     await jobs.add("earlier")
     await start(client)
     asked = []
     worker_of(client).suspects.probation.ask_for_replacement = asked.append
-    await until(lambda: jobs.running)
+    await eventually(lambda: jobs.running)
     suspect = await jobs.add("suspect", 3)
-    await until(lambda: asked)
+    await eventually(lambda: asked)
     assert asked == [f"runs job {suspect} (wait, queue default) alone"]
     later = await jobs.add("later")
     jobs.end["earlier"].set()
-    await until(lambda: "suspect" in jobs.running)
+    await eventually(lambda: "suspect" in jobs.running)
     assert await jobs.recorded("runs_alone") == (True,)
     assert (await client.get_job(later)).state is awa.JobState.AVAILABLE
     jobs.end["suspect"].set()
-    await until(lambda: "later" in jobs.running)
+    await eventually(lambda: "later" in jobs.running)
     assert jobs.company == {"earlier": set(), "suspect": set(), "later": set()}
 
 
-async def test_only_one_process_of_a_host_runs_a_job_alone(client, jobs, conn, eventually):
+async def test_only_one_process_of_a_host_runs_a_job_alone(client, jobs, conn):
     await runtimes.register(conn, uuid4(), ["worker"], {})
     await conn.execute("UPDATE awa.runtimes SET runs_alone = true")
     await jobs.add("suspect", 3)
@@ -143,45 +133,45 @@ async def test_only_one_process_of_a_host_runs_a_job_alone(client, jobs, conn, e
 
 
 @pytest.mark.parametrize("crashes", [0, 2])
-async def test_jobs_that_were_claimed_with_such_a_job_wait_for_it(client, jobs, until, crashes):
+async def test_jobs_that_were_claimed_with_such_a_job_wait_for_it(client, jobs, crashes):
     await jobs.add("other", crashes)
     await jobs.add("suspect", 3)
     jobs.end["suspect"].set()
     await start(client)
-    await until(lambda: jobs.started)
+    await eventually(lambda: jobs.started)
     assert jobs.started[0] == "suspect"
 
 
-async def test_worker_with_an_endless_job_claims_again(client, jobs, until, monkeypatch):
+async def test_worker_with_an_endless_job_claims_again(client, jobs, monkeypatch):
     monkeypatch.setattr(suspects, "DRAIN_MAX_S", 0.0)
     await jobs.add("endless")
     await start(client)
-    await until(lambda: jobs.running)
+    await eventually(lambda: jobs.running)
     suspect = await jobs.add("suspect", 3)
     await jobs.add("later")
-    await until(lambda: "later" in jobs.running)
+    await eventually(lambda: "later" in jobs.running)
     await client.shutdown(timeout=0)
     assert (await client.get_job(suspect)).state is awa.JobState.SCHEDULED
     assert jobs.started == ["endless", "later"]
 
 
-async def test_new_rule_and_shutdown_hand_back_waiting_suspects(client, jobs, until, worker_of):
+async def test_new_rule_and_shutdown_hand_back_waiting_suspects(client, jobs, worker_of):
     await jobs.add("first", 2)
     await jobs.add("held", 2)
     await jobs.add("returned", 2)
     await start(client)
-    await until(lambda: jobs.running)
+    await eventually(lambda: jobs.running)
     loop = worker_of(client).queues["default"]
     await client.create_rule("hold", {}, {"args_contains": {"name": "held"}})
-    await until(lambda: len(loop.suspects) == 1)
+    await eventually(lambda: len(loop.suspects) == 1)
     assert await client.shutdown(timeout=0) >= 2
     assert jobs.started == ["first"]
 
 
-async def test_shutdown_is_recorded_while_jobs_still_run(client, jobs, until, eventually):
+async def test_shutdown_is_recorded_while_jobs_still_run(client, jobs):
     await jobs.add("long")
     await start(client)
-    await until(lambda: jobs.running)
+    await eventually(lambda: jobs.running)
     stopping = asyncio.create_task(client.shutdown(timeout=60))
 
     async def is_recorded():
@@ -192,7 +182,7 @@ async def test_shutdown_is_recorded_while_jobs_still_run(client, jobs, until, ev
     await stopping
 
 
-async def test_no_job_starts_until_a_late_heartbeat_is_confirmed(client, worker_of, until):
+async def test_no_job_starts_until_a_late_heartbeat_is_confirmed(client, worker_of):
     allowed = []
 
     @client.task(dict, kind="suspend")
@@ -204,7 +194,7 @@ async def test_no_job_starts_until_a_late_heartbeat_is_confirmed(client, worker_
 
     await client.insert_many([{}] * 5, kind="suspend")
     await start(client)
-    await until(lambda: len(allowed) == 5)
+    await eventually(lambda: len(allowed) == 5)
     assert all(allowed)
 
 

@@ -1,7 +1,7 @@
 """Workers recover from a lost database or connection without losing results or jobs."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,9 +13,9 @@ from awa.apps.worker import finisher, listening, queue_loop
 from awa.apps.worker.runtime import Worker
 from awa.core.engine import claim, finish
 from awa.embedded.postgres import Server
+from tests.fixtures.waiting import eventually
 
 WorkerOf = Callable[[awa.AsyncClient], Worker]
-Eventually = Callable[[Callable[[], Awaitable[object]]], Awaitable[object]]
 
 
 @dataclass
@@ -27,7 +27,7 @@ class Work:
 @pytest.mark.slow
 @pytest.mark.parametrize("claims_on_disk", [True, False])
 async def test_results_survive_a_crash_of_the_database(
-    own_server: Server, worker_of: WorkerOf, eventually: Eventually, claims_on_disk: bool
+    own_server: Server, worker_of: WorkerOf, claims_on_disk: bool
 ) -> None:
     """Claims are not flushed to disk. Jobs whose claim is lost in the crash run again."""
     settings = awa.Settings(heartbeat_interval_s=0.2)
@@ -65,7 +65,7 @@ async def test_results_survive_a_crash_of_the_database(
                 return False
             return all(job.state is awa.JobState.COMPLETED for job in jobs)
 
-        await eventually(all_completed)
+        await eventually(all_completed, invariant=True)
 
         # The worker listens and claims again, under the same runtime id.
         async def asleep() -> bool:
@@ -200,7 +200,7 @@ async def test_worker_polls_if_its_listener_receives_no_notifications(
 
 
 async def test_connection_that_breaks_during_its_test_is_not_taken_for_a_pooler(
-    client, conn, monkeypatch, worker_of, eventually
+    client, conn, monkeypatch, worker_of
 ):
     monkeypatch.setattr(listening, "LISTEN_TEST_TIMEOUT_S", None)
     tested = asyncio.Queue()
@@ -226,7 +226,6 @@ async def test_broken_connection_of_the_listener_is_replaced(
     client: awa.AsyncClient,
     conn: psycopg.AsyncConnection[Any],
     worker_of: WorkerOf,
-    eventually: Eventually,
 ) -> None:
     await client.start([("default", 1)], roles=["worker"])
     wake = worker_of(client).queues["default"].wake
@@ -284,7 +283,7 @@ async def test_start_fails_without_a_database() -> None:
 
 
 async def test_worker_polls_while_another_session_holds_the_lock_of_its_queue(
-    client: awa.AsyncClient, database_url: str, worker_of: WorkerOf, eventually: Eventually
+    client: awa.AsyncClient, database_url: str, worker_of: WorkerOf
 ) -> None:
     """A producer that is cancelled at the wrong moment could leave such a session."""
     ran = asyncio.Event()

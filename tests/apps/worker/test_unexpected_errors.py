@@ -8,6 +8,7 @@ from psycopg import errors
 import awa
 from awa.apps.worker import finisher, queue_loop, runners
 from awa.core.engine import claim
+from tests.fixtures.waiting import eventually
 
 
 def lose_first_claim(monkeypatch, instead):
@@ -87,9 +88,7 @@ async def test_reported_attempt_is_rescued_once_it_is_lost_but_not_while_its_res
 
 
 @pytest.mark.usefixtures("search_often")
-async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(
-    client, monkeypatch, eventually
-):
+async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(client, monkeypatch):
     monkeypatch.setattr("awa.apps.worker.attempt.CLAIM_MAX_S", 0.3)
     release, ran = asyncio.Event(), []
     lose_first_claim(monkeypatch, release.wait)
@@ -187,7 +186,7 @@ async def test_attempt_that_no_runner_takes_is_handed_back(client, monkeypatch):
 
 
 async def test_job_whose_result_was_dropped_is_not_handed_back_as_unstarted(
-    client, worker_of, eventually, caplog
+    client, worker_of, caplog
 ):
     """Otherwise a job with one attempt would run twice."""
     client.task(dict, kind="k")(lambda job: None)

@@ -12,7 +12,7 @@ from awa.apps.worker.unknown_kinds import UnknownKinds, return_job
 from awa.core.engine.claim import ClaimedJob
 from awa.core.tasks.task import Tasks
 from awa.monitoring import diagnosis
-from tests.apps.worker.conftest import Eventually
+from tests.fixtures.waiting import eventually
 
 
 @pytest.fixture
@@ -52,7 +52,6 @@ async def _returned(client: awa.AsyncClient, job_id: int) -> awa.Job[Any] | None
 async def test_job_of_an_unknown_kind_keeps_its_attempts_and_waits_for_a_worker_that_knows_it(
     older: awa.AsyncClient,
     newer: awa.AsyncClient,
-    eventually: Eventually[Any],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(unknown_kinds, "DELAY_MIN_S", 3600.0)
@@ -70,7 +69,7 @@ async def test_job_of_an_unknown_kind_keeps_its_attempts_and_waits_for_a_worker_
 
 
 async def test_returned_job_starts_when_its_task_is_registered_later(
-    older: awa.AsyncClient, eventually: Eventually[Any], monkeypatch: pytest.MonkeyPatch
+    older: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(unknown_kinds, "DELAY_MIN_S", 3600.0)
     monkeypatch.setattr(unknown_kinds, "DELAY_MAX_S", 3600.0)
@@ -123,7 +122,7 @@ def test_many_returned_jobs_are_spread_over_time_and_logged_once(
 
 
 async def test_diagnosis_reports_an_unknown_kind_until_a_worker_knows_it(
-    older: awa.AsyncClient, newer: awa.AsyncClient, eventually: Eventually[Any]
+    older: awa.AsyncClient, newer: awa.AsyncClient
 ) -> None:
     async def codes() -> set[str]:
         async with older.connection() as conn:

@@ -16,6 +16,7 @@ import pytest
 import awa
 from awa.apps.worker import watchdog
 from awa.core.telemetry.metrics import registry
+from tests.fixtures.waiting import eventually
 
 SETTINGS = awa.Settings(heartbeat_interval_s=0.2, runtime_stale_s=4.0, cancel_grace_s=0.0)
 WAIT_S = 60.0
@@ -82,7 +83,7 @@ def blocked_s() -> float:
 
 
 async def test_blocked_event_loop_is_logged_with_job_and_line(
-    database_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, eventually
+    database_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watchdog, "BLOCKED_AFTER_S", 0.05)
     done, seen = asyncio.Event(), threading.Event()
@@ -120,7 +121,7 @@ async def test_blocked_event_loop_is_logged_with_job_and_line(
     line = handle.__code__.co_firstlineno + 2
     assert f"job {jobs[0].id} of kind work " in first.getMessage()
     assert f"{Path(__file__).name}:{line} in handle" in first.getMessage()
-    await eventually(lambda: asyncio.sleep(0, blocked_s() > counted_s))
+    await eventually(lambda: blocked_s() > counted_s)
 
 
 def test_worker_stays_alive_while_its_log_is_blocked(

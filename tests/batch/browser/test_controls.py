@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import Page, expect
 
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import NAMES, Site, eventually, site_of
+from tests.fixtures.site import NAMES, Site, site_of
 from tests.fixtures.steps import (
     CANCELLED,
     DONE,
@@ -20,6 +20,7 @@ from tests.fixtures.steps import (
     log_in,
     submit_button,
 )
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 JOBS = 20_000

@@ -11,8 +11,9 @@ import pytest
 from playwright.async_api import Page, expect
 
 from awa.apps.worker import unknown_kinds
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
 from tests.fixtures.steps import COMPLETED, follow, submit_button
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import shoot, visit
 
 PRODUCTS = 6
@@ -43,10 +44,10 @@ async def plant_renamed_task(site: Site) -> None:
 
     await site.client.insert_many([{"order": n} for n in range(3)], kind="invoice", queue="billing")
     await site.work(("billing", 3))
-    await until(site, 3, state="scheduled")
+    await count_reaches(site, 3, state="scheduled")
 
 
-async def until(site: Site, jobs: int, **columns: str) -> None:
+async def count_reaches(site: Site, jobs: int, **columns: str) -> None:
     async def is_reached() -> bool:
         return await site.count(**columns) == jobs
 
@@ -75,7 +76,7 @@ async def test_command_line_repairs_a_renamed_kind_as_the_doctor_advises(site: S
     (advice,) = [line for line in report.out.splitlines() if "NEW_KIND" in line]
     words = shlex.split(advice.partition("awa ")[2].replace("NEW_KIND", "send_invoice"))
     assert (await asyncio.to_thread(awa, *words, "--yes", "--watch")).code == 0
-    await until(site, 3, state="completed", kind="send_invoice")
+    await count_reaches(site, 3, state="completed", kind="send_invoice")
 
 
 @pytest.mark.long
@@ -98,4 +99,4 @@ async def test_console_repairs_a_renamed_kind_from_its_finding(site: Site, page:
     await follow(page, finding.locator("a[href*='op_kind=set_kind']"))
     await page.locator("[name='set_kind.kind']").fill("send_invoice")
     await preview_and_submit(page, "set-kind", 3)
-    await until(site, 3, state="completed", kind="send_invoice")
+    await count_reaches(site, 3, state="completed", kind="send_invoice")

@@ -11,8 +11,9 @@ from playwright.async_api import Page, expect
 import awa
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.commands import Awa, Ran
-from tests.fixtures.site import Site, eventually, site_of
+from tests.fixtures.site import Site, site_of
 from tests.fixtures.steps import follow, log_in
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import shoot, visit
 
 pytestmark = pytest.mark.long

@@ -11,8 +11,9 @@ import pytest
 from playwright.async_api import Page, expect
 
 import awa
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
 from tests.fixtures.steps import follow
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import shoot, visit
 
 pytestmark = pytest.mark.long
@@ -85,7 +86,7 @@ async def solve(site: Site, operator: Console | CommandLine, jobs: int) -> None:
         if job.args["bucket"] != "invoices":
             raise awa.TerminalError(f"no bucket {job.args['bucket']}")
 
-    async def until(expected: int, **columns: str) -> None:
+    async def count_reaches(expected: int, **columns: str) -> None:
         async def is_reached() -> bool:
             return await site.count(**columns) == expected
 
@@ -96,17 +97,17 @@ async def solve(site: Site, operator: Console | CommandLine, jobs: int) -> None:
         args = {"bucket": "invocies", "customer": customer}
         await site.enqueue(half, kind="upload", queue=queue, args=args)
     await site.work(("live", 20))
-    await until(half, state="failed")
+    await count_reaches(half, state="failed")
 
     await operator.bulk("edit_args", "kind:upload", set="bucket=invoice")
     await operator.undo((await site.client.list_batch_operations())[0]["id"])
     await operator.bulk("edit_args", "in:bucket=invocies", set="bucket=invoices")
     assert (await site.client.list_batch_operations())[0]["processed"] == jobs
     await operator.bulk("retry", "state:failed")
-    await until(half, state="completed")
+    await count_reaches(half, state="completed")
 
     await operator.bulk("rerun", "kind:upload ended:<2h")
-    await until(jobs, state="completed")
+    await count_reaches(jobs, state="completed")
 
     await operator.bulk("erase", 'args:{"customer":1}')
     assert (await site.count(), await site.count(queue="backlog")) == (half, half)

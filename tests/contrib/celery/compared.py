@@ -9,12 +9,10 @@ import logging
 import os
 import signal
 import sys
-import threading
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
-from time import monotonic
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -24,6 +22,8 @@ from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded, TimeLimitEx
 from kombu import Exchange, Queue
 from kombu.serialization import register
 from kombu.utils import json as kombu_json
+
+from tests.fixtures.waiting import until
 
 WAIT_S = 120
 FOLDER = Path(os.environ["COMPARED_FOLDER"])
@@ -234,14 +234,6 @@ def cut_off():
 @task
 def crash():
     os.kill(os.getpid(), signal.SIGKILL)
-
-
-def until(query):
-    until_s = monotonic() + WAIT_S
-    while not (result := query()):
-        assert monotonic() < until_s, "no result in time"
-        threading.Event().wait(0.02)
-    return result
 
 
 def in_an_hour(zone):

@@ -6,9 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
-import threading
 from contextlib import contextmanager, suppress
-from time import monotonic
 
 import psycopg
 import pytest
@@ -19,7 +17,6 @@ from tests.fixtures.commands import with_limits
 from tests.house.walk import ROOT
 
 WAIT_S = 120
-POLL_S = 0.02
 # The time that an interrupted task gets for its `finally` blocks before it is killed.
 CLEAN_UP_PATIENCE = {
     "awa.contrib.celery.handlers.KILL_AFTER_S": 60.0,
@@ -49,14 +46,6 @@ class Shop:
             f"SELECT {columns} FROM awa.jobs WHERE metadata #>> '{{celery,id}}' = %s", result.id
         )
         return row if len(row) > 1 else row[0]
-
-    def until(self, query):
-        """Repeat a query until its result is true."""
-        until_s = monotonic() + WAIT_S
-        while not (result := query()):
-            assert monotonic() < until_s, "no result in time"
-            threading.Event().wait(POLL_S)
-        return result
 
     @contextmanager
     def worker(self, queues=(), module="shop_worker", **environment):

@@ -17,6 +17,7 @@ from kombu.exceptions import OperationalError
 import awa
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S, started
+from tests.fixtures.waiting import until
 from tests.house.walk import ROOT
 
 WORKER = ["celery", "-A", "tests.contrib.celery.shop:app", "worker"]
@@ -83,10 +84,10 @@ def test_celery_worker_takes_its_flags_and_waits_for_tasks_at_a_shutdown(idle, t
     flags += [f"--pidfile={tmp_path}/pid", f"--logfile={tmp_path}/log%I", "-Ofair", "-E"]
     purged = shop.add.apply_async((1, 2), queue="mail")
     with started([*WORKER, *flags]) as worker:
-        assert list(idle.until(shop.app.control.inspect().ping)) == ["w@here"]
+        assert list(until(shop.app.control.inspect().ping)) == ["w@here"]
         assert (tmp_path / "pid").read_text().strip() == str(worker.pid)
         running = shop.stuck.apply_async(queue="mail")
-        idle.until(lambda: running.state != "PENDING")  # PROGRESS lasts only two seconds
+        until(lambda: running.state != "PENDING")  # PROGRESS lasts only two seconds
         worker.terminate()
         assert worker.wait(WAIT_S) == 0
     assert (running.result, purged.state) == ("interrupted", "REVOKED")
@@ -99,7 +100,7 @@ def test_celery_worker_takes_its_flags_and_waits_for_tasks_at_a_shutdown(idle, t
 def test_a_cold_shutdown_ends_running_tasks(idle):
     running = shop.tidy.delay()
     with started([*WORKER, "-c1"]) as worker:
-        idle.until(lambda: running.state == "PROGRESS")
+        until(lambda: running.state == "PROGRESS")
         worker.send_signal(signal.SIGQUIT)
         worker.wait(WAIT_S)
     assert isinstance(running.result, WorkerLostError)

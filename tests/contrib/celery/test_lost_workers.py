@@ -9,6 +9,7 @@ from celery.exceptions import WorkerLostError
 
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S
+from tests.fixtures.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +27,7 @@ def declare_dead(idle):
 def test_only_a_task_with_acks_late_starts_again(idle, end):
     early, late = shop.stuck.delay(), shop.hang_late.delay()
     with idle.worker(AWA_SHUTDOWN_TIMEOUT_S="0.1") as worker:
-        idle.until(lambda: early.state == late.state == "PROGRESS")
+        until(lambda: early.state == late.state == "PROGRESS")
         if end == signal.SIGTERM:
             worker.terminate()
             worker.wait(WAIT_S)
@@ -42,7 +43,7 @@ def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):
     first = shop.stuck.apply_async(queue="mail")
     waiting = [shop.add.apply_async((n, 1), queue="mail") for n in range(2)]
     with idle.worker(["mail=3"], AWA_PROCESS_POOL_SIZE="1"):
-        idle.until(lambda: first.state == "PROGRESS")
+        until(lambda: first.state == "PROGRESS")
         assert [idle.job(one) for one in waiting] == ["running"] * 2
     declare_dead(idle)
     with idle.worker(["mail=3"]):
@@ -65,16 +66,16 @@ def test_each_body_of_500_chords_runs_once_although_workers_are_killed(idle):
 
     # One part and one body hang, so that the kills interrupt a task however late they come.
     with idle.worker(SHOP_HANGS="part 0 of 0"), idle.worker(SHOP_HANGS="part 0 of 0"):
-        idle.until(lambda: count("part") >= 300 and idle.notes("hanging part"))
+        until(lambda: count("part") >= 300 and idle.notes("hanging part"))
     declare_dead(idle)
     with idle.worker(), idle.worker():
-        idle.until(lambda: count("celery.join_chord") >= 200)
+        until(lambda: count("celery.join_chord") >= 200, invariant=True)
     declare_dead(idle)
     with idle.worker(["mail=3"], SHOP_HANGS="body of 1"):
-        idle.until(lambda: count("body") >= 50 and idle.notes("hanging body"))
+        until(lambda: count("body") >= 50 and idle.notes("hanging body"), invariant=True)
     declare_dead(idle)
     with idle.worker(["mail=2"]):
-        idle.until(lambda: count("body", ("completed", "failed")) >= CHORDS)
+        until(lambda: count("body", ("completed", "failed")) >= CHORDS, invariant=True)
     assert count("part") == 3 * CHORDS
     lost = idle.rows("SELECT kind FROM awa.jobs WHERE errors -> 0 ->> 'kind' = 'RuntimeLost'")
     assert {("part",), ("body",)} <= set(lost)

@@ -6,6 +6,7 @@ import pytest
 from celery import Celery, chord
 
 from tests.contrib.celery.conftest import WAIT_S, started
+from tests.fixtures.waiting import until
 
 WORKER = ["celery", "-A", "tests.contrib.celery.compared", "worker", "-c2", "--without-mingle"]
 
@@ -46,7 +47,7 @@ def test_the_switch_from_redis_loses_nothing(idle, redis_url, on_redis, tmp_path
         worker(tmp_path, redis_url, "awa://", redis_url),
         worker(tmp_path, "awa://", "awa://", redis_url),
     ):
-        idle.until(lambda: all(one.ready() for one in sent))
+        until(lambda: all(one.ready() for one in sent), invariant=True)
         assert [one.get(timeout=WAIT_S) for one in sent] == RESULTS
     kinds = idle.rows("SELECT kind FROM awa.jobs ORDER BY 1")
     assert kinds == [("add",), ("echo",), ("flaky",), ("flaky",)]
@@ -61,7 +62,10 @@ def test_the_way_back_loses_nothing_and_leaves_no_failed_job(idle, redis_url, tm
             worker(tmp_path, redis_url, redis_url, "awa://"),
         ):
             assert [one.get(timeout=WAIT_S) for one in sent] == RESULTS
-            idle.until(lambda: not idle.rows("SELECT FROM awa.jobs WHERE state = 'running'"))
+            until(
+                lambda: not idle.rows("SELECT FROM awa.jobs WHERE state = 'running'"),
+                invariant=True,
+            )
     assert idle.rows("SELECT DISTINCT state FROM awa.jobs") == [("completed",)]
 
 

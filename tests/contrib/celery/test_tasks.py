@@ -18,6 +18,7 @@ from awa.core.job import KEEP_KEY
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S
 from tests.contrib.celery.shop import add, app, divide, errback, total
+from tests.fixtures.waiting import until
 
 pytestmark = pytest.mark.storage
 
@@ -30,7 +31,7 @@ def operate(working, kind, job_id):
     with awa.Client(working.url) as client:
         operation = client.submit_batch_operation(kind, {}, {"ids": [job_id]})
     done = "SELECT FROM awa.batch_operations WHERE id = %s AND state = 'completed'"
-    working.until(lambda: working.rows(done, operation["id"]))
+    until(lambda: working.rows(done, operation["id"]))
 
 
 def test_a_task_runs_in_a_process_with_its_request(working):
@@ -64,7 +65,7 @@ def test_typed_values_are_text_that_can_be_found_and_edited(working):
             client.edit_job_args(working.job(result, "id"), set={"b": [value]})
             client.retry(working.job(result, "id"))
     assert repr(get(edited)) == repr([*given[0], Decimal("2.5")])
-    working.until(lambda: working.job(broken) == "failed")
+    until(lambda: working.job(broken) == "failed")
     errors = str(working.job(broken, "errors"))
     assert "args.b.0" in errors
     assert "hunter2" not in errors
@@ -130,7 +131,7 @@ def test_groups_chords_and_links(working):
     assert group(add.s(n, n) for n in range(3)).delay().get(timeout=WAIT_S) == [0, 2, 4]
     assert get(chord([add.s([n], []) for n in range(450)])(add.s([]))) == [[n] for n in range(450)]
     add.apply_async(([1], [2]), link=total.s("linked"))
-    assert working.until(lambda: working.notes("linked")) == ["3"]
+    assert until(lambda: working.notes("linked")) == ["3"]
 
 
 def test_a_task_is_the_parent_of_those_that_it_publishes_and_can_be_kept(working):
@@ -168,21 +169,21 @@ def test_a_task_that_was_revoked_before_it_was_published_does_not_run(working):
     task_id = str(uuid4())
     app.control.revoke(task_id)
     result = divide.apply_async((1, 1), task_id=task_id)
-    working.until(lambda: working.job(result) == "cancelled")
+    until(lambda: working.job(result) == "cancelled")
     assert working.notes(task_id) == []
     assert "task_revoked" in working.notes("signal")
 
 
 def test_only_terminate_stops_a_running_task(working):
     result = shop.stuck.delay()
-    working.until(lambda: result.state == "PROGRESS")
+    until(lambda: result.state == "PROGRESS")
     pid = result.info["pid"]
     result.forget()
     result.revoke()
     assert (working.job(result), result.state) == ("running", "PENDING")
     result.revoke(terminate=True)
     assert (working.job(result), result.state) == ("cancelled", "REVOKED")
-    working.until(lambda: not os.path.exists(f"/proc/{pid}"))  # noqa: PTH110
+    until(lambda: not os.path.exists(f"/proc/{pid}"))  # noqa: PTH110
 
 
 @pytest.mark.parametrize(
@@ -197,21 +198,21 @@ def test_a_terminated_task_gets_its_signal_and_can_clean_up(working, name, error
     call, stamps = shop.tidy.s(), {"order": str(uuid4())}
     call.stamp(**stamps)
     result = call.delay()
-    working.until(lambda: result.state == "PROGRESS")
+    until(lambda: result.state == "PROGRESS")
     if by_stamp:
         result.revoke_by_stamped_headers(stamps, terminate=True, signal=name)
     else:
         result.revoke(terminate=True, signal=name)
     assert working.job(result) == "cancelled"
-    reported = working.until(lambda: working.notes(f"{result.id} terminated by"))
+    reported = until(lambda: working.notes(f"{result.id} terminated by"))
     assert reported == [str(int(signal.Signals[name or "SIGTERM"]))]
-    working.until(lambda: f"tidied after {error}" in working.notes(result.id))
+    until(lambda: f"tidied after {error}" in working.notes(result.id))
     assert result.state == "REVOKED"
 
 
 def test_a_custom_request_hears_of_the_start_the_soft_limit_and_the_failure(working):
     result = shop.tidy.apply_async(soft_time_limit=0.2)
-    working.until(result.ready)
+    until(result.ready)
     assert {"accepted", "timeout True", "failed"} <= set(working.notes(result.id))
 
 
@@ -237,7 +238,7 @@ def test_time_limits(working):
 def test_a_task_over_its_rate_limit_frees_its_slot(working):
     assert get(shop.limited.delay()) == "ran"
     second = shop.limited.delay()
-    working.until(lambda: working.job(second, "state, attempt") == ("scheduled", 0))
+    until(lambda: working.job(second, "state, attempt") == ("scheduled", 0))
 
 
 def test_a_task_whose_process_dies_runs_again_only_if_celery_would(working):
@@ -295,7 +296,7 @@ def test_inspect_describes_the_worker(working):
     assert [queue["name"] for queue in inspect.active_queues()[name]] == ["celery"]
     assert {"add", "limited [rate_limit=1/h]"} <= set(inspect.registered()[name])
     assert get(add.delay(1, 2)) == 3
-    assert working.until(lambda: inspect.stats()[name]["total"].get("add"))
+    assert until(lambda: inspect.stats()[name]["total"].get("add"))
     assert inspect.stats()[name]["pool"]["max-concurrency"] == 2
     assert app.control.inspect(["another@host"]).ping() is None
     assert "no effect" in app.control.rate_limit("add", "1/s", reply=True)[0][name]["error"]
@@ -303,7 +304,7 @@ def test_inspect_describes_the_worker(working):
 
 def test_native_tasks_run_in_the_same_worker(working):
     working.rows("""SELECT awa.enqueue('native', '{"n": 1}', 'celery')""")
-    working.until(
+    until(
         lambda: working.rows("SELECT FROM awa.jobs WHERE kind = 'native' AND state = 'completed'")
     )
 
@@ -313,7 +314,7 @@ def test_beat_schedule_runs_on_the_scheduler(working):
         schedule = client.list_cron_jobs()[0]
         assert (schedule["cron_expr"], schedule["timezone"]) == ("0 9 2-8 * +1", "Europe/Berlin")
         job = client.trigger_cron_job("first monday")
-        assert working.until(lambda: client.get_job(job.id).result) == 3
+        assert until(lambda: client.get_job(job.id).result) == 3
 
 
 def test_doctor_names_what_has_no_effect(working, bare):
@@ -332,7 +333,7 @@ def test_probes_of_a_breaker_do_not_fail_although_celery_would_not_retry_them(wo
         try:
             with pytest.raises(ZeroDivisionError):
                 get(divide.delay(1, 0))
-            working.until(lambda: working.rows("SELECT FROM awa.rule_values WHERE state = 'open'"))
+            until(lambda: working.rows("SELECT FROM awa.rule_values WHERE state = 'open'"))
             probes = [divide.s(1, 0).on_error(errback.s()).delay()]
             probes.append(shop.stuck.apply_async(time_limit=0.1))
 
@@ -340,7 +341,7 @@ def test_probes_of_a_breaker_do_not_fail_although_celery_would_not_retry_them(wo
                 working.rows("UPDATE awa.rule_values SET due_at = now()")
                 return all(working.job(one, "errors") for one in probes)
 
-            working.until(have_failed)
+            until(have_failed)
             for one in probes:
                 assert working.job(one) != "failed"
                 assert (one.ready(), working.notes(one.id)) == (False, [])

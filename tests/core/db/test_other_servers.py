@@ -1,6 +1,5 @@
 """Jobs survive a move to another server: by dump, pg_upgrade and logical replication."""
 
-import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,8 +15,9 @@ from awa.embedded.relocate import reachable_binaries
 from awa.embedded.temporary import memory_base, temporary_server
 from tests.conftest import STORAGE, TEST_SETTINGS
 from tests.core.engine.test_restore import all_waiting_are_served_once, carry_over
-from tests.embedded.helpers import run
+from tests.embedded.helpers import ask, run
 from tests.fixtures.engine import Place, World
+from tests.fixtures.waiting import until
 
 OLD_BIN = Path("/usr/lib/postgresql/15/bin")
 SETTINGS = {**TEST_SETTINGS, "wal_level": "logical", "wal_retrieve_retry_interval": "10ms"}
@@ -79,11 +79,8 @@ async def check_work_continues(server: Server, before: dict[int, Place]) -> None
         assert await there.states(running) == ["retryable"] * 3
 
 
-async def until(server: Server, condition: str) -> None:
-    async with asyncio.timeout(200), await AsyncConnection.connect(server.url()) as conn:
-        await conn.set_autocommit(True)
-        while not await (await conn.execute(f"SELECT 1 WHERE {condition}")).fetchone():
-            await conn.execute("SELECT pg_sleep(0.1)")
+def wait_for_sql(server: Server, condition: str) -> None:
+    until(lambda: ask(server, f"SELECT {condition}"))
 
 
 @pytest.mark.long
@@ -138,7 +135,7 @@ async def test_published_database_is_pruned_and_its_subscriber_can_take_over(
         carry_over(new.binaries, old.url(), new.url(), tmp_path / "dump", "--schema-only")
         run(old, "CREATE PUBLICATION p FOR ALL TABLES")
         run(new, f"CREATE SUBSCRIPTION s CONNECTION {sql.quote(old.url())} PUBLICATION p")
-        await until(new, "'r' = ALL (SELECT srsubstate FROM pg_subscription_rel)")
+        wait_for_sql(new, "'r' = ALL (SELECT srsubstate FROM pg_subscription_rel)")
         run(old, "SELECT pg_create_logical_replication_slot('capture', 'test_decoding')")
         before = await fill(here)
         await here.pause("last")
@@ -147,7 +144,7 @@ async def test_published_database_is_pruned_and_its_subscriber_can_take_over(
         )
     assert all(f"job_id[bigint]:{job} " in captured for job in before)
     assert "DELETE: lane_seq" in captured
-    await until(new, "'last' IN (SELECT queue FROM awa.queue_meta)")
+    wait_for_sql(new, "'last' IN (SELECT queue FROM awa.queue_meta)")
     run(new, "DROP SUBSCRIPTION s")
     await check_work_continues(new, before)
 

@@ -23,6 +23,7 @@ from awa.core.engine.change import retry_jobs
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.errors import Conflict
 from tests.fixtures.engine import new_job
+from tests.fixtures.waiting import StagingFailed
 from tests.proofs.kill.accounting import EFFECTS, Connection, check_end, check_sums
 from tests.proofs.kill.processes import ProcessGroup
 
@@ -130,9 +131,10 @@ class ChaosTest:
                 if last.total() % CHECK_EVERY_KILLS == 0:
                     await check_sums(self._conn)
             if monotonic() > since_s + STALLED_S:
-                pytest.fail(
-                    f"no process to kill after {self.kills}: {look}\n{await self._sessions()}"
-                )
+                sessions = await self._sessions()
+                await self._let_end()  # a broken invariant could be the cause
+                await check_end(self._conn, self._enqueued)
+                raise StagingFailed(f"no process to kill after {self.kills}: {look}\n{sessions}")
         await self._let_end()
         await check_end(self._conn, self._enqueued)
 

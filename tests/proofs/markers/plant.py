@@ -12,13 +12,13 @@ from celery import chain, chord
 
 import awa
 from awa.contrib.celery import client_for, database
+from tests.fixtures.waiting import eventually
 from tests.proofs.markers import shop
 
 SECRET = "hunter2"
 CUSTOMER = "ada@lovelace.example"
 ESCAPES = "\x1b]0;title\x07\x9b2J"
 WAIT_S = 120
-POLL_S = 0.02
 
 
 def secret(way):
@@ -51,7 +51,7 @@ async def plant(url, settings):
         await client.start([("default", 4), ("celery", 1)])
         try:
             await asyncio.gather(enqueue(), asyncio.to_thread(_publish), _operate(native, planted))
-            await until(lambda: _are_settled(native))
+            await eventually(lambda: _are_settled(native), invariant=True)
         finally:
             await client.shutdown()
             while database._databases:
@@ -70,14 +70,6 @@ async def _watch_values(client, url, settings):
             for one, per in ((client, "arg:customer"), (careless, "arg:password"))
         ]
     return [str(rule["id"]) for rule in rules]
-
-
-async def until(condition):
-    async with asyncio.timeout(WAIT_S):
-        while True:
-            if await condition():
-                return
-            await asyncio.sleep(POLL_S)
 
 
 async def _are_settled(client):
@@ -135,7 +127,7 @@ def _declare(client, planted):
         for name in ("unread", "confirmed"):
             await client.signal(workflow.id, name, args("signal"))
         await client.result(workflow, timeout=WAIT_S)
-        await until(is_waiting)
+        await eventually(is_waiting)
         await client.complete_external(planted.callbacks[0], args("callback-payload"))
 
     return enqueue

@@ -8,7 +8,8 @@ from playwright.async_api import Page, expect
 
 import awa
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 HOSTILE: Final = (

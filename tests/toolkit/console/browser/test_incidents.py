@@ -15,8 +15,9 @@ import pytest
 from playwright.async_api import Locator, Page, expect
 
 import awa
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
 from tests.fixtures.steps import follow
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import shoot, visit
 
 pytestmark = pytest.mark.long

@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import NAMES, Site, eventually, site_of
+from tests.fixtures.site import NAMES, Site, site_of
 from tests.fixtures.steps import (
     CANCELLED,
     COMPLETED,
@@ -25,6 +25,7 @@ from tests.fixtures.steps import (
     move_to,
     submit_button,
 )
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 BACKLOG = 100_000

@@ -1,14 +1,13 @@
 """Two incidents, each solved from the list of jobs in at most four steps."""
 
-import asyncio
 import re
 
 import pytest
 from playwright.async_api import expect
 
 from tests.fixtures import deploys
-from tests.fixtures.site import eventually
 from tests.fixtures.steps import COMPLETED, follow
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import shoot, visit
 
 pytestmark = pytest.mark.long
@@ -48,7 +47,7 @@ async def test_bad_release_is_found_and_rerun_with_a_trial(page, step, site, con
         await page.locator("[name=trial]").fill("3")
         await step(page.locator("#go button.primary", has_text=str(len(deploys.BAD_ORDERS))))
         await expect(page.locator(COMPLETED)).to_be_visible(timeout=120_000)
-        await eventually(lambda: asyncio.sleep(0, len(sent) >= len(deploys.BAD_ORDERS)))
+        await eventually(lambda: len(sent) >= len(deploys.BAD_ORDERS))
     assert sorted(sent) == list(deploys.BAD_ORDERS)
     (operation,) = await site.client.list_batch_operations()
     assert operation["trial"]["state"] == "passed"

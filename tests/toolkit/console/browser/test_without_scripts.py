@@ -6,8 +6,9 @@ import pytest
 from playwright.async_api import expect
 
 from tests.fixtures.browser import OpenPage
-from tests.fixtures.site import Site, eventually
+from tests.fixtures.site import Site
 from tests.fixtures.steps import CANCELLED, COMPLETED, MATCHING, button_to, follow, submit_button
+from tests.fixtures.waiting import eventually
 from tests.fixtures.watched import visit
 
 
