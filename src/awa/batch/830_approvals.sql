@@ -27,25 +27,38 @@ LANGUAGE sql STABLE AS $$
      WHERE p.irreversible OR p.kinds <> '{}' OR p.more_than IS NOT NULL;
 $$;
 
--- Returns why the policy requires an approval, or null. An undo also counts as the kinds that it
--- undoes, because undoing an undo repeats the first change.
+-- Returns why the policy requires an approval, or null. A kind that it names covers all operations
+-- with that effect. An undo also counts as the operations that it undoes, because undoing an undo
+-- repeats the first change.
 -- params: those of the operation, and the number of its jobs (null: unknown)
 CREATE OR REPLACE FUNCTION awa.approval_reason(p_op_kind text, p_spec jsonb, p_undo_of uuid,
                                                p_jobs bigint) RETURNS text
 LANGUAGE sql STABLE AS $$
-    WITH RECURSIVE chain(op_kind, undo_of) AS (
-        SELECT unnest(ARRAY[p_op_kind, CASE WHEN p_undo_of IS NOT NULL THEN 'undo' END]), p_undo_of
+    WITH RECURSIVE chain(op_kind, spec, undo_of, is_undone) AS (
+        SELECT p_op_kind, p_spec, p_undo_of, false
         UNION
-        SELECT unnest(ARRAY[o.op_kind, CASE WHEN o.undo_of IS NOT NULL
-                                            THEN o.spec ->> 'op_kind' END]), o.undo_of
+        SELECT o.op_kind, o.spec, o.undo_of, true
           FROM chain c JOIN awa.batch_operations o ON o.id = c.undo_of
+    ), changes(op_kind, spec, is_undone) AS (
+        SELECT c.op_kind, c.spec, c.is_undone FROM chain c
+        UNION ALL
+        SELECT u.op_kind, NULL, true
+          FROM chain c, unnest(ARRAY['undo', c.spec ->> 'op_kind']) u(op_kind)
+         WHERE c.undo_of IS NOT NULL
     )
     SELECT coalesce(
         CASE WHEN p.irreversible AND (awa.kind_is(p_op_kind, 'irreversible')
                                       OR p_op_kind = 'cancel' AND p_spec @> '{"running": true}')
              THEN 'it can''t be undone' END,
-        (SELECT 'the policy names the kind ' || min(c.op_kind) FROM chain c
-          WHERE c.op_kind = ANY (p.kinds)),
+        (SELECT 'the policy names the kind ' || min(n.name) FROM unnest(p.kinds) n(name)
+           JOIN changes c ON c.op_kind = awa.kind_named(n.name)),
+        (SELECT format('the policy names the kind %s, which covers %s%s', n.name,
+                       CASE WHEN c.is_undone THEN 'the undo of ' END, c.op_kind)
+                || coalesce(' with a new ' || k.field, '')
+           FROM unnest(p.kinds) n(name), awa.covered_by(awa.kind_named(n.name)) k, changes c
+          WHERE c.op_kind = k.op_kind AND (c.is_undone OR NOT k.is_undo)
+            AND (k.field IS NULL OR c.spec ->> k.field IS NOT NULL)
+          ORDER BY 1 LIMIT 1),
         CASE WHEN p_jobs > p.more_than THEN format('it selects more than %s jobs', p.more_than) END)
       FROM awa.approval_policy() p;
 $$;

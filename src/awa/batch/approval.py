@@ -1,6 +1,8 @@
 """The approval policy and its requests. `830_approvals.sql` enforces them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
@@ -8,6 +10,7 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from awa.batch import kinds, wording
+from awa.batch.kinds import coverage
 from awa.batch.operation import APPROVAL_EXPIRY_S
 from awa.core.checks import JOB_ID_MAX, check_reason, check_whole_number
 from awa.core.db import run
@@ -18,6 +21,9 @@ from awa.toolkit.fleet import Target, each
 
 BREAKDOWN_MAX_VALUES: Final = 20
 EXPIRY_MAX_S: Final = 366 * 86_400
+
+other_jobs: Final = ContextVar("awa_other_jobs", default=0)
+"""The jobs of the other operations that the current command submits."""
 
 
 async def policy(conn: Connection) -> Row | None:
@@ -47,7 +53,7 @@ async def set_policy(
         check_whole_number(more_than, "more_than", 0, JOB_ID_MAX - 1)
     params = {
         "irreversible": irreversible,
-        "kinds": [_kind(name) for name in _names(kinds, "kinds")],
+        "kinds": sorted({_kind(name) for name in _names(kinds, "kinds")}),
         "more_than": more_than,
         "expiry_seconds": expiry_seconds,
         "trusted_roles": _names(trusted_roles, "trusted_roles"),
@@ -61,7 +67,8 @@ async def set_policy(
     return await policy(conn)
 
 
-def _kind(name: str) -> str:
+def _kind(given: str) -> str:
+    name = coverage.kind_named(given)
     return name if name == kinds.UNDO else kinds.get(name).name
 
 
@@ -71,8 +78,38 @@ def _names(given: object, field: str) -> list[str]:
     raise invalid_field(field, f"expected a list of names, got {given!r:.100}")
 
 
-async def reason_for(target: Target, subject: Mapping[str, Any], jobs: int) -> str | None:
-    """Return why one of the databases requires an approval of an operation, or None."""
+@contextmanager
+def counted_with(jobs: int) -> Iterator[None]:
+    """Add the jobs of a command's other operations to the previews and submissions of the block."""
+    token = other_jobs.set(jobs)
+    try:
+        yield
+    finally:
+        other_jobs.reset(token)
+
+
+async def reason_for(
+    target: Target, subject: Mapping[str, Any], jobs: int, uncounted: Collection[str] = ()
+) -> str | None:
+    """Return why one of the databases requires an approval of an operation, or None.
+
+    `subject` is its preview, or has the same fields. `uncounted` names the databases whose jobs are
+    missing in `jobs`. They may have any number, unless `max_jobs` or a list of ids limits it.
+    """
+    others = other_jobs.get()
+    if why := await _reason(target, subject, jobs):
+        return why
+    if others and (why := await _reason(target, subject, jobs + others)):
+        return f"{why}, counting {quantity(others, 'other job')} of the same command"
+    if names := sorted(uncounted or subject.get("unreachable", ())):
+        limits = (subject.get("max_jobs"), len(subject["filter"].get("ids") or ()))
+        most = min(filter(None, limits), default=JOB_ID_MAX)
+        if await _reason(target, subject, min(most + others, JOB_ID_MAX)):
+            return f"its jobs in {', '.join(names)} could not be counted"
+    return None
+
+
+async def _reason(target: Target, subject: Mapping[str, Any], jobs: int) -> str | None:
     params = {
         "op_kind": subject["op_kind"],
         "spec": Jsonb(subject["spec"]),
@@ -167,4 +204,9 @@ def policy_in_words(stored: Mapping[str, Any] | None) -> str:
     ]
     if stored["more_than"] is not None:
         conditions.append(f"select more than {quantity(stored['more_than'])}")
-    return f"Operations need an approval if they {', or '.join(conditions)}."
+    sentences = [f"Operations need an approval if they {', or '.join(conditions)}."]
+    for name in stored["kinds"]:
+        kind = kinds.KINDS.get(coverage.kind_named(name))
+        if covered := list(coverage.covered_by(kind)) if kind else []:
+            sentences.append(f"The kind {name} also covers {', '.join(map(str, covered))}.")
+    return "\n".join(sentences)

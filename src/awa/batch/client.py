@@ -242,8 +242,8 @@ class BatchMethods(ClientBase):
         trusted_roles: Sequence[str] = (),
         reason: str | None = None,
     ) -> None:
-        """Require an approval for operations that are `irreversible`, have one of these `kinds`, or
-        select `more_than` so many jobs. Without a condition, the policy is off.
+        """Require an approval for operations that are `irreversible`, have the effect of one of
+        these `kinds`, or select `more_than` so many jobs. Without a condition, the policy is off.
 
         `trusted_roles` may name their callers, as `awa serve` does. Raises ValidationError, and
         Forbidden unless the role owns the schema.

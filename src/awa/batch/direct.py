@@ -82,7 +82,7 @@ class Bulk:
         async with connection(self.pool) as conn:
             earlier = await run.row(conn, "batch/same_active", params)
         if earlier is not None:
-            row = await self._follow(earlier["id"], until_s)
+            row = await self._follow(earlier["id"], until_s, is_earlier=True)
             changed = row["processed"] - earlier["processed"]
             if row["state"] != "completed":
                 return _result(row, changed)
@@ -114,10 +114,12 @@ class Bulk:
                 return None
         counts = await each(only(fleet, policies), request.count)
         jobs = sum(selected + descendants for selected, descendants in counts.values())
-        subject = {**request.params, "spec": request.subject.spec}
-        return await approval.reason_for(only(fleet, counts), subject, jobs)
+        uncounted = fleet.keys() - counts.keys()
+        return await approval.reason_for(only(fleet, counts), request.for_policy, jobs, uncounted)
 
-    async def _follow(self, operation_id: UUID, until_s: float) -> Operation:
+    async def _follow(
+        self, operation_id: UUID, until_s: float, *, is_earlier: bool = False
+    ) -> Operation:
         """Return the operation when it has ended, or at the time limit."""
         runner = self._runner(operation_id)
         pause, polls, updated_at = Backoff(POLL_FIRST_S, POLL_MAX_S), 0, None
@@ -129,6 +131,11 @@ class Bulk:
                 hint = f"somebody else can start it with: awa bulk approve {operation_id}"
                 if len(REPEATED_IN.get() or ()) > 1:
                     hint = f"each database with matching jobs has its own request; {hint}"
+                if is_earlier:
+                    hint += (
+                        ". It is your earlier request, and covers only the jobs that it selected "
+                        f"then. To replace it, first run: awa bulk stop {operation_id}"
+                    )
                 raise Conflict(
                     f"operation {operation_id} waits for an approval, because "
                     f"{row['approval']['why']}; nothing has been changed yet",

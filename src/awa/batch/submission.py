@@ -85,6 +85,11 @@ class Submission:
             count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
             return count.jobs, await relatives.descendants(conn, self.subject, jobs.read, only)
 
+    @property
+    def for_policy(self) -> Row:
+        """The subject of `approval.reason_for`."""
+        return {**self.params, "spec": self.subject.spec, "filter": self.subject.filter.to_json()}
+
     def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
         max_ms = self.options.get("plan_max_ms", PREVIEW_MAX_MS)
         return self.candidates.reading(conn, max_ms, "nothing was submitted")
@@ -108,6 +113,7 @@ class Submission:
             async with self._reading(conn):
                 if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
                     jobs, stored = self.candidates, recorded.counts
+                    why = why or await self._reason_with_others(conn, recorded)
                     await apply_policy(
                         conn, recorded.id, self.subject, jobs, stored=stored, why=why
                     )
@@ -115,6 +121,14 @@ class Submission:
             return None
         metrics.SUBMITTED.add(1, self.subject.op_kind)
         return recorded.id
+
+    async def _reason_with_others(self, conn: Connection, recorded: "Recorded") -> str | None:
+        """Return why it needs an approval, if its command submits other operations, too."""
+        if not approval.other_jobs.get():
+            return None
+        jobs, descendants = await self.count(conn, recorded)
+        jobs = min(jobs, self.params["max_jobs"] or jobs)
+        return await approval.reason_for(conn, self.for_policy, jobs + descendants)
 
     async def insert(
         self, conn: Connection, plan_token: str | None, *, is_checked: bool = False

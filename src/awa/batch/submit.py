@@ -6,7 +6,7 @@ Then each stores its part, with the names of the others. So any part shows which
 even if the submitting process died in between.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
@@ -27,7 +27,7 @@ from awa.batch.parts import (
     undoable,
     whole,
 )
-from awa.batch.plan import tokens_in
+from awa.batch.plan import ParsedOperation, tokens_in
 from awa.batch.rows import Operation
 from awa.batch.submission import Options, Submission, existing, submission_of
 from awa.batch.trial import JOBS_DEFAULT
@@ -71,6 +71,20 @@ async def submit(
         row = await read.get(conn, submitted or await existing(conn, submission.params))
         row = remarks.added(row, warnings + wording.left_out(row))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
+async def jobs_for_policy(target: Target, operation: ParsedOperation) -> int:
+    """Return how many jobs of an operation count towards a policy's threshold: 0 without one."""
+    policies = await each(target, approval.policy)
+    if all(policy is None or policy["more_than"] is None for policy in policies.values()):
+        return 0
+
+    async def count(conn: Connection) -> int:
+        kind, spec = operation.spec.name, operation.spec.to_json()
+        submission = await submission_of(conn, kind, operation.filter, spec, {"allow_all": True})
+        return sum(await submission.count(conn))
+
+    return sum((await each(only(as_databases(target), policies), count)).values())
 
 
 async def confirm_hold(target: Target, operation: Operation) -> Operation:
@@ -147,7 +161,7 @@ class Rounds:
         trial = options.get("trial")
         sample = None if trial is None else int(trial.get("jobs", JOBS_DEFAULT))
         jobs = {name: min(ready[name], share or ready[name]) for name, share in shares.items()}
-        why = await self._approval_reason(checked, sum(jobs.values()))
+        why = await self._approval_reason(checked, sum(jobs.values()), left_out)
         parts = _Parts(shares, _shares(sample, jobs), why, checked.results)
         store = partial(self._store, parts, note, now)
         stored = await gather(only(self.databases, checked.results), store)
@@ -179,18 +193,23 @@ class Rounds:
         # The other parts have the sample, and nobody has approved these jobs.
         request = operation["approval"] or {}
         jobs = (request.get("jobs") or 0) + sum(ready.values())
-        why = request.get("why") or await self._approval_reason(checked, jobs)
+        why = request.get("why") or await self._approval_reason(
+            checked, jobs, {*unknown, *left_out}
+        )
         parts = _Parts(shares, {}, why, checked.results)
         store = partial(self._store, parts, note, operation["submitted_at"])
         return whole(await gather(self.databases, store), self.id)
 
-    async def _approval_reason(self, checked: Gathered[_Checked], jobs: int) -> str | None:
+    async def _approval_reason(
+        self, checked: Gathered[_Checked], jobs: int, uncounted: Collection[str]
+    ) -> str | None:
         """Return why the policy of a database requires an approval of the whole operation."""
         subjects = [part.subject for part in checked.results.values() if part.subject]
         if not subjects:
             return None
         jobs += sum(part.descendants for part in checked.results.values())
-        return await approval.reason_for(only(self.databases, checked.results), subjects[0], jobs)
+        reachable = only(self.databases, checked.results)
+        return await approval.reason_for(reachable, subjects[0], jobs, uncounted)
 
     async def check(self, targets: Databases, plan_token: str | None) -> Gathered[_Checked]:
         """Run the first round, which changes nothing."""
@@ -215,8 +234,7 @@ class Rounds:
                 recorded = await submission.insert(conn, tokens[name]) if tokens else None
                 params = submission.params
                 if has_policy:
-                    subject = {**params, "spec": submission.subject.spec}
-                    checked = replace(checked, subject=subject)
+                    checked = replace(checked, subject=submission.for_policy)
                 if has_policy or params["max_jobs"] is not None or params["trial"]:
                     jobs, descendants = await submission.count(conn, recorded)
                     checked = replace(checked, jobs=jobs, descendants=descendants)

@@ -12,4 +12,5 @@ def test_new_kind_joins_the_lists_of_its_traits(monkeypatch):
         name = "shred"
 
     monkeypatch.setitem(KINDS, Shred.name, Shred)
-    assert traits.source().count("shred") == 3
+    assert traits.source().count("shred") >= 3
+    assert "('discard', 'shred', NULL, false)" in traits.source()

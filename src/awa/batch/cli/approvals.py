@@ -68,7 +68,11 @@ def policy(
     ] = False,
     kinds: Annotated[
         list[str] | None,
-        typer.Option("--op-kind", metavar="KIND", help="For this kind. Repeat it for several."),
+        typer.Option(
+            "--op-kind",
+            metavar="KIND",
+            help="For this kind or command, and all others with its effect. Repeat it for several.",
+        ),
     ] = None,
     more_than: Annotated[
         int | None, typer.Option(min=0, metavar="N", help="For operations of more than N jobs.")

@@ -5,9 +5,11 @@ The database checks approvals, trials and holds itself, because SQL can submit o
 
 import re
 from collections.abc import Callable
+from dataclasses import astuple
 from pathlib import Path
 from typing import Final
 
+from awa.batch.kinds import coverage
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.undo import Undo
 
@@ -18,6 +20,7 @@ _TRAITS: Final[dict[str, Callable[[type[Kind]], bool]]] = {
     "without_hold": lambda kind: not kind.can_hold,
 }
 _CASE: Final = re.compile(r"WHEN '(\w+)' THEN '.*'")
+_VALUES: Final = re.compile(r"(?<=\(VALUES\n).*?(?=\n    \) c\((\w+))", re.DOTALL)
 
 
 def kinds_with(trait: str) -> tuple[str, ...]:
@@ -27,11 +30,25 @@ def kinds_with(trait: str) -> tuple[str, ...]:
 
 
 def source() -> str:
-    """Return the text of the file with the current kinds of each trait."""
-    return _CASE.sub(
+    """Return the text of the file with the current kinds in each list."""
+    text = _CASE.sub(
         lambda case: f"WHEN '{case[1]}' THEN '{{{','.join(kinds_with(case[1]))}}}'",
         FILE.read_text(),
     )
+    by_first_column: dict[str, list[tuple[object, ...]]] = {
+        "command": sorted(coverage.commands().items()),
+        "named": [
+            (name, *astuple(covered))
+            for name, kind in sorted(KINDS.items())
+            for covered in coverage.covered_by(kind)
+        ],
+    }
+    return _VALUES.sub(lambda values: ",\n".join(map(_row, by_first_column[values[1]])), text)
+
+
+def _row(values: tuple[object, ...]) -> str:
+    words: dict[object, str] = {None: "NULL", True: "true", False: "false"}
+    return f"        ({', '.join(words.get(value, repr(value)) for value in values)})"
 
 
 def write() -> None:

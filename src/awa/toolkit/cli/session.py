@@ -180,15 +180,15 @@ async def _run_in_fleet(
         checked = await gather(databases, lambda _, conn: _check_schema(conn))
         session.errors = checked.errors
         stack.enter_context(_as_role(is_viewer=any(checked.results.values())))
+        down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
         if scope is Scope.TOGETHER:
-            down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
             session.databases = {**databases, **down}
             if checked.results:
                 await work(session)
             return
         session.out = FleetOutput(as_json=session.out.as_json)
         stack.callback(session.out.finish)
-        with repeating_in({name: databases[name] for name in checked.results}):
+        with repeating_in({**databases, **down}):
             await _run_in_each(session, clients, work)
 
 
