@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
+from awa.batch import approval
 from awa.batch.cli import submit as cli
 from awa.batch.cli.bulk_options import SpecOption, options_of_kind
 from awa.batch.cli.flags import SubmitFlags
@@ -20,6 +21,7 @@ from awa.batch.kinds import Kind, get
 from awa.batch.plan import ParsedOperation
 from awa.batch.preview import preview
 from awa.batch.rows import Operation
+from awa.batch.submit import jobs_for_policy
 from awa.core.errors import NotConfirmed, TooSlow, ValidationError
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output
@@ -98,10 +100,12 @@ def submit_both(
         if letters and count != 0 and (included or offers):
             has_others = await _count(session, others, everywhere=True) != 0
             chosen = [others, letters] if has_others else [letters]
+        other_jobs = await _other_jobs(session, chosen, included=included)
         if only_preview:
-            for operation in chosen:
-                await cli.show_operation(context, session, operation)
-        rows = [] if only_preview else await _submit(context, session, chosen, flags)
+            for operation, jobs in zip(chosen, other_jobs, strict=True):
+                with approval.counted_with(jobs):
+                    await cli.show_operation(context, session, operation)
+        rows = [] if only_preview else await _submit(context, session, chosen, flags, other_jobs)
         if letters and count != 0 and letters not in chosen:
             _offer(context, out, letters, count)
         for row in rows if flags.follow else ():
@@ -110,21 +114,37 @@ def submit_both(
     run(context, work, BatchMethods, Scope.TOGETHER)
 
 
+async def _other_jobs(
+    session: Session[BatchMethods], chosen: list[ParsedOperation], *, included: bool
+) -> list[int]:
+    """Return the jobs that an approval policy adds to those of each operation.
+
+    An operation that is only offered may be declined, so it doesn't count for earlier ones.
+    """
+    if len(chosen) == 1:
+        return [0]
+    jobs = [await session.call(jobs_for_policy, operation) for operation in chosen]
+    return [sum(jobs) - own if included else sum(jobs[:nth]) for nth, own in enumerate(jobs)]
+
+
 async def _submit(
     context: typer.Context,
     session: Session[BatchMethods],
     chosen: list[ParsedOperation],
     flags: SubmitFlags,
+    other_jobs: list[int],
 ) -> list[Operation]:
     """Submit each operation after its own preview. Declining the second keeps the first."""
     first, *more = chosen
     if more:
         session.out.warn(["The search also matches dead letters. Their preview comes second."])
-    rows = [await cli.submit_one(context, session, first, flags)]
-    for operation in more:
+    with approval.counted_with(other_jobs[0]):
+        rows = [await cli.submit_one(context, session, first, flags)]
+    for operation, jobs in zip(more, other_jobs[1:], strict=True):
         session.out.say("\nThe dead letters:", style="yellow")
         try:
-            rows.append(await cli.submit_one(context, session, operation, flags, after=rows[0]))
+            with approval.counted_with(jobs):
+                rows.append(await cli.submit_one(context, session, operation, flags, after=rows[0]))
         except NotConfirmed:
             session.out.say("The dead letters stay as they are.")
     return rows

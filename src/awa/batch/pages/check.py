@@ -18,7 +18,14 @@ from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.kinds.base import UNDO, Kind
-from awa.batch.pages.form import PRIORITY_FIELD, RATE_FIELD, TRIAL_FIELDS, read_pace, trial_option
+from awa.batch.pages.form import (
+    OTHER_JOBS_FIELD,
+    PRIORITY_FIELD,
+    RATE_FIELD,
+    TRIAL_FIELDS,
+    read_pace,
+    trial_option,
+)
 from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.rows import Operation, Preview
 from awa.batch.trial import KINDS_WITHOUT_RUNS
@@ -134,6 +141,9 @@ async def submit_checked(
         return Refusal(503, slow=error)
     late = (await confirmed(request, operation)).get("unconfirmed", [])
     if next_url is not None:
+        if operation["approval"]:
+            jobs = max(operation["approval"]["jobs"] or 0, plan.count.jobs)
+            next_url += f"&{OTHER_JOBS_FIELD}={jobs}"
         done = f"Submitted as operation {str(operation['id'])[:8]}. The dead letters are next."
         return go_to(request, next_url, notice="\n".join([done, *unconfirmed_warning(late)]))
     notice = "\n".join(["Submitted.", *unconfirmed_warning(late)])

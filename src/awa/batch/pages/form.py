@@ -25,6 +25,7 @@ from awa.toolkit.http.forms import Form
 RATE_FIELD: Final = "max_rows_per_second"
 PRIORITY_FIELD: Final = "priority"
 TRIAL_FIELDS: Final = ("trial", "min_success")
+OTHER_JOBS_FIELD: Final = "other_jobs"
 PRIVATE_FIELD: Final = "edit_args.set"
 """May contain secrets, so it is never part of a URL."""
 _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
@@ -82,6 +83,8 @@ class OperationForm:
     spec: Kind | None = None
     problems: dict[str, str] = field(default_factory=dict)
     word_problems: list[dict[str, Any]] = field(default_factory=list)
+    other_jobs: int = 0
+    """The jobs of the operation that has led to this one. An approval policy counts both."""
 
     @property
     def filter(self) -> JobFilter | None:
@@ -140,6 +143,8 @@ def read_operation(given: Mapping[str, str], now: datetime) -> OperationForm:
     """Read the query of the page, or the fields of its form."""
     form = OperationForm(_with_ids(given.get("q", ""), given.get("ids", "")))
     form.texts = {name: text.strip() for name, text in given.items() if "." in name}
+    if (jobs := given.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18:
+        form.other_jobs = int(jobs)
     _read_search(form, now)
     op_kind = given.get("op_kind")
     if op_kind:

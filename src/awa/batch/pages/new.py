@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import lists, wording
+from awa.batch import approval, lists, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages import check as pages
@@ -97,7 +97,8 @@ async def submit_operation(request: Request) -> Response:
         )
 
     next_url = _letters_url(request, operation) if _LETTERS_FIELD in form else None
-    outcome = await submit_checked(request, form, subject, submit_with, next_url)
+    with approval.counted_with(operation.other_jobs):
+        outcome = await submit_checked(request, form, subject, submit_with, next_url)
     if isinstance(outcome, Response):
         return outcome
     return await _page(request, operation, form=form, refusal=outcome)
@@ -124,7 +125,8 @@ async def _page(
         which = await _which(target, operation)
         if wanted and operation.filter is not None and operation.spec is not None and not slow:
             try:
-                check = await _check(request, target, operation.spec, operation.filter)
+                with approval.counted_with(operation.other_jobs):
+                    check = await _check(request, target, operation.spec, operation.filter)
             except TooSlow as error:
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
