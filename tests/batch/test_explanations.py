@@ -6,7 +6,8 @@ import pytest
 from rich.console import Console
 
 from awa.batch import answers, read, service, trial
-from awa.batch.cli.render import operation_page, preview_page
+from awa.batch.cli.preview import preview_page
+from awa.batch.cli.render import operation_page
 from awa.batch.preview import preview
 from awa.batch.runner.runner import Runner
 from awa.batch.submit import submit

@@ -7,10 +7,12 @@ from awa.core import lazy
 if TYPE_CHECKING:
     from awa.batch.approval import in_words as approval_in_words
     from awa.batch.cli.bulk_options import read_repeated
+    from awa.batch.cli.preview import outline_lines
     from awa.batch.control import update_gauges
     from awa.batch.direct import Bulk, Result
     from awa.batch.kinds import KINDS, Kind
     from awa.batch.operation import throttle_in_words
+    from awa.batch.outline import outline as preview_outline
     from awa.batch.preview import preview_jobs as preview_operation
     from awa.batch.runner.trial import FLEET
     from awa.batch.short_ids import complete as complete_id
@@ -22,10 +24,12 @@ else:
         {
             "awa.batch.approval": ["in_words as approval_in_words"],
             "awa.batch.cli.bulk_options": ["read_repeated"],
+            "awa.batch.cli.preview": ["outline_lines"],
             "awa.batch.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
             "awa.batch.kinds": ["KINDS", "Kind"],
             "awa.batch.operation": ["throttle_in_words"],
+            "awa.batch.outline": ["outline as preview_outline"],
             "awa.batch.preview": ["preview_jobs as preview_operation"],
             "awa.batch.runner.trial": ["FLEET"],
             "awa.batch.short_ids": ["complete as complete_id"],
@@ -43,7 +47,9 @@ __all__ = [
     "approval_in_words",
     "complete_id",
     "headline",
+    "outline_lines",
     "preview_operation",
+    "preview_outline",
     "read_repeated",
     "reason_in_words",
     "result",

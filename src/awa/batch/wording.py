@@ -32,6 +32,8 @@ _REASONS: Final = {
     "moved": "moved or reprioritised since",
     "changed_since": "run or changed since",
     "waiting_external": "waiting for a callback",
+    "locked": "locked by another transaction",
+    "not_waiting": "no longer waiting",
     "not_editable": "arguments can't be edited this way",
     "workflow_waiting": "a workflow that waits",
     "workflow_started": "a workflow that has started",
@@ -43,6 +45,11 @@ _REASONS: Final = {
     "kept_job_ended": "the job to keep has failed or was cancelled",
     "no_longer_duplicate": "no longer a duplicate",
     "forgotten": "previous values unknown",
+}
+_DESTINATIONS: Final = {
+    "set_kind": ("kind", "moved to the kind {to}"),
+    "retry_from_dlq": ("queue", "moved to the queue {to} and {rest}"),
+    "rerun": ("queue", "{rest}, which move to the queue {to}"),
 }
 _FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}
 
@@ -75,6 +82,20 @@ def result(op_kind: str, spec: Any) -> str:
         return kinds.parse(op_kind, spec).result()
     except ValidationError:
         return f"changed by {_unparsed(op_kind, spec)}"
+
+
+def prediction(op_kind: str, spec: Mapping[str, Any]) -> str:
+    """Return the `result` for a preview, which says that jobs move to a destination.
+
+    `--queue` and `--kind` select jobs in other commands, so "retried in email" would mislead.
+    """
+    if op_kind not in _DESTINATIONS:
+        return result(op_kind, spec)
+    field, sentence = _DESTINATIONS[op_kind]
+    if spec.get(field) is None:
+        return result(op_kind, spec)
+    rest = result(op_kind, {name: value for name, value in spec.items() if name != field})
+    return sentence.format(to=spec[field], rest=rest)
 
 
 def effects(spec: Kind, jobs: int) -> list[str]:
@@ -139,6 +160,11 @@ def selection(row: Row) -> str:
         return json_text(row["filter"])
 
 
+def outcome_in_words(outcome: str) -> str:
+    """Return the word for the outcome of an item. Programs know "changed" as `processed`."""
+    return "changed" if outcome == "processed" else outcome
+
+
 def reason_in_words(reason: str) -> str:
     """Describe why a job was or wasn't changed."""
     return _REASONS.get(reason, reason.replace("_", " "))
@@ -189,6 +215,7 @@ TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {
     "left_out": left_out,
     "json_text": json_text,
     "old_value": old_value,
+    "outcome_in_words": outcome_in_words,
     "reason_in_words": reason_in_words,
     "error_in_words": error_in_words,
     "field_in_words": field_in_words,

@@ -9,6 +9,7 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
+from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.fleet.gather import Databases
@@ -352,13 +353,14 @@ def _show_preview(context: typer.Context, out: Output, seen: service.RulePreview
         out.json(seen)
         return
     out.show(Text(f"{seen['description']}.", style="bold"))
-    out.say(f"Applies to {quantity(seen['total_matched'], 'waiting job')}, and to later ones.")
-    out.show(Group(*breakdown_lines(seen["breakdown"]), *sample_lines(seen)))
+    lead = preview_outline(seen)
+    out.say(f"Applies to {quantity(lead.jobs, 'waiting job')}, and to later ones.")
+    out.show(Group(*outline_lines(lead)))
     if seen["running"]:
         out.say(f"Running jobs continue: {seen['running']:,}. To cancel them afterwards:")
         running = search_text.write(seen["filter"] | {"state": "running"})
         out.literally(f"  {command(context, 'bulk', 'cancel', running, '--running')}")
-    out.warn(seen["warnings"])
+    out.show(Group(*breakdown_lines(seen["breakdown"]), *sample_lines(seen)))
 
 
 def _report(session: Session[ClientBase], row: StoredRule, words: str, then: str = "") -> None:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
+from awa.batch import preview_outline
 from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.query import search, search_text
 from awa.core.units.formatting import rate_words
@@ -234,6 +235,7 @@ async def _form_page(
         actions=ACTIONS,
         fields={name: one.inputs for name, one in DEFINITIONS.items() if one.inputs},
         preview=preview,
+        outline=preview and preview_outline(preview),
         is_slow=is_slow,
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}

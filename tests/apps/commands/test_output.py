@@ -61,7 +61,7 @@ def test_operations_fit_into_80_columns(op_kind: str, state: str, days_ago: int)
     heading, line = drawn([operation_line(row)], 80, operation_columns(80))
     assert line.split()[:5] == [str(row["id"])[:8], op_kind, state, "100", "%"]
     assert "…" not in line
-    assert heading.split() == ["ID", "KIND", "STATE", "DONE", "SINCE"]
+    assert heading.split() == ["ID", "KIND", "STATE", "PROGRESS", "SINCE"]
 
 
 def test_text_that_fits_is_not_shortened() -> None:

@@ -100,7 +100,7 @@ async def test_undo_shows_why_jobs_were_skipped(site: Site, open_page: OpenPage)
     await page.add_init_script(Axe().axe_script)
     await visit(page, f"operations/{operation}/undo")
     await expect(page.locator("#check .op-summary")).to_contain_text("25 jobs")
-    left_alone = page.locator("#check .op-effects").first.get_by_role("listitem")
+    left_alone = page.locator("#left-out").get_by_role("listitem")
     await expect(left_alone).to_have_text([re.compile("3 .*cancelled"), re.compile("2 .*moved")])
     assert await look_at(page, "undo-operation") == []
     await follow(page, submit_button(page, "25 jobs"))

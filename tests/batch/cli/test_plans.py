@@ -129,7 +129,9 @@ def test_person_is_offered_the_jobs_that_are_left(
 ) -> None:
     questions: list[str] = []
     monkeypatch.setattr(submit, "refuse_unattended", lambda *_: None)
-    monkeypatch.setattr(submit, "confirm", lambda _, question: questions.append(question))
+    monkeypatch.setattr(
+        "awa.batch.cli.questions.confirm", lambda _, question: questions.append(question)
+    )
     cancel = ("--op-kind", "cancel", "--filter", '{"kind": "send"}')
     token = awa("--json", "batch-ops", "preview", *cancel).document["plan_token"]
     assert awa("queue", "drain", "mail", "--yes").code == 0

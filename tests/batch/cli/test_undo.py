@@ -57,7 +57,7 @@ def test_preview_of_an_undo_ends_with_the_command_that_submits_it(
     assert words[:4] == ["awa", "bulk", "undo", moved]
     assert awa("queue", "drain", "other", "--yes").code == 0
     output = awa("batch-ops", "undo", moved, "--preview").out
-    assert "cancelled 30" in output
+    assert "30 jobs: already cancelled" in output
     assert "awa bulk" not in output
     assert awa(*words[1:], "--yes").code == 0
 

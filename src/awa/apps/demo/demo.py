@@ -19,7 +19,8 @@ from awa.apps.demo import accounts
 from awa.apps.demo.load import BUSY_REPOSITORY, PACE_VARIABLE, QUEUE, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
 from awa.apps.demo.stage import Stage
-from awa.batch.cli.render import operation_page, preview_page
+from awa.batch.cli.preview import preview_page
+from awa.batch.cli.render import operation_page
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.core.db import run

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from awa.batch import service
+from awa.batch import misses, service, wording
 from awa.batch import undo as undos
 from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
@@ -85,7 +85,8 @@ async def show(session: Session[BatchMethods], operation_id: OperationId) -> Non
     if session.out.as_json:
         session.out.json({**row, "events": events, "since": fates and asdict(fates)})
     else:
-        session.out.show(render.operation_page(row, events, fates))
+        missed = await session.call(misses.sentences, row)
+        session.out.show(render.operation_page(row, events, fates, missed))
 
 
 @in_session(BatchMethods, Scope.TOGETHER)
@@ -93,7 +94,10 @@ async def items(
     session: Session[BatchMethods],
     operation_id: OperationId,
     *,
-    outcome: Annotated[ItemState | None, typer.Option(help="Only with this outcome.")] = None,
+    outcome: Annotated[
+        Literal["pending", "changed", "processed", "skipped", "errored"] | None,
+        typer.Option(help="Only with this outcome. JSON calls changed jobs processed."),
+    ] = None,
     reason: Annotated[
         str | None,
         typer.Option(
@@ -104,12 +108,16 @@ async def items(
     cursor: Cursor = None,
 ) -> None:
     """List the jobs of an operation with their results."""
+    state = ItemState.PROCESSED if outcome == "changed" else outcome
     async with session.target() as conn:
         rows, more = await service.items_page(
-            conn, operation_id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
+            conn, operation_id, outcome=state, reason=reason, limit=limit, cursor=cursor
         )
     columns = (DATABASE_COLUMN, *render.ITEM_COLUMNS) if session.databases else render.ITEM_COLUMNS
-    session.out.page(rows, columns, empty="No items found.", more=more)
+    shown: Sequence[Mapping[str, Any]] = rows
+    if not session.out.as_json:
+        shown = [{**row, "state": wording.outcome_in_words(row["state"])} for row in rows]
+    session.out.page(shown, columns, empty="No items found.", more=more)
 
 
 @in_session(BatchMethods, Scope.TOGETHER)

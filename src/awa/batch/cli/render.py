@@ -10,9 +10,8 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import approval, service, trial, wording
+from awa.batch import approval, misses, service, trial, wording
 from awa.batch.client import BatchMethods
-from awa.batch.kinds.base import UNDO, number_of_jobs
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
@@ -24,10 +23,9 @@ from awa.batch.short_ids import short
 from awa.batch.since import Since
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query.listed import with_named_ids
-from awa.core.units.formatting import format_span, quantity, rate, with_login
+from awa.core.units.formatting import quantity, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, cell, fields_table, rows_table, short_day, short_time
-from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session
 
@@ -35,7 +33,7 @@ _NARROW_COLUMNS: Final = (
     Column("id", "ID", plain=True),
     Column("op_kind", "KIND", elastic=True),
     Column("state", "STATE"),
-    Column("share", "DONE", right=True),
+    Column("share", "PROGRESS", right=True),
     Column("since", "SINCE"),
 )
 _WIDE_COLUMNS: Final = (
@@ -43,7 +41,7 @@ _WIDE_COLUMNS: Final = (
     Column("op_kind", "KIND", elastic=True),
     Column("state", "STATE"),
     Column("total_matched", "MATCHED", right=True),
-    Column("processed", "DONE", right=True),
+    Column("processed", "CHANGED", right=True),
     Column("skipped", "SKIPPED", right=True),
     Column("errored", "ERRORED", right=True),
     Column("submitted", "SUBMITTED"),
@@ -58,31 +56,6 @@ ITEM_COLUMNS: Final = (
     Column("processed_at", "AT"),
     Column("error", "ERROR", wrap=True, elastic=True),
 )
-
-
-def preview_page(preview: Mapping[str, Any]) -> RenderableType:
-    """Show a preview: the jobs by queue, kind and priority, a sample, and what isn't eligible."""
-    jobs = number_of_jobs(preview["total_matched"])
-    result = wording.result(preview["op_kind"], preview["spec"])
-    parts: list[RenderableType] = [Text(f"{jobs} would be {result}.", style="bold")]
-    parts += [Text(warning, style="yellow") for warning in preview["warnings"]]
-    if preview["noop"]:
-        parts.append(Text(f"{preview['noop']:,} of them already have these values (noop)."))
-    parts += [
-        Text(f"{name} is unreachable and isn't counted. Its part can be submitted later.", "yellow")
-        for name in preview.get("unreachable", ())
-    ]
-    by_database = {name: row["total_matched"] for name, row in preview.get("databases", {}).items()}
-    parts += breakdown_lines({"database": by_database, **preview["breakdown"]})
-    parts += _ineligible(preview["ineligible"], undo=preview["op_kind"] == UNDO)
-    if preview["total_matched"]:
-        parts.append(_duration(preview["estimate"]))
-    parts += [
-        Text(f"Filter by {cost['field']}: {cost['note']}.", style="dim")
-        for cost in preview["costs"]
-        if cost["cost"] == "scan"
-    ]
-    return Group(*parts, *sample_lines(preview))
 
 
 def operation_columns(width: int) -> tuple[Column, ...]:
@@ -111,9 +84,12 @@ def _known_state(row: Mapping[str, Any]) -> str:
 
 
 def operation_page(
-    row: Mapping[str, Any], events: Sequence[Mapping[str, Any]] = (), fates: Since | None = None
+    row: Mapping[str, Any],
+    events: Sequence[Mapping[str, Any]] = (),
+    fates: Since | None = None,
+    missed: Sequence[str] = (),
 ) -> RenderableType:
-    """Show an operation with its totals by reason and its events."""
+    """Show an operation with its totals by reason, its events, and what its list has `missed`."""
     facts = {
         "operation": str(row["id"]),
         "kind": f"{row['op_kind']} {_compact(row['spec'])}",
@@ -142,6 +118,7 @@ def operation_page(
         fields_table(known),
         counts_table(row),
         *_accounting(row),
+        *_missed(row, missed),
         *(Text(sentence, "yellow") for sentence in wording.left_out(row)),
         *_fates(fates),
         *_parts(row),
@@ -158,6 +135,16 @@ async def read_fates(session: Session[BatchMethods], row: Mapping[str, Any]) -> 
     except TooSlow as error:
         session.out.warn([f"{error.message}; {error.hint}"])
         return None
+
+
+def _missed(row: Mapping[str, Any], missed: Sequence[str]) -> list[RenderableType]:
+    if not missed:
+        return []
+    return [
+        Text(f"{misses.TITLE}:", "bold yellow"),
+        *(Text(f"  {sentence}", "yellow") for sentence in missed),
+        Text(f"  To print the values without a job to change: awa bulk unmatched {row['id']}"),
+    ]
 
 
 def _fates(fates: Since | None) -> list[RenderableType]:
@@ -214,8 +201,9 @@ def counts_table(row: Mapping[str, Any]) -> RenderableType:
     table.add_row("matched", cell(row["total_matched"]), "")
     for outcome in ("processed", "skipped", "errored"):
         reasons = (row.get("totals") or {}).get(outcome) or {}
-        named = [f"{reason} {count:,}" for reason, count in sorted(reasons.items()) if reason]
-        table.add_row(outcome, cell(row[outcome]), Text(", ".join(named), style="dim"))
+        label = wording.outcome_in_words(outcome)
+        named = [f"{why} {jobs:,}" for why, jobs in sorted(reasons.items()) if why and why != label]
+        table.add_row(label, cell(row[outcome]), Text(", ".join(named), style="dim"))
     if row.get("pending"):
         table.add_row("pending", cell(row["pending"]), "")
     return table
@@ -258,26 +246,6 @@ def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
     return [Text("\n".join(lines), style="dim")] if lines else []
 
 
-def _duration(estimate: Mapping[str, Any]) -> Text:
-    """Describe the expected duration."""
-    known = (
-        "measured with the last such operation"
-        if estimate["measured"]
-        else "assumed, because no large one has run recently"
-    )
-    takes = format_span(estimate["duration_s"])
-    return Text(f"It takes {takes} ({rate(estimate['rate_per_s'])}, {known}).", style="dim")
-
-
-def _ineligible(ineligible: Mapping[str, int] | None, *, undo: bool) -> list[RenderableType]:
-    if not ineligible:
-        return []
-    names = {"dead_letter": "in dead letters", "waiting_external": "waiting for a callback"}
-    named = ", ".join(f"{names.get(why, why)} {n:,}" for why, n in sorted(ineligible.items()))
-    why = "because they can't be restored" if undo else "because of their state"
-    return [Text(f"Skipped, {why}: {named}.")]
-
-
 def _compact(value: Any) -> str:
     return orjson.dumps(value, default=str).decode()
 
@@ -308,7 +276,8 @@ async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> Non
         session.out.json(row)
     else:
         fates = await read_fates(session, row) if row["trial"] else None
-        session.out.show(operation_page(row, fates=fates))
+        missed = await session.call(misses.sentences, row)
+        session.out.show(operation_page(row, fates=fates, missed=missed))
     if row["state"] == OperationState.PAUSED:
         name = short(row["id"])
         raise OperationFailed(

@@ -16,15 +16,18 @@ from awa.batch import approval, kinds, service, wording
 from awa.batch import preview as previews
 from awa.batch import submit as submissions
 from awa.batch.cli.flags import All, Flags, SubmitFlags
-from awa.batch.cli.render import missing_lines, preview_page, watch
+from awa.batch.cli.preview import preview_page
+from awa.batch.cli.questions import ask, ask_separately, within
+from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.client import BatchMethods
-from awa.batch.drift import PlanDrifted, offer_rest
-from awa.batch.kinds.base import KINDS, number_of_jobs
+from awa.batch.drift import PlanDrifted
+from awa.batch.kinds.base import KINDS
 from awa.batch.lists_cli import save_unmatched
+from awa.batch.outline import leaving_out, with_fixed_search
 from awa.batch.plan import Count, ParsedOperation
 from awa.batch.preview import with_limit
-from awa.batch.rows import Operation, Preview
+from awa.batch.rows import Consequence, Operation, Preview
 from awa.batch.short_ids import short
 from awa.batch.submission import empty_filter
 from awa.batch.trial import new_trial
@@ -34,7 +37,7 @@ from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, selection_again, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
-from awa.toolkit.cli.output import Output, confirm
+from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.values import checked_object
 
@@ -165,20 +168,21 @@ async def submit_one(
     planned = None
     if flags.plan is not None:  # reject an invalid token before counting and asking
         operation, planned = await _planned(session, operation, flags.plan, flags.reason)
-    given = arguments(operation)
+    op_kind, given, spec = arguments(operation)
 
-    async def preview() -> Preview:
-        seen = await bound(session, previews.preview, *given)()
-        if after is None:
+    async def preview(*declined: Consequence) -> Preview:
+        seen = await bound(session, previews.preview, op_kind, leaving_out(given, declined), spec)()
+        if after is None and not declined:
             save_unmatched(context, session.out, seen)
         return seen
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
         await preview()  # which isn't shown
-    send = bound(session, submissions.submit, *given, allow_all=flags.all_, **flags.options())
+    send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
-    async def submit(**plan: str | None) -> Operation:
-        return cast("Operation", {**await send(**plan), **list_read(context)})
+    async def submit(*declined: Consequence, **plan: str | None) -> Operation:
+        row = await send(leaving_out(given, declined), spec, **plan)
+        return cast("Operation", {**row, **list_read(context)})
 
     return await _submit_confirmed(session, preview, submit, flags, planned=planned, after=after)
 
@@ -217,16 +221,20 @@ async def confirm_and_submit(
     flags: Flags,
 ) -> None:
     """Show the preview, ask for confirmation, and submit with its plan token. With `--watch`, show
-    the progress until the operation ends.
+    the progress until the operation ends. The command has no search that could leave jobs out.
     """
-    row = await _submit_confirmed(session, preview, submit, flags)
+
+    async def fixed() -> Preview:
+        return with_fixed_search(await preview())
+
+    row = await _submit_confirmed(session, fixed, submit, flags)
     if flags.follow:
         await watch(session, row["id"])
 
 
 async def _submit_confirmed(
     session: Session[BatchMethods],
-    preview: Callable[[], Awaitable[Preview]],
+    preview: Callable[..., Awaitable[Preview]],
     submit: Callable[..., Awaitable[Operation]],
     flags: Flags,
     *,
@@ -236,19 +244,23 @@ async def _submit_confirmed(
     out, plan, max_jobs = session.out, flags.plan, flags.max_jobs
     so_far = f"Only operation {short(after['id'])}" if after else "Nothing"
     session.if_interrupted = before = f"Interrupted. {so_far} was submitted."
+    declined: list[Consequence] = []
 
     async def send(token: str | None) -> Operation:
         session.if_interrupted = _IN_DOUBT
-        return await submit(plan_token=token)
+        return await submit(*declined, plan_token=token)
 
     if flags.yes and plan is not None:
         if not out.as_json:
-            out.show(preview_page(with_limit(_within(planned, await preview()), max_jobs)))
+            out.show(preview_page(with_limit(within(planned, await preview()), max_jobs)))
         row = await send(plan)
     elif flags.yes:
         row = await _send_previewed(out, preview, send, max_jobs)
     else:
-        token = _confirm(out, _within(planned, await preview()), planned, max_jobs)
+        if plan is None:
+            token, declined = await ask_separately(out, preview, max_jobs)
+        else:
+            token = ask(out, within(planned, await preview()), planned, max_jobs)
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
@@ -257,7 +269,7 @@ async def _submit_confirmed(
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.databases else drift.planned
-            row = await send(_confirm(out, await preview(), planned, max_jobs))
+            row = await send(ask(out, await preview(*declined), planned, max_jobs))
     _report(session, row, flags)
     return row
 
@@ -311,29 +323,6 @@ async def _send_previewed(
         except PlanDrifted as refused:
             out.say(f"The jobs have changed: {refused.drift.sentence()}.")
     return await send(await token())
-
-
-def _within(planned: Count | None, seen: Preview) -> Preview:
-    """Return a new preview with the totals of the plan, if more jobs match by now."""
-    if planned is None or seen["total_matched"] <= planned.jobs:
-        return seen
-    warning = (
-        f"{seen['total_matched']:,} jobs match now, and are shown below. The plan leaves out those "
-        "that arrived after its preview."
-    )
-    warnings = [warning, *seen["warnings"]]
-    return seen | {"total_matched": planned.jobs, "noop": planned.noop, "warnings": warnings}
-
-
-def _confirm(out: Output, seen: Preview, planned: Count | None, max_jobs: int | None) -> str | None:
-    """Show a preview, ask for confirmation, and return its plan token."""
-    out.show(preview_page(with_limit(seen, max_jobs)))
-    jobs = seen["total_matched"] - seen["noop"]
-    jobs = min(jobs, max_jobs or jobs)
-    result = wording.result(seen["op_kind"], seen["spec"])
-    question = (planned and offer_rest(planned, jobs)) or "Submit"
-    confirm(out, f"{number_of_jobs(jobs)} will be {result}. {question}?")
-    return seen["plan_token"]
 
 
 def refuse_unattended(context: typer.Context, preview_command: str) -> None:

@@ -18,6 +18,7 @@ from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.batch.kinds.base import UNDO, Kind
+from awa.batch.outline import Outline, jobs_to_change, outline, with_dead_letters_named
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
@@ -57,8 +58,22 @@ class Check:
     preview: Preview
     button: str
     spec: Kind
-    warnings: list[str]
     effects: list[str]
+
+    @property
+    def outline(self) -> Outline:
+        """The warnings, and what is left out."""
+        return outline(self.preview)
+
+    @property
+    def shown(self) -> Mapping[str, Any]:
+        """The preview for its sample and its breakdown."""
+        return with_dead_letters_named(self.preview)
+
+    @property
+    def result(self) -> str:
+        """What will become of the jobs."""
+        return wording.prediction(self.preview["op_kind"], self.preview["spec"])
 
     @property
     def jobs(self) -> int:
@@ -69,7 +84,8 @@ class Check:
     def count(self) -> Count:
         """The operation to compare with the plan token."""
         seen, by = self.preview, self.preview["breakdown"]
-        return Count(seen["total_matched"], seen["noop"], by["queue"], by["state"])
+        unchanged = seen["noop"] + seen["skipped"]
+        return Count(seen["total_matched"], unchanged, by["queue"], by["state"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +108,9 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
     """
     own = remarks.by_database(await each(target, lambda conn: _warnings(conn, spec)))
     seen = await preview()
-    warnings = list(dict.fromkeys(seen["warnings"] + own))
-    jobs = seen["total_matched"] - seen["noop"]
-    return Check(seen, spec.command(jobs), spec, warnings, wording.effects(spec, jobs))
+    seen["warnings"] = list(dict.fromkeys(seen["warnings"] + own))
+    jobs = jobs_to_change(seen)
+    return Check(seen, spec.command(jobs), spec, wording.effects(spec, jobs))
 
 
 async def submit_checked(

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.trial import new_trial, read_trial
 from awa.core.checks import check_priority, check_rows_per_second
@@ -64,6 +65,13 @@ def _whole(form: Form, field: str) -> int | None:
     return int(digits)
 
 
+_GROUPS: Final = {
+    Effect.RERUNS: "Run again",
+    Effect.STOPS: "Stop",
+    Effect.MOVES | Effect.TIMES: "Change where or when they run",
+}
+_OTHERS: Final = "Edit"
+_IRREVERSIBLE: Final = "Can't be undone"
 _SHORT_FORMS: Final = {
     "run_at": "You can also type tomorrow 09:00 (UTC).",
     "shift_seconds": "You can also type 2h or 1d.",
@@ -111,10 +119,20 @@ class OperationForm:
         return {name: text for name, text in self.spec_texts.items() if name != PRIVATE_FIELD}
 
     @property
+    def groups(self) -> list[str]:
+        """The titles of the groups of kinds. The last group has those that can't be undone."""
+        return [*_GROUPS.values(), _OTHERS, _IRREVERSIBLE]
+
+    @property
     def kinds(self) -> list[dict[str, Any]]:
         """All kinds with their fields, and why the matching jobs can't be changed, if so."""
         return [
-            {"kind": kind, "fields": self._fields(kind), "why_not": _why_not(kind, self.filter)}
+            {
+                "kind": kind,
+                "group": _group(kind),
+                "fields": self._fields(kind),
+                "why_not": _why_not(kind, self.filter),
+            }
             for kind in KINDS.values()
         ]
 
@@ -168,6 +186,12 @@ def _read_search(form: OperationForm, now: datetime) -> None:
     except ValidationError as refused:
         form.problems["q"] = refused.message
         form.word_problems = list((refused.details or {}).get("problems", ()))
+
+
+def _group(kind: type[Kind]) -> str:
+    if not kind.undoable:
+        return _IRREVERSIBLE
+    return next((title for effect, title in _GROUPS.items() if effect & kind.effect), _OTHERS)
 
 
 def _why_not(kind: type[Kind], given: JobFilter | None) -> str | None:

@@ -2,11 +2,13 @@
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import service, wording
+from awa.batch import kinds, service, wording
 from awa.batch.api.models import MissingRequest
 from awa.batch.api.operations import preview_missing, submit_missing
-from awa.batch.pages.check import PLAN_FIELD
+from awa.batch.outline import jobs_to_change, with_fixed_search
+from awa.batch.pages.check import PLAN_FIELD, Check
 from awa.core.errors import Conflict
+from awa.core.units.formatting import quantity
 from awa.toolkit.console.pages import PageRoute, go, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
@@ -41,18 +43,19 @@ async def submit(request: Request, operation_id: str) -> Response:
 async def _page(
     request: Request, operation_id: str, status: int = 200, refusal: str = ""
 ) -> Response:
-    preview = await preview_missing(request, operation_id)
+    preview = with_fixed_search(await preview_missing(request, operation_id))
     async with reading_all(request) as target:
         operation = await service.get(target, operation_id)
-    jobs = preview["total_matched"] - preview["noop"]
+    spec = kinds.parse(operation["op_kind"], operation["spec"])
+    jobs = jobs_to_change(preview)
+    button = f"Change {quantity(jobs)} in {', '.join(preview['databases'])}"
     return render(
         request,
         "batch/missing_parts.html",
         status=status,
         operation=operation,
         title=wording.headline(operation),
-        result=wording.result(operation["op_kind"], operation["spec"]),
-        check={"preview": preview, "jobs": jobs, "effects": preview["warnings"]},
+        check=Check(preview, button, spec, wording.effects(spec, jobs)),
         must_be_typed=must_be_typed(jobs),
         refusal=refusal,
     )

@@ -14,6 +14,7 @@ from fastapi import APIRouter, Request, Response
 from awa.batch import approval, lists, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.kinds.base import KINDS, Kind
+from awa.batch.outline import leaving_out, needing_consent
 from awa.batch.pages import check as pages
 from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
@@ -42,6 +43,7 @@ from awa.toolkit.http.forms import Form, read_form
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _GROWTH_FIELD: Final = "accept_growth"
 _LETTERS_FIELD: Final = "dead_letters"
+_CONSENT_FIELD: Final = "consent"
 _DEAD: Final = "in dead letters"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _NOT_SUBMITTED: Final = Refusal()
@@ -120,13 +122,16 @@ async def _page(
     list_problem: str = "",
 ) -> Response:
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
-    check, slow = None, refusal.slow
+    check, whole, slow = None, None, refusal.slow
+    has_consent = form is not None or _CONSENT_FIELD in request.query_params
     async with reading_all(request, search=True) as target:
         which = await _which(target, operation)
         if wanted and operation.filter is not None and operation.spec is not None and not slow:
             try:
                 with approval.counted_with(operation.other_jobs):
-                    check = await _check(request, target, operation.spec, operation.filter)
+                    check = whole = await _check(request, target, operation.spec, operation.filter)
+                    if not has_consent:
+                        check = await _without_consent(request, target, whole, operation.filter)
             except TooSlow as error:
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
@@ -135,8 +140,8 @@ async def _page(
     letters_url = _letters_url(request, operation)
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
-    if check is not None and which["which"] is not None:
-        which["which"] = replace(which["which"], eligible=Count(check.count.jobs))
+    if whole is not None and which["which"] is not None:
+        which["which"] = replace(which["which"], eligible=Count(whole.count.jobs))
     return render(
         request,
         "batch/new_operation.html",
@@ -144,7 +149,8 @@ async def _page(
         status=refusal.status,
         **which,
         **form_context(request, form, refusal, check),
-        **_third_step(request, operation, check, which["cause"]),
+        **_third_step(request, operation, check, whole, which["cause"]),
+        consent=1 if has_consent else None,
         slow=slow,
         list_form=list_form,
         list_problem=list_problem,
@@ -194,19 +200,38 @@ async def _check(request: Request, target: Target, spec: Kind, given: JobFilter)
 
     check = await pages.check(target, spec, count)
     shown_apart = lists.summary(given, check.preview.get("unmatched"))
-    return replace(check, warnings=[text for text in check.warnings if text not in shown_apart])
+    warnings = [text for text in check.preview["warnings"] if text not in shown_apart]
+    return replace(check, preview=check.preview | {"warnings": warnings})
+
+
+async def _without_consent(
+    request: Request, target: Target, whole: Check, given: JobFilter
+) -> Check:
+    """Leave out the jobs that the page asks about separately, unless there are no others."""
+    if not (asked := needing_consent(whole.preview)):
+        return whole
+    others = await _check(request, target, whole.spec, leaving_out(given, asked))
+    return others if 0 < others.jobs < whole.jobs else whole
 
 
 def _third_step(
-    request: Request, form: OperationForm, check: Check | None, cause: str | None
+    request: Request,
+    form: OperationForm,
+    check: Check | None,
+    whole: Check | None,
+    cause: str | None,
 ) -> dict[str, Any]:
-    if check is None or form.spec is None or form.filter is None:
+    """Return the rest of the third step. `whole` includes the jobs that need consent."""
+    if check is None or whole is None or form.spec is None or form.filter is None:
         return {}
+    asked = [] if check is whole else needing_consent(whole.preview)
+    given = leaving_out(form.filter, asked)
     return {
         "reasons": lists.REASONS,
-        "filter_words": search_text.sentence(form.filter, cause),
-        "filter_text": search_text.write(form.filter),
-        "result": form.spec.result(),
+        "filter_words": search_text.sentence(given, cause),
+        "filter_text": search_text.write(given),
+        "asked": asked,
+        "asked_jobs": whole.jobs - check.jobs,
         "can_hold": JobState.AVAILABLE in form.spec.eligible,
         "commands": submit_commands(request, check.preview),
     }
@@ -297,8 +322,8 @@ async def _count(target: Target, given: JobFilter, eligible: frozenset[str]) -> 
         by_state = {state: counted[state] for state in STATES if state in counted}
     groups: dict[str, Count] = {state.value: count for state, count in by_state.items()}
     failed = by_state.get(JobState.FAILED, ZERO)
-    # This takes another count, which isn't needed if the change applies to both groups.
-    if failed != ZERO and not eligible >= {JobState.FAILED, _DEAD}:
+    # As in the preview, dead letters count as failed unless the change tells them apart.
+    if failed != ZERO and (JobState.FAILED in eligible) != (_DEAD in eligible):
         groups |= await _split_failed(target, given, failed)
     if _DEAD in eligible and _DEAD not in groups:
         eligible |= {JobState.FAILED}

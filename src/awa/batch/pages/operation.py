@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import approval, service, trial, wording
+from awa.batch import approval, misses, service, trial, wording
 from awa.batch.api.models import OperationChange
 from awa.batch.api.operations import (
     approve_operation,
@@ -193,6 +193,8 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
+        "missed": await misses.sentences(target, operation),
+        "missed_title": misses.TITLE,
         "trial_words": trial.of_operation(operation),
         "definition": KINDS.get(operation["op_kind"], Kind),
         "why_not_undoable": why_not_undoable(operation, operation["undos"]),

@@ -11,7 +11,7 @@ from rich.text import Text
 
 from awa.core.units.formatting import brief
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
-from awa.toolkit.cli.output import PLAIN_WIDTH, Column, rows_table
+from awa.toolkit.cli.output import PLAIN_WIDTH, Column, rows_table, short_time
 
 BREAKDOWN_VALUES: Final = 5
 SAMPLE_ROWS: Final = 5
@@ -23,6 +23,9 @@ SAMPLE_COLUMNS: Final = (
     Column("state", "STATE"),
     Column("priority", "PRIO", right=True),
 )
+_FATE_COLUMN: Final = Column("fate", "")
+_COMPARED_COLUMNS: Final = (Column("due", "DUE"), Column("tags", "TAGS", elastic=True))
+_IF_DIFFERENT: Final = frozenset({"state", "priority", "due", "tags"})
 
 
 def breakdown_lines(breakdown: Mapping[str, Any]) -> list[RenderableType]:
@@ -47,13 +50,36 @@ def sample_lines(preview: Mapping[str, Any]) -> list[RenderableType]:
     rows = preview["sample"][:SAMPLE_ROWS]
     if not rows:
         return []
-    columns = (DATABASE_COLUMN, *SAMPLE_COLUMNS) if "database" in rows[0] else SAMPLE_COLUMNS
+    columns: Sequence[Column] = SAMPLE_COLUMNS
+    if "database" in rows[0]:
+        columns = (DATABASE_COLUMN, *columns)
+    if "kept" in rows[0]:
+        rows, columns = _beside_kept(rows, columns)
     if "args" in rows[0]:
         columns = (*columns, Column("args", "ARGS", elastic=True))
         rows = [row | {"args": brief(row["args"])} for row in rows]
     table = _Sample(rows, columns)
     changes = [Text(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
     return [Text("First jobs:"), table, *([Text("Their changes:"), *changes] if changes else [])]
+
+
+def _beside_kept(
+    duplicates: Sequence[dict[str, Any]], columns: Sequence[Column]
+) -> tuple[list[dict[str, Any]], tuple[Column, ...]]:
+    """Put the job that is kept below each duplicate. Most values appear only if they differ."""
+    pairs = [(_compared(job, "cancel"), _compared(job | job["kept"], "keep")) for job in duplicates]
+    differing = {key for job, kept in pairs for key in _IF_DIFFERENT if job[key] != kept[key]}
+    shown = [
+        column
+        for column in (_FATE_COLUMN, *columns, *_COMPARED_COLUMNS)
+        if column.key not in _IF_DIFFERENT - differing
+    ]
+    return [job for pair in pairs for job in pair], tuple(shown)
+
+
+def _compared(job: dict[str, Any], fate: str) -> dict[str, Any]:
+    due = short_time(job["run_at"]) if job["state"] != "available" else "now"
+    return job | {"fate": fate, "tags": ", ".join(job["tags"]), "due": due}
 
 
 @dataclass(frozen=True, slots=True)

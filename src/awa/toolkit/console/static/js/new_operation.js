@@ -69,17 +69,23 @@ const soon = () => {
   timer = setTimeout(count, PAUSE_MS);
 };
 
+const isPartOfChange = (field) => field !== search && field.form === form && field.name !== "";
+
 on(search, "input", () => {
   lapse();
   soon();
 });
 on(form, "change", (event) => {
-  if (event.target === search || event.target.form !== form) return;
+  if (!isPartOfChange(event.target)) return;
   lapse();
   soon();
 });
 on(form, "input", (event) => {
-  if (event.target !== search && event.target.form === form) lapse();
+  if (isPartOfChange(event.target)) lapse();
+});
+// Hide the other changes again when one is chosen.
+on(form, "change", (event) => {
+  if (event.target.name === "op_kind") $("#all-kinds").checked = false;
 });
 
 // A list is added to what the form contains now.
