@@ -11,6 +11,56 @@ BEGIN
                         WHERE v.list = own #>> '{args_in,list}');
 END $$;
 
+-- Returns the jobs in a range of ids whose rows may have one of the values. It compares plain text,
+-- which costs a fraction of awa.row_mentions. Escaped and encoded texts can hide a value, so their
+-- jobs are always returned, and so are those whose handler has stored progress or metadata.
+-- index: each table's index on job_id
+-- bound: the range
+CREATE OR REPLACE FUNCTION awa.jobs_that_may_mention(p_values text[], p_from bigint, p_below bigint)
+RETURNS bigint[]
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    marks constant text[] := ARRAY[E'%\\\\%', E'%\\%40%', '%"secret_body"%', '%"secret_canvas"%'];
+    patterns constant text[] := marks || ARRAY(
+        SELECT '%' || regexp_replace(lower(v), E'[\\\\%_]', E'\\\\\\&', 'g') || '%'
+          FROM unnest(p_values COLLATE "default") v);
+BEGIN
+    RETURN ARRAY(
+        SELECT t.job_id
+          FROM (SELECT k.job_id, lower(concat_ws(E'\n', k.args, k.errors, k.metadata,
+                                                 array_to_string(k.tags, ' '), k.concurrency_key)
+                                       COLLATE "default") AS text
+                  FROM (SELECT job_id, args, errors, metadata, tags, concurrency_key
+                          FROM awa.ready_entries UNION ALL
+                        SELECT job_id, args, errors, metadata, tags, concurrency_key
+                          FROM awa.deferred_jobs UNION ALL
+                        SELECT job_id, args, errors, metadata, tags, concurrency_key
+                          FROM awa.finished_jobs) k
+                 WHERE k.job_id >= p_from AND k.job_id < p_below OFFSET 0) t
+         WHERE CASE WHEN t.text LIKE ANY (patterns)  -- the number 17 may be written 17.0
+                    THEN t.text LIKE ANY (marks) OR awa.text_mentions(
+                             t.text || ' ' || replace(t.text, '.0', ' '), p_values) END
+        UNION
+        SELECT a.job_id FROM awa.attempts a WHERE a.job_id >= p_from AND a.job_id < p_below);
+END $$;
+
+-- Returns the jobs in a range of ids that the filter field `anywhere` may select.
+-- index: that of awa.jobs_that_may_mention; each table's index on job_id or workflow_id
+-- bound: the range
+CREATE OR REPLACE FUNCTION awa.jobs_to_search(p_value text, p_from bigint, p_below bigint)
+RETURNS SETOF bigint
+LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+    SELECT unnest(awa.jobs_that_may_mention(ARRAY[p_value], p_from, p_below))
+    UNION
+    SELECT r.job_id FROM awa.job_records r
+     WHERE r.job_id >= p_from AND r.job_id < p_below
+       AND (awa.json_mentions(r.doc, ARRAY[p_value]) OR awa.bytes_mention(r.bytes, ARRAY[p_value]))
+    UNION
+    SELECT r.job_id FROM awa.job_results r
+     WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, ARRAY[p_value]);
+$$;
+
 -- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
 -- value for an undo.
 -- index: that of awa.job_places; each table's index on job_id or workflow_id
@@ -18,8 +68,11 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.remains_in_jobs(p_values text[], p_from bigint, p_below bigint)
 RETURNS TABLE (place text, name text)
 LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+    WITH suspects AS MATERIALIZED (
+        SELECT awa.jobs_that_may_mention(p_values, p_from, p_below) AS ids
+    )
     SELECT 'job', j.id::text FROM awa.job_places j
-     WHERE j.id >= p_from AND j.id < p_below
+     WHERE j.id = ANY ((SELECT ids FROM suspects)::bigint[])
        AND (awa.row_mentions(j.args, j.errors, j.metadata, p_values)
             OR j.tags <> '{}' AND awa.text_mentions(array_to_string(j.tags, ' '), p_values)
             OR (j.metadata <> '{}' OR j.progress IS NOT NULL) AND awa.json_mentions(
@@ -32,7 +85,7 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
       FROM (SELECT job_id, concurrency_key FROM awa.ready_entries
             UNION ALL SELECT job_id, concurrency_key FROM awa.deferred_jobs
             UNION ALL SELECT job_id, concurrency_key FROM awa.finished_jobs) k
-     WHERE k.job_id >= p_from AND k.job_id < p_below AND k.concurrency_key IS NOT NULL
+     WHERE k.job_id = ANY ((SELECT ids FROM suspects)::bigint[]) AND k.concurrency_key IS NOT NULL
        AND awa.text_mentions(k.concurrency_key, p_values)
     UNION
     SELECT 'job', r.job_id::text FROM awa.job_records r

@@ -33,7 +33,8 @@ from awa.batch.plan import ParsedOperation
 from awa.batch.runner import leftovers, unmatched
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.query.sql import Predicate, compile_filter
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import RAW_FIELDS, Predicate, compile_filter
 from awa.core.states import JobState
 
 IDS_PAGE_ROWS: Final = 1_000
@@ -79,6 +80,16 @@ def _search(
     narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("runner/was_deferred")])
     predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
     return phases(given.model_copy(update={"state": None})), predicate
+
+
+def _row_check(given: JobFilter) -> dict[str, sql.Composable]:
+    """Return the parts of `runner/scan_stored` that examine a row before its state is known."""
+    raw = JobFilter.model_construct(**{name: getattr(given, name) for name in RAW_FIELDS})
+    may_match = run.statement("runner/may_match").format(
+        raw=compile_filter(raw).sql,
+        unchecked=unchecked.condition(raw).sql if raw.compares_args else sql.SQL("false"),
+    )
+    return {"may_match": may_match, "raw_columns": run.statement("runner/raw_columns")}
 
 
 class Scan:
@@ -182,11 +193,12 @@ class Scan:
             "lane_rows_max": SORTED_LANE_ROWS_MAX if by_lanes else 0,
             "after": cursor.get("id", 0),
             "ids": ids,
+            "anywhere": given.anywhere,
             "rows": rows if ids is None else 0,
             "queues": given.queues if given.queue is None else [given.queue],
             "states": sorted(self._spec.states),
         }
-        scanned = await self._list("runner/scan_stored", params)
+        scanned = await self._list("runner/scan_stored", params, _row_check(given))
         if "mentions" in self._phases:
             only_ids = leftovers.conditions(given) == {"ids"} and scanned["listed"] < len(ids or ())
             unlisted = ids if ids and only_ids else scanned["leftovers"]
@@ -274,12 +286,14 @@ class Scan:
         self,
         name: str,
         params: Mapping[str, Any],
+        parts: Mapping[str, sql.Composable] | None = None,
         *,
         walk: str | None = None,
         places: sql.Composable | None = None,
     ) -> dict[str, Any]:
         """Run a statement that adds the jobs that match the filter."""
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
+        holes |= parts or {}
         holes["lane_rows"] = run.statement("runner/lane_rows")
         holes["confirmed"] = (
             sql.SQL("true")
