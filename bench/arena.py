@@ -83,14 +83,24 @@ class Arena:
         return quick if self.quick else full
 
     @contextmanager
-    def fresh(self, system: System, name: str = "bench") -> Iterator[str]:
-        """Yield the URL of a new database with the system's schema, and drop it afterwards."""
-        template = f"template_{system.runner}{system.release[:8]}"
+    def fresh(
+        self,
+        system: System,
+        name: str = "bench",
+        fill: Callable[["Arena", str], None] | None = None,
+    ) -> Iterator[str]:
+        """Yield the URL of a new database with the system's schema, and drop it afterwards.
+
+        `fill` adds data to the database at a URL. It runs once, and later databases get a copy.
+        """
+        template = f"template_{system.runner}{system.release[:8]}{fill.__name__ if fill else ''}"
         with self.connect("postgres") as admin:
             if template not in self._templates:
                 self._drop(admin, template)
                 self._create(admin, template, "template1")
                 run(system, "install", self.url(template))
+                if fill is not None:
+                    fill(self, self.url(template))
                 self._templates.add(template)
             self._drop(admin, name)
             self._create(admin, name, template)

@@ -243,6 +243,30 @@ async def cancel(order: words.Order) -> dict[str, Any]:
         return watch.read()
 
 
+async def operate(order: words.Order) -> dict[str, Any]:
+    """Preview and run operations. Returns the seconds of both, and the changed jobs, by kind."""
+    results = {}
+    async with _client(order) as client:
+        await client.start([], roles={"maintenance"})
+        # Waits for the election, and loads the runner's statements.
+        first = await client.submit_batch_operation("cancel", {}, {"queue": "none"})
+        await client.wait_batch_operation(first["id"], timeout=words.DRAIN_TIMEOUT_S)
+        for request in order.operations:
+            previews_s = []
+            for _ in range(order.previews):
+                began_s = time.monotonic()
+                await client.preview_batch_operation(**request)
+                previews_s.append(time.monotonic() - began_s)
+            begun = await client.submit_batch_operation(**request)
+            ended = await client.wait_batch_operation(begun["id"], timeout=words.DRAIN_TIMEOUT_S)
+            results[request["op_kind"]] = {
+                "preview_s": median(previews_s or [0]),
+                "operation_s": (ended["finalized_at"] - ended["submitted_at"]).total_seconds(),
+                "processed": ended["processed"],
+            }
+    return results
+
+
 async def stir(order: words.Order) -> dict[str, Any]:
     """Run one operation after another on all waiting jobs, except those of the busy queue, until
     standard input is closed.
@@ -286,6 +310,7 @@ COMMANDS = {
     "maintain": maintain,
     "move": move,
     "cancel": cancel,
+    "operate": operate,
     "stir": stir,
     **awa_workflows.COMMANDS,
 }

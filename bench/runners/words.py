@@ -55,6 +55,10 @@ class Order:
     """Also run the operation, unless another process does."""
     fleet: Sequence[str] = ()
     """The URLs of a fleet to use instead of `url`."""
+    operations: Sequence[dict[str, Any]] = ()
+    """The `op_kind`, `spec` and `filter` of operations to run, one after the other."""
+    previews: int = 0
+    """How often to preview each of them first."""
 
 
 def read_order() -> Order:

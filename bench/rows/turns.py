@@ -1,0 +1,251 @@
+"""Repairs beside other operations, and large ones alone, on an idle and on a busy server.
+
+A million jobs wait in one queue. They belong to 400 tenants in turns, and have the tenant as a tag
+and an argument. The server is busy while six other processes compute. An operation's time lasts
+from its submission to its end.
+"""
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+import awa
+from bench.arena import Arena
+from bench.figures import in_turns, median
+from bench.peers import AWA, BenchError, System, released, run, running
+from bench.rows.engine import CHUNK_JOBS
+from bench.statements import statement
+from bench.wanted import Figure, Line, at_most
+
+RELEASE, RELEASE_COMMIT = "0.4.0", "4b4719a6fa2ecedfdb6b2e97e29883e78d24954d"
+JOBS, QUICK_JOBS, TENANTS = 1_000_000, 4_000, 400
+NO_TIES_JOBS = 100_000
+UNDONE_JOBS = 200
+BUSY_PROCESSES = 6
+HEAD_START_S = 2.0
+PREVIEWS = 5
+TIMEOUT_S = 900
+# Ends with the benchmark, even if that is killed.
+COMPUTE = "import os, sys\nwhile os.getppid() == int(sys.argv[1]): sum(range(100_000))"
+SERVERS = {"": "idle server", "-busy": "busy server"}
+OTHERS: dict[str, dict[str, Any]] = {
+    "erase": {},
+    "move_queue": {"queue": "moved"},
+    "set_priority": {"priority": 1},
+    "add_tags": {"tags": ["checked"]},
+    "reschedule": {"shift_seconds": 3_600},
+    "cancel": {},
+}
+MOVE = {"op_kind": "move_queue", "spec": {"queue": "moved"}, "filter": {"queue": "bench"}}
+SEQUENCE = (
+    MOVE,
+    {"op_kind": "cancel", "spec": {}, "filter": {"queue": "moved"}},
+    {"op_kind": "retry", "spec": {}, "filter": {"queue": "moved"}},
+)
+
+SECTION = "Batch operations"
+LINES = (
+    *(
+        Line(f"{key}{suffix}", f"{row}{suffix}", f"{what}, {server}", (limit,))
+        for suffix, server in SERVERS.items()
+        for key, row, what, limit in (
+            (
+                "turns-cancel",
+                "turns",
+                "cancel 2,500 of a million jobs behind two erasures",
+                at_most(2.5, of="alone"),
+            ),
+            (
+                "turns-undo",
+                "turns",
+                "undo 200 of a million jobs behind six operations",
+                at_most(1, of="thrice alone, plus 1 s"),
+            ),
+            (
+                "turns-erase",
+                "turns",
+                "erase 2,500 of a million jobs",
+                at_most(5, of="their cancellation"),
+            ),
+            ("large", "large", "move a million jobs", at_most(1.05, of=RELEASE)),
+        )
+    ),
+    *(
+        Line(
+            f"no-ties-{request['op_kind']}-{part}",
+            "no-ties",
+            f"{request['op_kind']} of 100,000 plain jobs, {part}",
+            (at_most(1.05, of=RELEASE),),
+        )
+        for request in SEQUENCE
+        for part in ("preview", "operation")
+    ),
+)
+
+
+def measure(arena: Arena) -> dict[str, Figure]:
+    """Repair single tenants on the idle server."""
+    return _repairs(arena, "")
+
+
+def measure_turns_busy(arena: Arena) -> dict[str, Figure]:
+    """Repair single tenants on the busy server."""
+    return _repairs(arena, "-busy")
+
+
+def measure_large(arena: Arena) -> dict[str, Figure]:
+    """Move all jobs on the idle server."""
+    return _large(arena, "")
+
+
+def measure_large_busy(arena: Arena) -> dict[str, Figure]:
+    """Move all jobs on the busy server."""
+    return _large(arena, "-busy")
+
+
+def measure_no_ties(arena: Arena) -> dict[str, Figure]:
+    """Preview and run operations on jobs that are nothing but a call, beside the last release."""
+
+    def once(system: System) -> dict[str, Any]:
+        jobs = arena.scaled(NO_TIES_JOBS, 200)
+        with arena.fresh(system) as url:
+            run(system, "enqueue", url, count=jobs, batch=5_000)
+            _analyze(arena, url)
+            return _operate(system, url, jobs, operations=SEQUENCE, previews=PREVIEWS)
+
+    with released(RELEASE_COMMIT) as old:
+        seen = in_turns(arena.rounds, {"new": partial(once, AWA), "old": partial(once, old)})
+    figures = {}
+    for kind in (request["op_kind"] for request in SEQUENCE):
+        for part in ("preview", "operation"):
+            new_s, old_s = (
+                median(one[kind][f"{part}_s"] for one in runs) for runs in seen.values()
+            )
+            figures[f"no-ties-{kind}-{part}"] = Figure(1000 * new_s, "ms", 1000 * old_s)
+    return figures
+
+
+def _large(arena: Arena, server: str) -> dict[str, Figure]:
+    def once(system: System) -> float:
+        with arena.fresh(system, fill=_tenants) as url, _load(arena, server):
+            results = _operate(system, url, arena.scaled(JOBS, QUICK_JOBS), operations=[MOVE])
+        return float(results["move_queue"]["operation_s"])
+
+    with released(RELEASE_COMMIT) as old:
+        seen = in_turns(arena.rounds, {"new": partial(once, AWA), "old": partial(once, old)})
+    return {f"large{server}": Figure(median(seen["new"]), "s", median(seen["old"]))}
+
+
+def _operate(system: System, url: str, jobs: int, **order: Any) -> dict[str, Any]:
+    results = run(system, "operate", url, **order)
+    for request in order["operations"]:
+        if (changed := results[request["op_kind"]]["processed"]) != jobs:
+            raise BenchError(f"{request['op_kind']} has changed {changed:,} of {jobs:,} jobs")
+    return results
+
+
+def _repairs(arena: Arena, server: str) -> dict[str, Figure]:
+    rounds = [_repair_round(arena, server) for _ in range(arena.rounds)]
+    took_s = {name: median(one[name] for one in rounds) for name in rounds[0]}
+    arena.say(", ".join(f"{name} {seconds:.2f} s" for name, seconds in took_s.items()))
+    undo_s = took_s["undo"]
+    return {
+        f"turns-cancel{server}": Figure(took_s["cancel behind"], "s", took_s["cancel"]),
+        f"turns-undo{server}": Figure(
+            took_s["undo behind"], "s", 3 * undo_s + 1, note=f"alone {undo_s:.2f} s"
+        ),
+        f"turns-erase{server}": Figure(took_s["erase"], "s", took_s["cancel"]),
+    }
+
+
+def _repair_round(arena: Arena, server: str) -> dict[str, float]:
+    """Return the time of each repair. Each takes another tenant of the same database."""
+    with (
+        arena.fresh(AWA, fill=_tenants) as url,
+        running(AWA, "maintain", url) as leader,
+        awa.Client(url) as client,
+    ):
+        leader.event("ready")
+        repairs = _Repairs(arena, client)
+        few = min(UNDONE_JOBS, repairs.tenant_jobs)
+        undone = [repairs.submit("cancel", max_jobs=few) for _ in range(2)]
+        for operation in undone:
+            repairs.seconds(operation, few)
+        with _load(arena, server):
+            took_s = {"cancel": repairs.seconds(repairs.submit("cancel"))}
+            with repairs.behind("erase", "erase"):
+                took_s["cancel behind"] = repairs.seconds(repairs.submit("cancel"))
+            took_s["undo"] = repairs.seconds(client.undo_batch_operation(undone[0]["id"]), few)
+            with repairs.behind(*OTHERS):
+                undo = client.undo_batch_operation(undone[1]["id"])
+                took_s["undo behind"] = repairs.seconds(undo, few)
+            took_s["erase"] = repairs.seconds(repairs.submit("erase"))
+    return took_s
+
+
+class _Repairs:
+    """Submits each operation for another tenant."""
+
+    def __init__(self, arena: Arena, client: awa.Client) -> None:
+        self._arena = arena
+        self._client = client
+        self._tenants = iter(range(TENANTS))
+        self.tenant_jobs = arena.scaled(JOBS, QUICK_JOBS) // TENANTS
+
+    def submit(self, kind: str, **options: Any) -> Any:
+        where = {"tag": f"tenant:{next(self._tenants)}"}
+        return self._client.submit_batch_operation(kind, OTHERS[kind], where, **options)
+
+    def seconds(self, operation: Any, jobs: int | None = None) -> float:
+        """Wait for an operation, and return its time."""
+        ended = self._client.wait_batch_operation(operation["id"], timeout=TIMEOUT_S)
+        if ended["processed"] != (jobs or self.tenant_jobs):
+            raise BenchError(f"{ended['op_kind']} has changed {ended['processed']:,} jobs")
+        return float((ended["finalized_at"] - ended["submitted_at"]).total_seconds())
+
+    @contextmanager
+    def behind(self, *kinds: str) -> Iterator[None]:
+        """Give other operations a head start, and stop them after the block."""
+        others = [self.submit(kind)["id"] for kind in kinds]
+        time.sleep(0 if self._arena.quick else HEAD_START_S)
+        ended = sum(bool(self._client.get_batch_operation(one)["finalized_at"]) for one in others)
+        if ended and not self._arena.quick:
+            self._arena.say(f"{ended} of {len(others)} operations ended during their head start")
+        yield
+        for other in others:
+            try:
+                self._client.cancel_batch_operation(other)
+            except awa.Conflict:
+                continue  # it has ended
+            self._client.wait_batch_operation(other, timeout=TIMEOUT_S)
+
+
+def _tenants(arena: Arena, url: str) -> None:
+    jobs = arena.scaled(JOBS, QUICK_JOBS)
+    params = {"queue": "bench", "kind": "noop", "tenants": TENANTS, "first": 0, "seconds": 0}
+    with arena.connect(url) as connection:
+        for first in range(0, jobs, CHUNK_JOBS):
+            chunk = {"jobs": min(CHUNK_JOBS, jobs - first)}
+            connection.execute(statement("enqueue_tenants").encode(), params | chunk)
+    _analyze(arena, url)
+
+
+def _analyze(arena: Arena, url: str) -> None:
+    with arena.connect(url) as connection:
+        connection.execute(statement("vacuum").encode())
+    arena.settle()
+
+
+@contextmanager
+def _load(arena: Arena, server: str) -> Iterator[None]:
+    """Keep the server busy during the block, if its name says so."""
+    command = [sys.executable, "-c", COMPUTE, str(os.getpid())]
+    with ExitStack() as stack:
+        for _ in range(arena.scaled(BUSY_PROCESSES, 1) if server else 0):
+            stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
+        yield
