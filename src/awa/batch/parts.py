@@ -99,6 +99,7 @@ def operation_of(
         "approval": _approval(values(rows, "approval")),
         "remains": remains.merged(values(rows, "remains")),
         "throttle": next(iter(values(rows, "throttle")), None),
+        "waits_for": next(iter(values(rows, "waits_for")), None),
         "max_jobs": (notes[0] if notes else whole)["max_jobs"],
         "databases": dict(parts),
         "unreachable": {name: why for name, why in unreachable.items() if name in absent},

@@ -15,6 +15,7 @@ from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
     throttle_in_words,
+    wait_in_words,
 )
 from awa.core.errors import NotFound
 from awa.core.units.formatting import known_sum
@@ -128,12 +129,14 @@ def operation_status(
         held = _NO_LEADER_TEXT
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
         held = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
+    elif operation.get("waits_for"):
+        rate, left, held = None, None, wait_in_words(operation["waits_for"])
     elif state is OperationState.PENDING:
         held = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
         rate, left, held = None, None, "Waiting for the result of the trial."
     else:
-        held = _held(operation, state, now)
+        held = _held(operation, state, now, _turn(ahead, side_by_side))
     return OperationStatus(True, rate, left, held)
 
 
@@ -172,6 +175,10 @@ def _not_begun(
     if not_before is not None and not_before > now:
         begins = not_before.astimezone(UTC)
         return f"Scheduled to start at {begins:%Y-%m-%d %H:%M:%S} UTC."
+    return _turn(ahead, side_by_side)
+
+
+def _turn(ahead: int, side_by_side: int) -> str | None:
     if ahead < side_by_side:
         return None
     return (
@@ -180,7 +187,9 @@ def _not_begun(
     )
 
 
-def _held(operation: Mapping[str, Any], state: OperationState, now: datetime) -> str | None:
+def _held(
+    operation: Mapping[str, Any], state: OperationState, now: datetime, turn: str | None
+) -> str | None:
     if throttle := operation.get("throttle"):
         return f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
     wait_until = operation.get("wait_until")
@@ -191,7 +200,7 @@ def _held(operation: Mapping[str, Any], state: OperationState, now: datetime) ->
         return f"Limited to {limit:,} jobs per second, as requested."
     silent_s = (now - operation["updated_at"]).total_seconds()
     if silent_s > SILENT_AFTER_S and state is not OperationState.CANCELLING:
-        return f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
+        return turn or f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
     return None
 
 

@@ -274,6 +274,7 @@ WITH moved AS (
            retention_until = CASE WHEN %(final)s
                THEN m.at + make_interval(secs => %(retention_s)s::float8) END,
            wait_until = NULL,
+           waits_for = NULL,
            throttle = CASE WHEN %(to_state)s = 'running' THEN o.throttle END,
            paused_from = CASE WHEN m.pauses THEN %(from_state)s END,
            paused_by = CASE WHEN m.pauses THEN m.actor END,

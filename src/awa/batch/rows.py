@@ -46,6 +46,9 @@ class OperationSummary(Result):
         "set while the dispatch guard acts: `action` (slowed or held), `signal`, `reason` and "
         "`since`",
     ]
+    waits_for: Annotated[
+        dict[str, str] | None, "the `id`, `op_kind` and `state` of an operation that must go first"
+    ]
     trial: Annotated[_Object | None, "its `state`, the ids of the `sample`, and their results"]
     approval: Annotated[
         _Object | None, "under an approval policy: its `state`, the `jobs`, and `why`"

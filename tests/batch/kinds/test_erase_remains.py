@@ -6,9 +6,10 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.batch import wording
-from awa.batch.runner import remains
+from awa.batch.runner import pace
 from awa.core.errors import Conflict, NotFound
 from awa.cron import service as schedules
+from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import operate, rows, value
 
 ADA = "ada@example.org"
@@ -30,7 +31,8 @@ async def names(conn, table):
 
 
 async def test_an_erasure_names_the_places_that_keep_its_value(conn, runner, world, monkeypatch):
-    monkeypatch.setattr(remains, "PAGE_ROWS", 2)
+    for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS"):
+        monkeypatch.setattr(pace, name, 2)
     others = [
         *await world.enqueue(args_json=json.dumps({"cc": ADA})),
         *await world.enqueue(tags=[f"by:{ADA}"]),
@@ -84,3 +86,29 @@ async def test_only_a_retired_schedule_can_be_removed(conn):
     with pytest.raises(NotFound):
         await schedules.remove(conn, "retired")
     assert await names(conn, "cron_jobs") == await names(conn, "cron_declarations") == ["active"]
+
+
+@pytest.mark.parametrize(
+    ("erased", "text", "is_found"),
+    [
+        (ADA, '"ADA@Example.org"', True),
+        (ADA, '"/mail?to=ada%40example.org"', True),
+        (ADA, '"\\u0061da@example.org"', True),
+        ("a_b%c", '"a_b%c"', True),
+        ("17", "17.0", True),
+        ("17", "170", False),
+    ],
+)
+async def test_report_finds_a_value_however_it_is_written(conn, runner, erased, text, is_found):
+    job_id = await value(conn, "SELECT awa.enqueue('work', %s::json)", f'{{"cc": {text}}}')
+    done = await operate(conn, runner, "erase", {}, {"tag": erased})
+    assert done["remains"].get("job", {"names": []})["names"] == [str(job_id)] * is_found
+
+
+async def test_report_finds_a_value_in_jobs_of_every_state(conn, runner):
+    ids = await jobs_in_every_state(conn, {}, ADA)
+    done = await operate(conn, runner, "erase", {}, {"tag": ADA})
+    without_text = {"available", "scheduled"}
+    assert {str(ids[state]) for state in ids.keys() - without_text} == {
+        *done["remains"]["job"]["names"]
+    }

@@ -18,19 +18,19 @@ PACED = (
 
 MUTATIONS = (
     Mutation(
-        "a small operation gets a place before large ones",
-        (Rewrite("runner/next", "o.priority, is_small DESC,", "o.priority,"),),
-        turns.test_small_operation_does_not_wait_behind_two_long_scans,
+        "a short operation passes those that have the places",
+        (Rewrite("runner/next", "coalesce(passing, turn)", "turn"),),
+        turns.test_short_operation_passes_long_ones_without_counting_jobs,
     ),
     Mutation(
-        "a small operation doesn't take turns with a large one",
-        (Rewrite("runner/next", "k.is_small DESC,", ""),),
-        turns.test_small_operation_does_not_wait_behind_two_long_scans,
+        "passing leaves half of the time to the operations that have the places",
+        (Rewrite("runner/next", "WHERE %(may_pass)s AND", "WHERE (%(may_pass)s OR true) AND"),),
+        turns.test_stream_of_short_operations_does_not_starve_long_ones,
     ),
     Mutation(
-        "an operation that finds many jobs after all is no longer small",
-        (Rewrite("runner/next", "<= %(small_jobs)s", "<= 1000000 + %(small_jobs)s"),),
-        turns.test_operation_that_has_grown_since_it_was_counted_loses_its_place,
+        "an operation that finds many jobs waits for a place",
+        (Rewrite("runner/next", "%(small_jobs)s,", "1000000 + %(small_jobs)s,"),),
+        turns.test_large_operation_changes_no_job_before_it_has_a_place,
     ),
     Mutation(
         "a pause waits for the running chunk",

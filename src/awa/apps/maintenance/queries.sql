@@ -41,6 +41,7 @@ SELECT extract(epoch FROM (
                                                          k.now) - k.now)::float8 END)
           FROM awa.batch_operations o
          WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
+           AND (o.state = 'cancelling' OR o.waits_for IS NULL)
            AND (o.state = 'cancelling' OR NOT EXISTS (SELECT FROM awa.batch_operation_holds h
                                                        WHERE h.released_at IS NULL))
        ) AS "batch-operations"

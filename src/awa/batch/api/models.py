@@ -234,6 +234,7 @@ _Operation = fields_of(
     rows.OperationSummary,
     optional=[
         "throttle",
+        "waits_for",
         "trial",
         "approval",
         "confirmed",

@@ -252,40 +252,55 @@ SELECT o.processed / extract(epoch FROM o.finalized_at - o.started_at)::float8 A
 
 
 -- name: next
--- Locks the operation that the runner should continue next, so that its steps never overlap.
+-- Locks the operation that the runner should continue next, so that its steps never overlap. Also
+-- returns whether it passes others, and the operations ahead of it, the nearest first.
 -- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
 -- bound: the active operations
--- params: side_by_side (the maximum number of active operations), only (an id, whose not_before is
---         ignored; null: any), now (null: the clock), small (ids), small_jobs (the most jobs that
---         those may have left, because more can match than when they were counted)
--- Within a priority, small operations come first, then those in progress, so that at most
--- side_by_side are active. Of these, the one that waited longest continues. Waiting and paused
--- operations don't count. Cancelled ones are ended first, even while all operations are held. The
--- state may change during the wait for the lock, but a hold can't, because steps take
--- runner/switch_shared first.
+-- params: only (an id, which waits neither for not_before nor for others; null: any), stepping (ids
+--         whose step is still running), now (null: the clock), and those of turns.py: side_by_side
+--         (the number of places), may_pass, small_jobs, used_ids and used (their times)
+-- Only the highest priority runs. Operations in progress get the places first, and the one that
+-- waited longest has its turn. Waiting and paused operations don't count. Cancelled ones are ended
+-- first, even while all operations are held. The state may change during the wait for the lock, but
+-- a hold can't, because steps take runner/switch_shared first.
 WITH due AS (
-    SELECT o.id, o.state, o.priority, o.updated_at,
-           o.id = ANY (%(small)s::uuid[]) AND coalesce(o.total_matched, 0) - o.processed
-               - o.skipped - o.errored <= %(small_jobs)s AS is_small
+    SELECT o.id, o.updated_at, o.submitted_at,
+           coalesce(o.total_matched, 0) - o.processed - o.skipped - o.errored AS jobs_left,
+           row_number() OVER (ORDER BY o.state = 'cancelling' DESC, o.priority, o.state = 'pending',
+                                       o.submitted_at, o.id) <= %(side_by_side)s AS has_place
       FROM awa.batch_operations o
      WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
-       AND o.id = coalesce(%(only)s::uuid, o.id)
+       AND o.id = coalesce(%(only)s::uuid, o.id) AND o.id <> ALL (%(stepping)s::uuid[])
        AND (o.state = 'cancelling'
             OR (coalesce(greatest(o.wait_until, o.paced_until,
                                   CASE WHEN %(only)s::uuid IS NULL THEN o.not_before END)
                          <= coalesce(%(now)s::timestamptz, clock_timestamp()), true)
+                AND (o.waits_for IS NULL OR o.id = %(only)s::uuid)
                 AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h
                                  WHERE h.released_at IS NULL)))
-     ORDER BY o.state = 'cancelling' DESC, o.priority, is_small DESC, o.state = 'pending',
-              o.submitted_at, o.id
-     LIMIT %(side_by_side)s
+     ORDER BY o.state = 'cancelling' DESC, o.priority
+     FETCH FIRST ROW WITH TIES
+), choice AS MATERIALIZED (
+    SELECT (SELECT k.id FROM due k WHERE k.has_place ORDER BY k.updated_at, k.id LIMIT 1) AS turn,
+           (SELECT k.id FROM due k
+             WHERE %(may_pass)s AND k.jobs_left <= greatest(
+                       %(small_jobs)s, (SELECT max(p.jobs_left) / 2 FROM due p WHERE p.has_place))
+             ORDER BY k.has_place,
+                      (%(used)s::bigint[])[array_position(%(used_ids)s::uuid[], k.id)] NULLS FIRST,
+                      k.submitted_at DESC
+             LIMIT 1) AS passing
 )
-SELECT o.*
+SELECT o.*, o.id <> (SELECT turn FROM choice) AS has_passed,
+       ARRAY(SELECT jsonb_build_object('id', e.id, 'op_kind', e.op_kind, 'state', e.state,
+                        'is_requested', (e.approval ->> 'state' = 'requested') IS TRUE)
+               FROM awa.batch_operations e
+              WHERE e.state IN ('pending', 'scanning', 'running') AND e.priority <= o.priority
+                AND (greatest(e.submitted_at, e.not_before), e.submitted_at, e.id)
+                    < (greatest(o.submitted_at, o.not_before), o.submitted_at, o.id)
+                AND %(only)s::uuid IS NULL
+              ORDER BY greatest(e.submitted_at, e.not_before) DESC, e.submitted_at DESC) AS earlier
   FROM (SELECT b FROM awa.batch_operations b
-         WHERE b.id = (SELECT k.id FROM due k
-                        ORDER BY k.state = 'cancelling' DESC, k.priority, k.is_small DESC,
-                                 k.updated_at, k.id
-                        LIMIT 1)
+         WHERE b.id = (SELECT coalesce(passing, turn) FROM choice)
            FOR NO KEY UPDATE) locked, awa.for_chunks(locked.b) o
 
 
@@ -294,13 +309,14 @@ SELECT o.*
 -- held.
 -- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
 -- bound: the active operations
--- params: now (null: the clock)
+-- params: stepping (ids whose step is still running), now (null: the clock)
 -- GREATEST ignores nulls, so the compared value must not be null.
 SELECT extract(epoch FROM min(greatest(w.until, w.now)) - min(w.now))::float8 AS due_s
   FROM (SELECT greatest(o.wait_until, o.paced_until, o.not_before) AS until,
                coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
           FROM awa.batch_operations o
-         WHERE o.state IN ('pending', 'scanning', 'running')) w
+         WHERE o.state IN ('pending', 'scanning', 'running') AND o.waits_for IS NULL
+           AND o.id <> ALL (%(stepping)s::uuid[])) w
  WHERE w.until IS NOT NULL
    AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)
 

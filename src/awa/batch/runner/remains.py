@@ -4,6 +4,7 @@ It walks through the jobs once more, from the newest. It erases what Awa has der
 jobs, and notes where the values of the filter still occur.
 """
 
+import time
 from typing import Any, Final
 
 from psycopg.types.json import Jsonb
@@ -19,25 +20,29 @@ from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.query.walk import EVERYWHERE, next_range
+from awa.core.support.pace import Pace
 
-PAGE_ROWS: Final = 2_000
+FIRST_PAGE_ROWS: Final = 2_000
 LOCKED_MAX_TRIES: Final = 100
 _SCHEDULE_FIELDS: Final = fields_with(Trait.SCHEDULES)
 _VALUE_FIELDS: Final = fields_with(Trait.PERSONAL) - fields_with(Trait.EXCLUDES)
 
 
-async def is_done(conn: Connection, operation: BatchOperation) -> bool:
+async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bool:
     """Do one page of the phase, and return whether the operation may complete."""
     if not KINDS.get(operation.op_kind, Kind).erases_records:
         return True
+    began_s = time.perf_counter()
     own = {"id": operation.id}
     (work,) = await run.rows(conn, "runner/remains_begin", own | {"values_max": VALUES_MAX_COUNT})
     are_many = len(work["searched"]) > VALUES_MAX_COUNT
     values = [] if are_many else work["searched"]
     progress = operation.cursor.get("remains") or {"below_id": work["below_id"], "found": {}}
     if values or work["has_tasks"]:
-        progress = await _page(conn, operation, progress, values, has_tasks=work["has_tasks"])
+        rows = pace.next_rows()
+        progress = await _page(conn, operation, progress, values, rows, has_tasks=work["has_tasks"])
         if progress["below_id"] > 1:
+            pace.took(rows, time.perf_counter() - began_s)
             await run.count(conn, "runner/remains_progress", own | {"progress": Jsonb(progress)})
             return False
     await _erase_schedules(conn, operation)
@@ -55,11 +60,12 @@ async def _page(
     operation: BatchOperation,
     progress: dict[str, Any],
     values: list[str],
+    rows: int,
     *,
     has_tasks: bool,
 ) -> dict[str, Any]:
-    """Examine about `PAGE_ROWS` jobs. A page is repeated while a job to erase is locked."""
-    _, least = await next_range(conn, EVERYWHERE, progress["below_id"], PAGE_ROWS)
+    """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
+    _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
     ids, found = {"from": least, "below": progress["below_id"]}, progress["found"]
     params = ids | {"operation": operation.id}
     if has_tasks and not await run.value(conn, "awa.erase_derived", params):

@@ -1,8 +1,8 @@
 """Run the active operations, step by step.
 
 The runner belongs to the maintenance leader. After each step it chooses the next operation: by
-priority, then small ones, then the one that waited longest. So an operation of ten jobs doesn't
-wait for one of a million. Its state is in the database, so another leader can continue.
+priority, and then as `turns` describes. `order` keeps an operation behind earlier ones where that
+matters. The operations' state is in the database, so another leader can continue.
 """
 
 import asyncio
@@ -20,9 +20,11 @@ from awa.batch.operation import BatchOperation, OperationState
 from awa.batch.runner import steps, trial
 from awa.batch.runner.chunk import ChunkDone
 from awa.batch.runner.dispatch_guard import CHECK_INTERVAL_S, DispatchGuard
+from awa.batch.runner.order import Order
 from awa.batch.runner.pace import CHUNK_START_ROWS, chunk_pace, page_pace
-from awa.batch.runner.small import SmallOperations
-from awa.batch.runner.steps import StepContext
+from awa.batch.runner.slow_steps import SlowSteps
+from awa.batch.runner.steps import StepContext, Turn
+from awa.batch.runner.turns import Turns
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.pool import Pool, connection
@@ -82,7 +84,9 @@ class Runner:
         self._busy: dict[UUID, int] = defaultdict(int)
         self._only = only
         self._dispatch = DispatchGuard(settings)
-        self._small = SmallOperations(settings.batch_concurrency)
+        self._turns = Turns(settings)
+        self._order = Order()
+        self._stepping: set[UUID] = set()
         self._check_at_s = self._judge_at_s = 0.0
 
     async def run(self, stop: asyncio.Event, due: asyncio.Event | None = None) -> None:
@@ -91,6 +95,12 @@ class Runner:
         The caller sets `due` when there is something to do, and after `stop`. Without `due`, the
         runner polls.
         """
+        async with SlowSteps(due) as slow_steps:
+            await self._run(stop, due, slow_steps)
+
+    async def _run(
+        self, stop: asyncio.Event, due: asyncio.Event | None, slow_steps: SlowSteps
+    ) -> None:
         idle_max_s = IDLE_POLL_S if due is None else math.inf
         trouble, published = Backoff(BUSY_WAIT_S, TROUBLE_WAIT_MAX_S), False
         while not stop.is_set():
@@ -101,7 +111,7 @@ class Runner:
                     async with connection(self._pool) as conn:
                         await publish_kinds(conn)
                     published = True
-                busy = await self.guarded_step(stop)
+                busy = await slow_steps.run(partial(self.guarded_step, stop), self._may_overlap)
                 wait_s = 0.0 if busy else min(await self._idle_s(), idle_max_s)
                 if trouble.reset():
                     engine_metrics.recovered()
@@ -114,6 +124,10 @@ class Runner:
             if wait_s and not stop.is_set():
                 await wait(due or stop, wait_s)
 
+    def _may_overlap(self) -> bool:
+        """Return whether other operations may continue during a slow step."""
+        return self._settings.batch_concurrency > 1 and not self._dispatch.rest
+
     async def guarded_step(self, stop: asyncio.Event) -> bool:
         """Run a step, and rest for as long as the dispatch guard demands or until `stop` is set."""
         if time.monotonic() >= self._check_at_s:
@@ -125,12 +139,10 @@ class Runner:
         return busy
 
     async def _check(self) -> None:
-        """Ask the dispatch guard, and look for small operations that wait."""
+        """Ask the dispatch guard."""
         began_s = time.monotonic()
         async with connection(self._pool) as conn:
             await self._dispatch.check(conn)
-            if self._only is None and not self._dispatch.is_holding:
-                await self._small.measure(conn)
         now_s = time.monotonic()
         steps_s = 0.0 if self._dispatch.is_holding else STEPS_TO_CHECK * (now_s - began_s)
         longest_s = CHECK_MAX_INTERVALS * CHECK_INTERVAL_S
@@ -144,16 +156,21 @@ class Runner:
         context = StepContext(self._guard, self._settings.batch_op_retention_days, now)
         # The block commits a transaction that is still open, or rolls it back after an error.
         async with connection(self._pool) as conn:
-            side_by_side, began_s = self._settings.batch_concurrency, time.monotonic()
-            operation = await steps.enter(conn, context, self._only, side_by_side, self._small.ids)
-            if operation is None:
+            began_s = time.monotonic()
+            turn = await steps.enter(conn, context, self._turns, self._only, self._stepping)
+            if turn is None:
                 return False
-            travel_s = STEP_ROUND_TRIPS * (time.monotonic() - began_s)
+            operation, travel_s = turn.operation, STEP_ROUND_TRIPS * (time.monotonic() - began_s)
             self._forget_ended()
+            self._stepping.add(operation.id)
             try:
-                await self._run_step(conn, operation, context, travel_s)
+                await self._run_step(conn, turn, context, travel_s)
             except AwaError as error:
                 await self._settle(conn, operation.id, context, self._explained(operation, error))
+            finally:
+                self._stepping.discard(operation.id)
+                took_s = time.monotonic() - began_s
+                self._turns.took(operation.id, took_s, has_passed=turn.has_passed)
         await self._judge_parts(operation, context)
         return True
 
@@ -173,21 +190,25 @@ class Runner:
                 self._judge_at_s = began_s + OUTAGE_REST_FACTOR * (time.monotonic() - began_s)
 
     async def _run_step(
-        self, conn: Connection, operation: BatchOperation, context: StepContext, travel_s: float
+        self, conn: Connection, turn: Turn, context: StepContext, travel_s: float
     ) -> None:
         """Run and commit a step of the locked operation, whose round trips take `travel_s`."""
-        done = None
+        operation, pages, done = turn.operation, self._pages[turn.operation.id], None
+        waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.earlier)
         match operation.state:
             case OperationState.PENDING:
-                await steps.begin(conn, operation, context)
+                if not await self._order.waits_to_begin(conn, operation, turn.earlier):
+                    await steps.begin(conn, operation, context)
             case OperationState.SCANNING:
-                await steps.scan(conn, operation, context, self._pages[operation.id], travel_s)
+                await steps.scan(conn, operation, context, pages, travel_s)
             case OperationState.RUNNING if trial.is_due(operation):
-                self._chunks[operation.id].next_rows(1)
-                done = await trial.step(conn, operation, context)
+                rows = self._chunks[operation.id].next_rows(1)
+                if operation.trial["state"] != "sampling" or not await waits_to_change(rows):
+                    done = await trial.step(conn, operation, context)
             case OperationState.RUNNING:
                 rows = self._chunks[operation.id].next_rows(operation.max_rows_per_second)
-                done = await steps.change(conn, operation, context, rows)
+                if not await waits_to_change(rows):
+                    done = await steps.change(conn, operation, context, rows, pages)
             case OperationState.CANCELLING:
                 await context.move(conn, operation, OperationState.CANCELLED)
             case _:
@@ -229,16 +250,17 @@ class Runner:
             await self._reduce_load(conn, operation_id, context, error)
             return
         async with conn.transaction():
-            operation = await steps.enter(conn, context, operation_id)
-            if operation is None:
+            turn = await steps.enter(conn, context, self._turns, operation_id)
+            if turn is None:
                 return
-            pace = self._chunks[operation_id]
+            operation, pace = turn.operation, self._chunks[operation_id]
             if failure is Failure.PERMANENT or operation.state is not OperationState.RUNNING:
                 await self._fail(conn, operation, context, error)
             elif pace.tried > 1:
                 pace.halve()
             else:
-                await steps.fail_first_item(conn, operation, context, error.message)
+                pages = self._pages[operation_id]
+                await steps.fail_first_item(conn, operation, context, error.message, pages)
 
     async def _fail(
         self, conn: Connection, operation: BatchOperation, context: StepContext, error: AwaError
@@ -278,7 +300,8 @@ class Runner:
     async def _idle_s(self) -> float:
         """Return the time until the next operation is due."""
         async with connection(self._pool) as conn:
-            due_s: float | None = await run.value(conn, "runner/next_due", {"now": None})
+            params = {"stepping": list(self._stepping), "now": None}
+            due_s: float | None = await run.value(conn, "runner/next_due", params)
         return math.inf if due_s is None else max(0.01, due_s)
 
     def _forget_ended(self) -> None:

@@ -8,7 +8,7 @@ the others.
 """
 
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -24,8 +24,9 @@ from awa.batch.operation import BatchOperation, OperationState, operation_from_r
 from awa.batch.plan import ParsedOperation
 from awa.batch.runner import remains
 from awa.batch.runner.chunk import ChunkDone, first_pending, give_up_on, run_chunk
+from awa.batch.runner.order import Earlier
 from awa.batch.runner.scan import Scan
-from awa.batch.runner.small import SMALL_MAX_JOBS
+from awa.batch.runner.turns import Turns
 from awa.batch.submission import apply_policy
 from awa.core.db import run
 from awa.core.db.run import Connection, Statement
@@ -77,28 +78,34 @@ class StepContext:
         return await self.move(conn, operation, OperationState.FAILED, reason=why, error=why)
 
 
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """A locked operation, whether it passes others, and the operations that are ahead of it."""
+
+    operation: BatchOperation
+    has_passed: bool
+    earlier: Sequence[Earlier]
+
+
 async def enter(
     conn: Connection,
     context: StepContext,
+    turns: Turns,
     only: UUID | None,
-    side_by_side: int = 1,
-    small: Sequence[UUID] = (),
-) -> BatchOperation | None:
+    stepping: Collection[UUID] = (),
+) -> Turn | None:
     """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
-    params = {
-        "side_by_side": side_by_side,
-        "only": only,
-        "now": context.now,
-        "small": list(small),
-        "small_jobs": SMALL_MAX_JOBS,
-    }
+    params = turns.params() | {"only": only, "stepping": list(stepping), "now": context.now}
     *_, chosen = await context.guard.enter(
         conn,
         (run.statement("runner/by_index"), None),
         (run.statement("runner/switch_shared"), None),
+        (run.statement("runner/end_waits"), None),
         (run.statement("runner/next"), params),
     )
-    return operation_from_row(chosen[0]) if chosen else None
+    if not chosen:
+        return None
+    return Turn(operation_from_row(chosen[0]), chosen[0]["has_passed"], chosen[0]["earlier"])
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:
@@ -182,11 +189,12 @@ async def scan(
     then = [] if cursor is None else _commit()
     await run.together(conn, [(run.statement("runner/account_scan"), kept), *then])
     if cursor is None:
+        pace.cap(remains.FIRST_PAGE_ROWS)  # its rows can cost much more than those of the scan
         await context.move(conn, operation, OperationState.RUNNING)
 
 
 async def change(
-    conn: Connection, operation: BatchOperation, context: StepContext, rows: int
+    conn: Connection, operation: BatchOperation, context: StepContext, rows: int, pages: Pace
 ) -> ChunkDone | None:
     """Change one chunk of a running operation. Completes the operation after the last one, and
     fails it after too many errors.
@@ -194,26 +202,26 @@ async def change(
     if (parsed := await _parse_or_fail(conn, operation, context)) is None:
         return None
     if not operation.pending:
-        await _end_if_due(conn, operation, context)
+        await _end_if_due(conn, operation, context, pages)
         return None
     # An operation ends in the transaction of its last chunk, so that commit needs the result.
     may_end = operation.pending <= rows or _too_many_errors(operation, more=rows)
     then = [] if may_end else _commit()
     done = await run_chunk(conn, operation, parsed, rows=rows, guard=context.guard, then=then)
-    if may_end and not await _end_if_due(conn, done.operation, context):
+    if may_end and not await _end_if_due(conn, done.operation, context, pages):
         await run.together(conn, _commit())
     return done
 
 
 async def fail_first_item(
-    conn: Connection, operation: BatchOperation, context: StepContext, error: str
+    conn: Connection, operation: BatchOperation, context: StepContext, error: str, pages: Pace
 ) -> None:
     """Record the error of the first item of a running operation, and continue after it."""
     job_id = await first_pending(conn, operation)
     if job_id is not None:
         operation = await give_up_on(conn, operation, job_id, error, guard=context.guard)
         metrics.ROWS.add(1, operation.op_kind, "errored", "failed")
-    await _end_if_due(conn, operation, context)
+    await _end_if_due(conn, operation, context, pages)
 
 
 async def _parse_or_fail(
@@ -240,14 +248,16 @@ def _too_many_errors(operation: BatchOperation, more: int = 0) -> bool:
     return errored + others >= ERROR_BUDGET_ITEMS and errored > others
 
 
-async def _end_if_due(conn: Connection, operation: BatchOperation, context: StepContext) -> bool:
+async def _end_if_due(
+    conn: Connection, operation: BatchOperation, context: StepContext, pages: Pace
+) -> bool:
     """Fail or complete the operation if it can't continue. Returns whether it has ended."""
     if _too_many_errors(operation):
         accounted = operation.processed + operation.skipped + operation.errored
         why = f"too many errors: {operation.errored} of {accounted} items errored"
         await context.fail(conn, operation, f"{why}; the last: {operation.last_error}")
         return True
-    if operation.pending or not await remains.is_done(conn, operation):
+    if operation.pending or not await remains.is_done(conn, operation, pages):
         return False
     await context.move(conn, operation, OperationState.COMPLETED)
     return True
