@@ -24,9 +24,13 @@ from awa.apps.commands import older
 from awa.apps.commands.main import app
 from awa.apps.maintenance.maintenance import duties
 from awa.apps.server.app import create_app
+from awa.batch.consequences.change import cases_of
+from awa.batch.effects import Effect
 from awa.batch.kinds import KINDS, Undo
 from awa.core.deprecated import FORMER_METRICS
+from awa.core.query.ties import TIES
 from awa.core.settings import variables_of
+from awa.rules.actions import ACTIONS
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.errors import all_routes
 
@@ -255,6 +259,50 @@ def kinds(_full: bool) -> str:
     return table(("kind", "example spec", "jobs in state", "effect"), rows)
 
 
+def ties(_full: bool) -> str:
+    """Return the ties, with their search terms."""
+    return table(("term", "jobs that are"), [(f"`is:{n}`", tie.phrase) for n, tie in TIES.items()])
+
+
+def effects(_full: bool) -> str:
+    """Return the kinds and the actions of rules that have each effect."""
+    names = {kind.name: kind.effect for kind in (*KINDS.values(), *ACTIONS.values())}
+    rows = [
+        (effect.name.lower(), code_list(n for n in names if effect in names[n]) or "only undos")
+        for effect in Effect
+    ]
+    return table(("effect", "kinds and rules"), rows)
+
+
+def consequences(_full: bool) -> str:
+    """Return the table of ties and effects."""
+
+    def verdict(tie: str, effect: Effect) -> str:
+        cases = [applied.case for applied in cases_of(effect) if applied.tie == tie]
+        words = {"skips" if case.skips else "warns" for case in cases}
+        return ", ".join(sorted(words)) or "carries"
+
+    rows = [(f"`{tie}`", *(verdict(tie, effect) for effect in Effect)) for tie in TIES]
+    return table(("tie", *(effect.name.lower() for effect in Effect)), rows)
+
+
+def consequence_texts(_full: bool) -> str:
+    """Return each sentence of the table, by tie."""
+    sentences = defaultdict(list)
+    for effect in Effect:
+        for applied in cases_of(effect):
+            case = applied.case
+            text = case.text.format(jobs=f"N {case.noun}s", detail="…")
+            sentences[applied.tie, text, case.skips].append(effect.name.lower())
+    rows = [
+        (f"`{tie}`", ", ".join(dict.fromkeys(names)), text, f"`{reason}`" if reason else "")
+        for wanted in TIES
+        for (tie, text, reason), names in sentences.items()
+        if tie == wanted
+    ]
+    return table(("tie", "effects", "the preview says", "skipped as"), rows)
+
+
 def decisions(_full: bool) -> str:
     """Return a link to each decision record."""
     return "\n".join(
@@ -274,6 +322,10 @@ PARTS: dict[str, Callable[[bool], str]] = {
         metrics,
         maintenance,
         kinds,
+        ties,
+        effects,
+        consequences,
+        consequence_texts,
         decisions,
     )
 } | python_api.PARTS

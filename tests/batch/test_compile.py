@@ -68,6 +68,8 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ({"args_match": "$.to.x > 0"}, lambda j: j["args"] == {"to": {"x": 1}}),
     ({"args_match": '$[*].k like_regex "^v"'}, lambda j: j["args"] == [1, {"k": "v"}]),
     ({"tag_prefix": "c"}, lambda j: "c" in j["tags"]),
+    ({"ties": ["labelled"]}, lambda j: bool(j["tags"])),
+    ({"ties_none": ["labelled", "child"]}, lambda j: not j["tags"]),
     ({"text": "BULK send_"}, lambda j: j["id"] in {6, 7}),
     ({"text": "c"}, lambda j: "c" in j["tags"]),
     ({"text": "b_lk"}, lambda j: False),

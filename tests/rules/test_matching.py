@@ -45,6 +45,8 @@ def values(pick, times, fingerprint):
         "args_match": pick.choice(["$.n > 1", "exists($.missing)", "$.missing == 1"]),
         "args_in": {"path": "n", "values": pick.sample([0, 1, "2", 3], 2)},
         "large_args": "include",
+        "ties": some(["labelled", "labelled", "later"]),
+        "ties_none": some(["labelled", "child", "unique"]),
         "workflow_id": 1_000,
         "is_workflow": pick.choice([True, False]),
     }

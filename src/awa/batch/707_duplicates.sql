@@ -17,20 +17,6 @@ LANGUAGE sql STABLE
                      THEN sha256(convert_to(awa.readable_args(p_args)::text, 'UTF8'))::text
                 ELSE nullif(awa.arg_key(p_args, substr(p_per, 5)), '') END;
 
--- Returns whether one job can do the work of another. That is false for a job that others wait for
--- (a workflow's child, a member of a Celery group), for one that has begun its work, and for one
--- that will expire before it runs.
-CREATE OR REPLACE FUNCTION awa.is_replaceable(p_id bigint, p_metadata jsonb,
-                                              p_created_at timestamptz, p_run_at timestamptz)
-RETURNS boolean
-LANGUAGE sql STABLE
-    RETURN CASE WHEN coalesce(p_metadata, '{}') = '{}' THEN true
-                WHEN p_metadata ? '_awa_parent' OR p_metadata -> 'celery' ? 'group'
-                     OR awa.continues_work(p_metadata) THEN false
-                WHEN p_metadata ? '_awa_workflow' AND awa.with_journal(ARRAY[p_id]) <> '{}'
-                     THEN false
-                ELSE NOT awa.is_expired(p_metadata, p_created_at, greatest(now(), p_run_at)) END;
-
 -- Locks the jobs that are kept in place of these duplicates, and returns for each duplicate its
 -- kept job and why it must not be cancelled, or null.
 -- index: batch_operation_items primary key; those of awa.lock_waiting_set and awa.job_places
@@ -71,8 +57,6 @@ BEGIN
                 WHEN j.state = 'waiting_external' THEN j.state
                 WHEN j.kind <> k.kind
                      OR (awa.compared_value(p_per, j.tags, j.args) = k.value) IS NOT TRUE
-                     THEN 'no_longer_duplicate'
-                WHEN NOT awa.is_replaceable(j.job_id, j.metadata, NULL, NULL)
                      THEN 'no_longer_duplicate' END
       FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
       -- Full joins are never nested loops.

@@ -30,3 +30,15 @@ LANGUAGE sql STABLE
 
 -- These have other names today, and only other functions called them.
 DROP FUNCTION IF EXISTS awa.since_left, awa.why_not_as_left;
+
+-- For the dedupe of 0.4.0.
+CREATE OR REPLACE FUNCTION awa.is_replaceable(p_id bigint, p_metadata jsonb,
+                                              p_created_at timestamptz, p_run_at timestamptz)
+RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN CASE WHEN coalesce(p_metadata, '{}') = '{}' THEN true
+                WHEN p_metadata ? '_awa_parent' OR p_metadata -> 'celery' ? 'group'
+                     OR awa.continues_work(p_metadata) THEN false
+                WHEN p_metadata ? '_awa_workflow' AND awa.with_journal(ARRAY[p_id]) <> '{}'
+                     THEN false
+                ELSE NOT awa.is_expired(p_metadata, p_created_at, greatest(now(), p_run_at)) END;

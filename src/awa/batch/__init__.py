@@ -8,12 +8,16 @@ if TYPE_CHECKING:
     from awa.batch.approval import in_words as approval_in_words
     from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.cli.preview import outline_lines
+    from awa.batch.consequences.change import skipped_by_rules
+    from awa.batch.consequences.words import of_job as consequences_of_job
     from awa.batch.control import update_gauges
     from awa.batch.direct import Bulk, Result
+    from awa.batch.effects import Effect
     from awa.batch.kinds import KINDS, Kind
     from awa.batch.operation import throttle_in_words
     from awa.batch.outline import outline as preview_outline
     from awa.batch.preview import preview_jobs as preview_operation
+    from awa.batch.rows import Consequence
     from awa.batch.runner.trial import FLEET
     from awa.batch.short_ids import complete as complete_id
     from awa.batch.trial import in_words as trial_in_words
@@ -25,6 +29,10 @@ else:
             "awa.batch.approval": ["in_words as approval_in_words"],
             "awa.batch.cli.bulk_options": ["read_repeated"],
             "awa.batch.cli.preview": ["outline_lines"],
+            "awa.batch.consequences.change": ["skipped_by_rules"],
+            "awa.batch.consequences.words": ["of_job as consequences_of_job"],
+            "awa.batch.effects": ["Effect"],
+            "awa.batch.rows": ["Consequence"],
             "awa.batch.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
             "awa.batch.kinds": ["KINDS", "Kind"],
@@ -42,10 +50,13 @@ __all__ = [
     "FLEET",
     "KINDS",
     "Bulk",
+    "Consequence",
+    "Effect",
     "Kind",
     "Result",
     "approval_in_words",
     "complete_id",
+    "consequences_of_job",
     "headline",
     "outline_lines",
     "preview_operation",
@@ -53,6 +64,7 @@ __all__ = [
     "read_repeated",
     "reason_in_words",
     "result",
+    "skipped_by_rules",
     "throttle_in_words",
     "trial_in_words",
     "update_gauges",

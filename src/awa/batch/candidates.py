@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from psycopg import sql
 
+from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.plan import Count
 from awa.core.db import run
@@ -42,6 +43,10 @@ class Candidates:
     if_slow: str = "narrow the filter by queue, state or priority"
     since: sql.Composable | None = None
     """The time at which a job began to match, if its state tells."""
+    hints: str = "0"
+    """The ties that a job may have, as `Change.hints` describes them."""
+    before_comparison: "Candidates | None" = None
+    """The matching jobs, if these are chosen among them by a comparison."""
 
     async def read(self, conn: Connection, name: str, **params: Any) -> list[Row]:
         """Run a statement about these jobs."""
@@ -51,6 +56,7 @@ class Candidates:
             unchanged=self.unchanged,
             new_args=_new_args(),
             since=self.since or _ANY_TIME,
+            hints=sql.SQL(self.hints),
         )
         return await run.rows_of(conn, statement, {**self.params, **params})
 
@@ -77,8 +83,19 @@ def candidates(spec: Kind, given: JobFilter) -> Candidates:
     matches = matching(spec, given)
     if spec.jobs.comparison is None:
         return matches
-    jobs = spec.jobs.compared(matches.jobs, matches.where)
-    return replace(matches, jobs=jobs, where=sql.SQL("true"))
+    jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, given), matches.where))
+    return replace(
+        matches,
+        jobs=jobs,
+        where=sql.SQL("true"),
+        sample="kinds/sample_duplicates",
+        before_comparison=matches,
+    )
+
+
+def unless_skipped(change: Change, where: sql.Composable) -> sql.Composable:
+    """Return the condition for the jobs that match, and aren't skipped because of a tie."""
+    return sql.SQL("{} AND {} IS NULL").format(where, sql.SQL(change.skip_reason))
 
 
 def matching(spec: Kind, given: JobFilter) -> Candidates:

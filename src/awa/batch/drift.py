@@ -1,7 +1,7 @@
 """Compare the jobs of a plan with the current ones."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final, Self
 
 from awa.batch.plan import Count
@@ -108,6 +108,7 @@ def drift_between(planned: Count, now: Count, tolerance: int) -> Drift | None:
     Fewer jobs are harmless. But a decrease in one group could hide an increase in another, so the
     limit also applies to each queue, and to the jobs that do and don't need a change.
     """
+    now = replace(now, skipped=now.skipped or planned.skipped)
     queues = _queues(planned, now)
     totals = now.jobs - planned.jobs, now.changing - planned.changing, now.noop - planned.noop
     if max(*totals, *(queue.by for queue in queues)) <= tolerance:

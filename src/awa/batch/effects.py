@@ -1,6 +1,8 @@
 """What operations, undos and rules do to jobs, whatever their kind."""
 
+from collections.abc import Mapping
 from enum import Flag, auto
+from types import MappingProxyType
 
 
 class Effect(Flag):
@@ -23,3 +25,24 @@ class Effect(Flag):
     """Jobs get another queue or priority."""
     TIMES = auto()
     """Jobs run at another time."""
+
+
+STOPS, MERGES, DELETES, RERUNS, RESTORES, EDITS, MOVES, TIMES = Effect
+
+
+def values(**columns: str) -> Mapping[str, str]:
+    """Return the SQL for the new values of a job `j`. The state of a deleted job is 'gone'."""
+    return MappingProxyType(columns)
+
+
+RELOCATED = values(
+    queue="coalesce(%(to_queue)s::text, j.queue)",
+    priority="coalesce(%(to_priority)s::smallint, j.priority)",
+)
+
+
+def changed_tags(changes: str) -> str:
+    """Return the SQL for the tags of a job `j` after the changes of `awa.amend_jobs`."""
+    listed = f"SELECT jsonb_array_elements_text({changes} -> '{{}}')"
+    added, removed = listed.format("with_tags"), listed.format("without_tags")
+    return f"ARRAY(SELECT unnest(j.tags) UNION {added} EXCEPT {removed})"

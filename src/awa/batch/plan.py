@@ -37,7 +37,9 @@ ERASED: Final = "(erased)"  # as in awa.erased_values
 QUEUES_MAX: Final = 10
 DIGEST_CHARS: Final = 32
 # The order of these values doesn't matter.
-_SETS: Final = frozenset({"ids", "kinds", "queues", "states", "tags_any", "tags_all", "tags_none"})
+_SETS: Final = frozenset(
+    {"ids", "kinds", "queues", "states", "tags_any", "tags_all", "tags_none", "ties", "ties_none"}
+)
 
 
 class PlanExpired(Conflict):
@@ -54,11 +56,13 @@ class Count:
     noop: int = 0
     queues: Mapping[str, int] = field(default_factory=dict)
     states: Mapping[str, int] = field(default_factory=dict)
+    skipped: int = 0
+    """The jobs that will be skipped because of a tie. Only a preview counts them."""
 
     @property
     def changing(self) -> int:
         """The number of jobs that would change."""
-        return self.jobs - self.noop
+        return max(0, self.jobs - self.noop - self.skipped)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +147,7 @@ class Plan:
     def make(cls, subject: PlanSubject, count: Count, now: datetime, minutes: float) -> Self:
         """Return the plan of a new preview. It lists only the largest queues."""
         greatest = sorted(count.queues.items(), key=lambda pair: (-pair[1], pair[0]))[:QUEUES_MAX]
-        kept = Count(count.jobs, count.noop, dict(greatest), dict(count.states))
+        kept = replace(count, queues=dict(greatest))
         until = now + timedelta(minutes=minutes)
         nonce = secrets.token_urlsafe(9)
         which, what = digest_of_filter(subject.filter), digest(subject.spec)
@@ -188,6 +192,7 @@ def seal(plan: Plan, secret: bytes) -> str:
         "s": plan.spec,
         "n": plan.count.jobs,
         "u": plan.count.noop,
+        "x": plan.count.skipped,
         "q": plan.count.queues,
         "t": plan.count.states,
         "at": plan.made_at.timestamp(),
@@ -216,7 +221,7 @@ def unseal(token: object, secret: bytes) -> Plan:
         op_kind=content["k"],
         filter=content["f"],
         spec=content["s"],
-        count=Count(content["n"], content["u"], content["q"], content["t"]),
+        count=Count(content["n"], content["u"], content["q"], content["t"], content.get("x", 0)),
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),
         nonce=content["id"],

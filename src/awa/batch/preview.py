@@ -7,14 +7,18 @@ exact, which is why a plan token can bind a submission to them.
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import zip_longest
 from typing import Any, Final, cast
 
 from awa.batch import approval, lists, plan, relatives, unchecked
 from awa.batch.arguments import shown_sample
-from awa.batch.candidates import Candidates, Counts, candidates, count_of, matching
-from awa.batch.kinds.base import get
+from awa.batch.candidates import Candidates, Counts, candidates, count_of, matching, unless_skipped
+from awa.batch.consequences import count as cases
+from awa.batch.consequences import words
+from awa.batch.consequences.change import Change
+from awa.batch.kinds.base import Kind
 from awa.batch.parts import refuse_old_ids, total
 from awa.batch.plan import Bound, ParsedOperation, PlanSubject
 from awa.batch.rows import Estimate, Preview
@@ -67,6 +71,19 @@ INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
 
 
+@dataclass(frozen=True, slots=True)
+class Part:
+    """The preview of one database, whose consequences aren't in words yet."""
+
+    seen: Preview
+    change: Change
+    counted: list[cases.Counted]
+
+    def having(self, **fields: Any) -> "Part":
+        """Return the part with other values in its preview."""
+        return replace(self, seen=cast("Preview", self.seen | fields))
+
+
 async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Preview:
     """Count and sample the jobs that the operation would change now.
 
@@ -80,7 +97,10 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
 async def preview_jobs(
     target: Target, op_kind: str, filter: Any, spec: Any, *, is_subset: bool = False, **limits: Any
 ) -> Preview:
-    """As `preview`, without the approval policy. A subset leaves out databases on purpose."""
+    """As `preview`, without the approval policy. A subset leaves out databases on purpose.
+
+    With `rule`, the consequences are those of a rule with this spec.
+    """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)
     async with borrowed(target) as databases:
@@ -105,7 +125,8 @@ async def _preview_part(
     *,
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
-) -> Preview:
+    rule: Kind | None = None,
+) -> Part:
     predicate = compile_filter(operation.filter)
     warnings = await causes.merged_errors(conn, operation.filter)
     given, report = operation.filter, None
@@ -118,9 +139,10 @@ async def _preview_part(
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
         jobs = matching(operation.spec, given)
-    seen = await preview_candidates(
+    part = await preview_candidates(
         conn,
         operation.subject,
+        Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
         candidates(operation.spec, given),
         partial(_ineligible, conn, operation, predicate),
         plan_limits=plan_limits,
@@ -131,28 +153,36 @@ async def _preview_part(
         {"field": name, "cost": condition.cost, "note": condition.note}
         for name, condition in predicate.conditions.items()
     ]
-    order = await _order_warnings(conn, seen) + await _rule_warnings(conn, seen)
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
     family = await relatives.warnings(conn, operation.spec.relatives, count)
-    seen["warnings"] = [text for text in seen["warnings"] if text not in warnings]
+    findings = [text for text in part.seen["warnings"] if text not in warnings]
     if database != SOLE and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
     if report is not None:
-        seen["unmatched"] = report
-    return seen | {
-        "unchecked": skipped,
-        "cost": predicate.cost,
-        "costs": costs,
-        "requires_allow_all": operation.filter.is_empty(),
-        "warnings": warnings + operation.spec.warnings() + seen["warnings"] + order + family,
-    }
+        part = part.having(unmatched=report)
+    return part.having(
+        unchecked=skipped,
+        cost=predicate.cost,
+        costs=costs,
+        requires_allow_all=operation.filter.is_empty(),
+        warnings=warnings + operation.spec.warnings() + findings + family,
+    )
 
 
-def added_up(gathered: Gathered[Any]) -> Preview:
+def added_up(gathered: Gathered[Part]) -> Preview:
     """Return the preview of all databases, in the form that `parts.py` describes."""
     parts = gathered.check().results
+    previews = {name: words.added_to(p.seen, p.change, p.counted) for name, p in parts.items()}
     if SOLE in parts:
-        return cast("Preview", parts[SOLE])
+        return previews[SOLE]
+    seen = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
+    for name, own in seen["databases"].items():
+        own |= {field: previews[name][field] for field in ("consequences", "warnings")}
+    counted = [case for part in parts.values() for case in part.counted]
+    return words.added_to(seen, next(iter(parts.values())).change, counted)
+
+
+def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
     rows = list(parts.values())
     tokens = {name: part.pop("plan_token") for name, part in parts.items()}
     samples = [[job | {"database": name} for job in part["sample"]] for name, part in parts.items()]
@@ -162,6 +192,7 @@ def added_up(gathered: Gathered[Any]) -> Preview:
     totals = {
         "total_matched": total(rows, "total_matched"),
         "noop": total(rows, "noop"),
+        "skipped": total(rows, "skipped"),
         "unchecked": total(rows, "unchecked"),
         "descendants": total(rows, "descendants"),
         "sample": sorted(in_turns[:SAMPLE_ROWS], key=lambda job: job["id"]),
@@ -179,10 +210,10 @@ def added_up(gathered: Gathered[Any]) -> Preview:
         "plan_token": plan.fleet_token(tokens) if all(tokens.values()) else None,
         "plan_expires_at": min(values(rows, "plan_expires_at"), default=None),
         "databases": parts,
-        "unreachable": gathered.unreachable,
+        "unreachable": unreachable,
     }
     if reports := [row.pop("unmatched") for row in rows if "unmatched" in row]:
-        totals["unmatched"] = lists.merged(reports, is_complete=not gathered.unreachable)
+        totals["unmatched"] = lists.merged(reports, is_complete=not unreachable)
     return cast("Preview", rows[0] | totals)
 
 
@@ -215,61 +246,42 @@ async def _unlisted_warnings(databases: Databases, seen: Preview) -> list[str]:
     ]
 
 
-async def _order_warnings(conn: Connection, seen: Preview) -> list[str]:
-    queue, sources = seen["spec"].get("queue"), list(seen["breakdown"].get("queue", ()))
-    if queue and await run.value(conn, "batch/splits_keys", {"queue": queue, "sources": sources}):
-        warning = (
-            f"The queue {queue} has a different number of shards. If these jobs have an ordering "
-            "key, newer jobs with the same key may run before them."
-        )
-        return [warning]
-    return []
-
-
-async def _rule_warnings(conn: Connection, seen: Preview) -> list[str]:
-    if not get(seen["op_kind"]).runs_again:
-        return []
-    by, queue = seen["breakdown"], seen["spec"].get("queue")
-    params = {"queues": [queue] if queue else list(by["queue"]), "kinds": list(by["kind"])}
-    return [
-        f"A {row['action']} rule may match some of these jobs: awa rule show {row['id']}"
-        for row in await run.rows(conn, "batch/stopping_rules", params)
-    ]
-
-
 async def preview_candidates(
     conn: Connection,
     subject: PlanSubject,
+    change: Change,
     jobs: Candidates,
     ineligible: Callable[[Counts], Awaitable[Counts | None]],
     *,
     plan_limits: PlanLimits | None,
     max_ms: int,
     findings: Callable[[], Awaitable[list[str]]] | None = None,
-) -> Preview:
+) -> Part:
     """Preview an operation over these jobs.
 
     `ineligible` receives the reasons that the count has found already, and returns all of them.
     """
     async with jobs.reading(conn, max_ms, "nothing was changed"):
-        rows = await jobs.read(conn, jobs.counts)
+        rows = await cases.with_hints(change, jobs).read(conn, jobs.counts)
         count, by = count_of(rows)
+        counted = await cases.count(conn, change, jobs, by.pop("hints", {}), count.jobs)
+        count = replace(count, skipped=cases.skipped(counted, count))
         whole = next(row for row in rows if row["dimension"] == "all")
         bound = Bound(whole.get("last_id"), whole.get("last_at"))
         token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
-        sample = await jobs.read(conn, jobs.sample, limit=SAMPLE_ROWS)
+        sample = await _sample(conn, change, jobs)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         reasons = await ineligible(by.pop("why", {}))
-    return {
+    seen: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
         "spec": masked_spec(subject.spec),
         "total_matched": count.jobs,
         "noop": count.noop,
-        "skipped": 0,
+        "skipped": count.skipped,
         "consequences": [],
         "descendants": descendants,
         "unchecked": 0,
@@ -287,6 +299,20 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": until,
     }
+    return Part(seen, change, counted)
+
+
+async def _sample(conn: Connection, change: Change, jobs: Candidates) -> list[Row]:
+    """Return the first jobs that would change. A duplicate comes with the job that is kept."""
+    if jobs.before_comparison is None:
+        changing = replace(jobs, where=unless_skipped(change, jobs.where))
+        return await changing.read(conn, jobs.sample, limit=SAMPLE_ROWS)
+    sample = await jobs.read(conn, jobs.sample, limit=SAMPLE_ROWS)
+    rows = await run.rows(conn, "kinds/kept_jobs", {"ids": list({j["kept_id"] for j in sample})})
+    kept = {job["id"]: job for job in shown_sample(rows, None)}
+    for job in sample:
+        job["kept"] = kept.get(job.pop("kept_id"))
+    return sample
 
 
 async def rows_if_quick(

@@ -151,20 +151,24 @@ SELECT held_at, held_by, reason FROM awa.batch_operation_holds WHERE released_at
 
 -- name: preview_counts
 -- Counts the eligible jobs, and those that need no change, in total and by queue, kind, state and
--- priority. Also returns their bound.
+-- priority. Also returns their bound, and counts them by the ties that they may have: {hints} has a
+-- bit for each group of cases.
 -- index: that of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to walk
 --         through all
 -- bound: the backlog
 -- params: those of the filter and of the kind
-SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 THEN 'kind'
-            WHEN grouping(j.state) = 0 THEN 'state' WHEN grouping(j.priority) = 0 THEN 'priority'
-                 ELSE 'all' END AS dimension,
-       coalesce(j.queue, j.kind, j.state, j.priority::text, '') AS value, count(*) AS jobs,
-       count(*) FILTER (WHERE {unchanged}) AS noop, coalesce(max(j.id), 0) AS last_id,
-       nullif(max({since}), '-infinity') AS last_at
-  -- Without OFFSET 0, the grouping sets keep the filter from reaching the tables.
-  FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
- GROUP BY GROUPING SETS ((), (j.queue), (j.kind), (j.state), (j.priority))
+SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 THEN 'kind'
+            WHEN grouping(g.state) = 0 THEN 'state' WHEN grouping(g.priority) = 0 THEN 'priority'
+            WHEN grouping(g.hints) = 0 THEN 'hints' ELSE 'all' END AS dimension,
+       coalesce(g.queue, g.kind, g.state, g.priority::text, g.hints::text, '') AS value,
+       coalesce(sum(g.jobs), 0)::bigint AS jobs, coalesce(sum(g.noop), 0)::bigint AS noop,
+       coalesce(max(g.last_id), 0) AS last_id, nullif(max(g.last_at), '-infinity') AS last_at
+  FROM (SELECT j.queue, j.kind, j.state, j.priority, {hints} AS hints, count(*) AS jobs,
+               count(*) FILTER (WHERE {unchanged}) AS noop, max(j.id) AS last_id,
+               max({since}) AS last_at
+          FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
+         GROUP BY 1, 2, 3, 4, 5) g
+ GROUP BY GROUPING SETS ((), (g.queue), (g.kind), (g.state), (g.priority), (g.hints))
  ORDER BY dimension, jobs DESC, value
 
 
@@ -202,20 +206,6 @@ UPDATE awa.batch_operation_holds
        released_reason = %(reason)s
  WHERE released_at IS NULL
 RETURNING held_at, held_by, reason, released_at, released_by, released_reason
-
-
--- name: stopping_rules
--- Returns the active rules that may cancel or hold jobs of these queues and kinds.
--- index: the partial index of rules
--- params: queues, kinds
-SELECT r.id, r.action
-  FROM awa.active_rules r CROSS JOIN LATERAL awa.rule_filter(r.filter) f
- WHERE r.action IN ('cancel', 'hold') AND r.guards_up_to IS NULL
-   AND (r.queues && %(queues)s::text[]) IS NOT FALSE
-   AND EXISTS (SELECT FROM unnest(%(kinds)s::text[]) k
-                WHERE (k = f.kind AND k = ANY (f.kinds) AND starts_with(k, f.kind_prefix))
-                      IS NOT FALSE)
- ORDER BY r.created_at
 
 
 -- name: submit
@@ -293,14 +283,3 @@ WITH moved AS (
            %(reason)s FROM moved
 )
 SELECT * FROM moved
-
-
--- name: splits_keys
--- Returns whether a moved job can get another shard than a new job with the same ordering key.
--- index: the primary key of queue_meta
--- params: queue, sources (the queues that the jobs come from)
-SELECT EXISTS (
-    SELECT FROM unnest(%(sources)s::text[]) s(queue)
-      LEFT JOIN awa.queue_meta m ON m.queue = s.queue
-      JOIN awa.queue_meta target ON target.queue = %(queue)s
-     WHERE mod(coalesce(m.enqueue_shards, 1), target.enqueue_shards) <> 0) AS splits

@@ -8,12 +8,10 @@ from awa.batch.kinds.base import UNDO, Sentences, get
 from awa.batch.plan import PlanSubject
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.units.formatting import format_span, quantity
+from awa.core.units.formatting import quantity
 
-_NOUNS: Final = dict.fromkeys(("workflows", "waiting", "parents"), "workflow") | {
-    "on_cancel": "job"
-}
-_UNCOUNTED: Final = "Workflows and children among these jobs could not be counted in time."
+_NOUNS: Final = {"workflows": "workflow", "on_cancel": "job"}
+_UNCOUNTED: Final = "The children of the workflows among these jobs could not be counted in time."
 
 
 async def descendants(
@@ -42,21 +40,11 @@ async def warnings(
     conn: Connection, sentences: Sentences, count: Callable[[], Awaitable[list[Row] | None]]
 ) -> list[str]:
     """Return the sentences that apply. `count` returns None if it would take too long."""
-    if not sentences:
+    if not sentences or not await run.value(conn, "batch/any_workflows"):
         return []
-    (known,) = await run.rows(conn, "batch/any_workflows")
-    if not known["found"]:
-        return []
-    delay = "A cancelled child fails its step at once."
-    if known["undo_s"]:
-        delay = (
-            f"A cancelled child counts as waiting for {format_span(known['undo_s'])}, so that you "
-            "can undo this. After that, its step fails."
-        )
     if (rows := await count()) is None:
-        is_delayed = any("{delay}" in text for text in sentences.values())
-        return [f"{_UNCOUNTED} {delay}" if is_delayed else _UNCOUNTED]
-    words = {"delay": delay}
+        return [_UNCOUNTED]
+    words = {}
     for name, number in rows[0].items():
         words[name] = (
             quantity(number, _NOUNS[name])

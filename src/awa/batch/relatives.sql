@@ -1,21 +1,17 @@
 -- name: any_workflows
--- Returns whether any workflow has a journal, and the seconds for an undo.
+-- Returns whether any workflow has a journal.
 -- index: workflow_steps primary key
-SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found,
-       awa.workflow_undo_s() AS undo_s
+SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found
 
 
 -- name: relatives
--- Counts the workflows and children among the matching jobs, and their relatives.
+-- Counts the workflows with a journal among the matching jobs, and their relatives.
 -- index: that of {jobs}; those of awa.open_steps; finished_jobs_failed_children
 -- bound: as batch/preview_counts; the caller sets a short statement timeout
 -- params: those of the filter
-WITH found AS MATERIALIZED (
-    SELECT j.id, j.metadata -> '_awa_parent' AS parent, j.metadata ? '_awa_workflow' AS is_workflow,
-           j.state = 'scheduled' AND jsonb_typeof(j.metadata -> '_awa_awaits') = 'object' AS waits
-      FROM {jobs} j WHERE j.metadata ?| ARRAY['_awa_workflow', '_awa_parent'] AND {filter}
-), started AS MATERIALIZED (
-    SELECT awa.with_journal(ARRAY(SELECT f.id FROM found f WHERE f.is_workflow)) AS ids
+WITH started AS MATERIALIZED (
+    SELECT awa.with_journal(ARRAY(
+        SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter})) AS ids
 ), steps AS MATERIALIZED (
     SELECT (SELECT sum(i.delta) FROM awa.workflow_inbox i
              WHERE i.workflow_id = s.workflow_id AND i.step_id = s.step_id) AS open, e.*
@@ -27,25 +23,18 @@ WITH found AS MATERIALIZED (
 )
 SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
        (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
-       count(*) FILTER (WHERE f.waits) AS waiting,
-       count(f.parent) AS children, count(DISTINCT f.parent) AS parents,
        (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
        (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
        (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters
-  FROM found f
 
 
 -- name: undone_relatives
--- Counts the children that were cancelled with an operation's workflows, and the children that it
--- has cancelled itself and whose failure their workflow has handled since.
--- index: the primary keys of batch_operation_items and finished_jobs; both of workflow_steps
+-- Counts the children that were cancelled with an operation's workflows.
+-- index: the primary keys of batch_operation_items and finished_jobs
 -- bound: cancelled_children; the caller sets a short statement timeout
 -- params: id (the operation)
-SELECT count(c.before) AS restored,
-       count(*) FILTER (WHERE c.before IS NULL AND EXISTS (
-           SELECT FROM awa.workflow_steps s JOIN awa.workflow_steps h USING (workflow_id)
-            WHERE s.id = f.parent_step AND h.key = s.key || '!')) AS handled
+SELECT count(c.before) AS restored
   FROM awa.cancelled_children c JOIN awa.finished_jobs f USING (job_id, finalized_at)
   JOIN awa.batch_operation_items i
     ON i.operation_id = %(id)s AND i.state = 'processed'
-   AND i.job_id = CASE WHEN c.before IS NULL THEN c.job_id ELSE c.workflow_id END
+   AND i.job_id = c.workflow_id

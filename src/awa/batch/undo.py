@@ -20,6 +20,7 @@ from psycopg import sql
 
 from awa.batch import parts, read, relatives
 from awa.batch.candidates import Candidates, Counts
+from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
@@ -27,6 +28,7 @@ from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.plan import PlanSubject
 from awa.batch.preview import (
     PREVIEW_MAX_MS,
+    Part,
     added_up,
     preview_candidates,
     rows_if_quick,
@@ -247,26 +249,27 @@ async def _preview_part(
     *,
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
-) -> Preview:
+) -> Part:
     operation = await run.row(conn, "batch/get", {"id": operation_id})
     if operation is None:
         raise no_such_operation(operation_id)
     target = await _target(conn, operation)
-    seen = await preview_candidates(
+    spec = Undo.parse(undo_spec(operation))
+    part = await preview_candidates(
         conn,
         target.subject,
+        Change(spec),
         target.candidates,
         partial(_ineligible, conn, target.candidates),
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
-    spec = Undo.parse(undo_spec(operation))
     read = partial(run.rows, conn, "batch/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
     warnings = spec.warnings() + await relatives.warnings(
         conn, get(spec.op_kind).undo_relatives, count
     )
-    return {**seen, "undo_of": operation["id"], "warnings": warnings}
+    return part.having(undo_of=operation["id"], warnings=warnings)
 
 
 async def _target(

@@ -1,10 +1,12 @@
 -- name: undo_counts
 -- Counts the jobs that can be undone, in total and by queue, kind, state and priority, and the
--- others by reason.
+-- others by reason. `hints` are as in batch/preview_counts.
 -- index: that of {jobs}
 -- bound: the changed jobs, and the backlog if there are many
 -- params: those of {jobs}
-WITH j AS MATERIALIZED {jobs}
+WITH j AS MATERIALIZED (
+    SELECT j.queue, j.kind, j.state, j.priority, j.why, {hints} AS hints FROM {jobs} j
+)
 SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 THEN 'kind'
             WHEN grouping(j.state) = 0 THEN 'state' WHEN grouping(j.priority) = 0 THEN 'priority'
                  ELSE 'all' END AS dimension,
@@ -15,6 +17,8 @@ SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 TH
  GROUP BY GROUPING SETS ((), (j.queue), (j.kind), (j.state), (j.priority))
 UNION ALL
 SELECT 'why', j.why, count(*), 0 FROM j WHERE j.why IS NOT NULL GROUP BY j.why
+UNION ALL
+SELECT 'hints', j.hints::text, count(*), 0 FROM j WHERE j.why IS NULL AND j.hints > 0 GROUP BY 2
  ORDER BY dimension, jobs DESC, value
 
 
@@ -60,6 +64,12 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
        coalesce(j.args, d.args, f.args) AS args, i.before,
+       coalesce(j.attempt, d.attempt, f.attempt) AS attempt,
+       coalesce(j.created_at, d.created_at, f.created_at) AS created_at,
+       coalesce(j.run_at, d.run_at, f.run_at, f.created_at) AS run_at,
+       coalesce(j.tags, d.tags, f.tags, ARRAY[]::text[]) AS tags,
+       coalesce(j.metadata, d.metadata, f.metadata) AS metadata,
+       coalesce(j.errors, d.errors, f.errors) AS errors,
        coalesce(
            CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
@@ -119,7 +129,7 @@ SELECT w.* FROM {jobs} w WHERE w.id = i.job_id OFFSET 0
 -- As undone_by_id, for many jobs: reads the backlog once instead of looking up each job.
 -- index: that of {jobs}
 SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot, w.attempt,
-       w.max_attempts, w.tags, w.args
+       w.max_attempts, w.tags, w.args, w.created_at, w.run_at, w.metadata, w.errors
   FROM {jobs} w OFFSET 0
 
 

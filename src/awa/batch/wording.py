@@ -44,6 +44,8 @@ _REASONS: Final = {
     "workflow_gone": "its workflow was deleted",
     "kept_job_ended": "the job to keep has failed or was cancelled",
     "no_longer_duplicate": "no longer a duplicate",
+    "duplicate": "its work was left to another job",
+    "compensation": "a job of on_cancel",
     "forgotten": "previous values unknown",
 }
 _DESTINATIONS: Final = {

@@ -245,6 +245,8 @@ async def retry_one(
     priority = None if priority is None else check_priority(priority)
     run_at = None if run_at is None else check_run_at(run_at)
     warnings = await remarks.about(conn, None, {"queue": queue})
+    spec = {"queue": queue, "priority": priority, "run_at": run_at}
+    warnings += await batch.consequences_of_job(conn, "retry_from_dlq", spec, job_id)
     async with conn.transaction():
         done = await retry_letters(conn, [job_id], queue=queue, priority=priority, run_at=run_at)
         job = await get_job(conn, job_id)

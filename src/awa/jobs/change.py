@@ -7,11 +7,13 @@ names the `actor` of a change, by default the database user.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
 from datetime import datetime
 from time import monotonic
-from typing import Any, Final, TypedDict, cast
+from typing import Any, Final, TypeAlias, TypedDict, cast
 
+from awa import batch
 from awa.core.checks import check_priority, check_queue, check_reason
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -68,6 +70,9 @@ async def enqueue(
 LOCKED_TIMEOUT_S: Final = 5.0
 LOCKED_PAUSE_S: Final = 0.02
 
+Warn: TypeAlias = Callable[[list[str]], object]
+"""Receives the warnings about a change, such as that it has released a held job."""
+
 
 async def cancel_job(
     conn: Connection,
@@ -76,6 +81,7 @@ async def cancel_job(
     reason: str | None = None,
     actor: str | None = None,
     still: Callable[[], Awaitable[None]] | None = None,
+    warn: Warn | None = None,
 ) -> Job[Any]:
     """Cancel a waiting or running job. Raises NotFound, and Conflict if it has ended.
 
@@ -93,11 +99,20 @@ async def cancel_job(
             await still()
         return bool(await engine.cancel_running(conn, [job_id], reason=reason))
 
-    return await _change(conn, job_id, "cancelled", actor, waiting, claimed=claimed, reason=reason)
+    # Programs cancel their own jobs as a matter of course, so only operators are warned.
+    async with _warning(conn, job_id, "cancel", {}, warn) if warn else nullcontext():
+        return await _change(
+            conn, job_id, "cancelled", actor, waiting, claimed=claimed, reason=reason
+        )
 
 
 async def set_job_priority(
-    conn: Connection, job_id: int, priority: int, *, actor: str | None = None
+    conn: Connection,
+    job_id: int,
+    priority: int,
+    *,
+    actor: str | None = None,
+    warn: Warn = remarks.log,
 ) -> Job[Any]:
     """Change the priority of a waiting job. Raises NotFound, and Conflict if it doesn't wait."""
     check_priority(priority)
@@ -105,7 +120,8 @@ async def set_job_priority(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.relocate(conn, locked, priority=priority))
 
-    return await _change(conn, job_id, f"given priority {priority}", actor, waiting)
+    async with _warning(conn, job_id, "set_priority", {"priority": priority}, warn):
+        return await _change(conn, job_id, f"given priority {priority}", actor, waiting)
 
 
 async def move_job(
@@ -115,7 +131,7 @@ async def move_job(
     priority: int | None = None,
     *,
     actor: str | None = None,
-    warn: Callable[[list[str]], object] = remarks.log,
+    warn: Warn = remarks.log,
 ) -> Job[Any]:
     """Move a waiting job to another queue, optionally with another priority. Raises NotFound,
     Conflict. `warn` receives the remarks about the queue.
@@ -129,13 +145,19 @@ async def move_job(
 
     done = f"moved to {queue}" + (f" with priority {priority}" if priority else "")
     warnings = await remarks.about_target(conn, queue)
-    job = await _change(conn, job_id, done, actor, waiting)
+    async with _warning(conn, job_id, "move_queue", {"queue": queue, "priority": priority}, warn):
+        job = await _change(conn, job_id, done, actor, waiting)
     warn(warnings)
     return job
 
 
 async def reschedule_job(
-    conn: Connection, job_id: int, run_at: datetime | str, *, actor: str | None = None
+    conn: Connection,
+    job_id: int,
+    run_at: datetime | str,
+    *,
+    actor: str | None = None,
+    warn: Warn = remarks.log,
 ) -> Job[Any]:
     """Change when a waiting job is due. Raises NotFound, and Conflict if it doesn't wait."""
     due = check_run_at(run_at)
@@ -143,14 +165,18 @@ async def reschedule_job(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.reschedule(conn, locked, due))
 
-    return await _change(conn, job_id, f"rescheduled to {due:%Y-%m-%d %H:%M} UTC", actor, waiting)
+    done = f"rescheduled to {due:%Y-%m-%d %H:%M} UTC"
+    async with _warning(conn, job_id, "reschedule", {"run_at": due}, warn):
+        return await _change(conn, job_id, done, actor, waiting)
 
 
-async def retry_job(conn: Connection, job_id: int, *, actor: str | None = None) -> Job[Any]:
+async def retry_job(
+    conn: Connection, job_id: int, *, actor: str | None = None, warn: Warn = remarks.log
+) -> Job[Any]:
     """Run a failed, cancelled, retryable or scheduled job now. Raises NotFound, and Conflict in
     other states.
     """
-    async with conn.transaction():
+    async with _warning(conn, job_id, "retry", {}, warn), conn.transaction():
         retried = await engine.retry_jobs(conn, [check_job_id(job_id)])
         job = await get_job(conn, job_id)
         check_retried(job_id, retried)
@@ -158,6 +184,16 @@ async def retry_job(conn: Connection, job_id: int, *, actor: str | None = None) 
             raise _conflict(job, "retried")
         await engine.record_change(conn, job_id, "retried", actor)
     return job
+
+
+@asynccontextmanager
+async def _warning(
+    conn: Connection, job_id: int, op_kind: str, spec: Mapping[str, Any], warn: Warn
+) -> AsyncIterator[None]:
+    """After the block has changed a job, pass on what an operation's preview would have said."""
+    warnings = await batch.consequences_of_job(conn, op_kind, spec, check_job_id(job_id))
+    yield
+    warn(warnings)
 
 
 async def _change(

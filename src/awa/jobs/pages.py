@@ -235,17 +235,20 @@ def _action(path: str) -> Callable[[Change], None]:
 async def cancel(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Cancel the job."""
     reason = with_actor(request, form.get("reason").strip() or None)
-    job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor_of(request).name)
-    if job.state == "cancelled":
-        return f"Job {job_id} is cancelled. To run it after all, retry it."
-    return f"Job {job_id} is running. Its handler has been asked to stop."
+    warnings: list[str] = []
+    actor = actor_of(request).name
+    job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
+    done = f"Job {job_id} is cancelled. To run it after all, retry it."
+    asked = f"Job {job_id} is running. Its handler has been asked to stop."
+    return "\n".join([done if job.state == "cancelled" else asked, *warnings])
 
 
 @_action("retry")
 async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Run the job now."""
-    job = await jobs.retry_job(conn, job_id, actor=actor_of(request).name)
-    return f"Job {job_id} is back in the queue {job.queue}."
+    warnings: list[str] = []
+    job = await jobs.retry_job(conn, job_id, actor=actor_of(request).name, warn=warnings.extend)
+    return "\n".join([f"Job {job_id} is back in the queue {job.queue}.", *warnings])
 
 
 @_action("stack")
@@ -288,8 +291,9 @@ async def set_priority(request: Request, conn: Connection, job_id: int, form: Fo
     if text not in map(str, PRIORITIES):
         problem = f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
         raise invalid_field("priority", problem)
-    await jobs.set_job_priority(conn, job_id, int(text), actor=actor_of(request).name)
-    return f"Job {job_id} now has priority {text}."
+    lines, actor = [f"Job {job_id} now has priority {text}."], actor_of(request).name
+    await jobs.set_job_priority(conn, job_id, int(text), actor=actor, warn=lines.extend)
+    return "\n".join(lines)
 
 
 @_action("move")

@@ -11,18 +11,22 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'finalized_at_lt', 'ids', 'ids_in', 'is_workflow', 'kind', 'kind_prefix', 'kinds',
         'large_args', 'parent_id', 'priority', 'queue', 'queues', 'release', 'run_at_gte',
         'run_at_lt', 'running_since_gte', 'running_since_lt', 'state', 'states', 'tag',
-        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'workflow_id']
+        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties', 'ties_none',
+        'workflow_id']
     WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match',
         'error_contains', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
     WHEN 'excludes' THEN ARRAY['tags_none']
     WHEN 'public' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'queue', 'queues', 'release', 'state',
-        'states']
+        'states', 'ties', 'ties_none']
     WHEN 'not_waiting' THEN ARRAY['dlq_at_gte', 'dlq_at_lt', 'dlq_reason', 'finalized_at_gte',
         'finalized_at_lt', 'running_since_gte', 'running_since_lt']
     WHEN 'not_in_rules' THEN ARRAY['anywhere', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'failed_at_gte', 'failed_at_lt', 'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in',
         'parent_id', 'release', 'running_since_gte', 'running_since_lt', 'state', 'states']
     WHEN 'not_in_holds' THEN ARRAY['anywhere', 'parent_id', 'release']
+    WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'child', 'compensation', 'debounced',
+        'duplicate', 'expiring', 'grouped', 'held', 'labelled', 'later', 'limited', 'ordered',
+        'started', 'tick', 'unique']
     -- end generated
 END;
 
@@ -37,7 +41,8 @@ RETURNS TABLE (
         created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
         run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
         error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
-        large_args text, workflow_id bigint, is_workflow boolean, tag_prefix text, text text
+        large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
+        tag_prefix text, text text
     -- end generated
 ) LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM jsonb_to_record(p_filter) f(
@@ -47,7 +52,8 @@ RETURNS TABLE (
             created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
             run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
             error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
-            large_args text, workflow_id bigint, is_workflow boolean, tag_prefix text, text text
+            large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
+            tag_prefix text, text text
         -- end generated
     );
 END;
@@ -123,14 +129,15 @@ BEGIN
     WITH jobs AS MATERIALIZED (
         SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
                e.created_at, coalesce(e.run_at, e.created_at) AS run_at,
-               coalesce(e.tags, '{}') AS tags, e.errors, e.args, e.metadata, e.max_attempts
+               coalesce(e.tags, '{}') AS tags, e.errors, e.args, e.metadata, e.max_attempts,
+               e.job_id AS id, 'available' AS state
           FROM unnest(p_seqs) g
          CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
                               WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
                                 AND x.lane_seq < upper(g) ORDER BY x.lane_seq OFFSET 0) e
         UNION ALL
         SELECT d.kind, d.queue, d.priority, d.attempt, d.job_id, NULL, NULL, d.created_at, d.run_at,
-               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata, d.max_attempts
+               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata, d.max_attempts, d.job_id, d.state
           FROM unnest(p_deferred) u(id)
          CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id OFFSET 0) d
     )
@@ -190,14 +197,20 @@ BEGIN
                        AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
                        AND (f.is_workflow IS NULL
                            OR ((j.metadata ? '_awa_workflow') IS TRUE) = f.is_workflow)
+                       AND (f.ties IS NULL OR awa.ties_among(f.ties::text[], j.id, j.kind, j.queue,
+                           j.priority, j.state, j.attempt, j.created_at, j.run_at, j.tags,
+                           j.metadata, j.errors, j.args) @> f.ties::text[])
+                       AND (f.ties_none IS NULL OR cardinality(awa.ties_among(f.ties_none::text[],
+                           j.id, j.kind, j.queue, j.priority, j.state, j.attempt, j.created_at,
+                           j.run_at, j.tags, j.metadata, j.errors, j.args)) = 0)
                        AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                            WHERE starts_with(t.tag, f.tag_prefix)))
+                       AND (r.action <> 'cancel' OR ((j.metadata ? '_awa_compensates')) IS NOT TRUE
+                           OR r.filter ?| '{kind,kinds,ids,ids_in}'::text[]
+                           OR f.ties @> '{compensation}'::text[])
                        -- end generated
                        ) IS NOT TRUE THEN false
-                       WHEN f.text IS NOT NULL AND EXISTS (
-                            SELECT FROM regexp_split_to_table(lower(f.text), '[[:space:]]+') word
-                             WHERE strpos(lower(array_to_string(
-                                       ARRAY[j.kind, j.queue] || j.tags, ' ')), word) = 0)
+                       WHEN f.text IS NOT NULL AND NOT awa.has_words(f.text, j.kind, j.queue, j.tags)
                        THEN false
                        ELSE r.guards_up_to IS NULL OR awaits END
            OFFSET 0) j

@@ -179,30 +179,30 @@ BEGIN
         END IF;
         PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
         WITH due AS MATERIALIZED (  -- as the jobs were before the change
-            SELECT e.job_id, e.run_at
+            SELECT e.job_id, e.run_at, e.lane_seq, NULL::timestamptz AS since
               FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
-             CROSS JOIN LATERAL (SELECT x.job_id, coalesce(x.run_at, x.created_at) AS run_at
+             CROSS JOIN LATERAL (SELECT x.job_id, x.lane_seq, coalesce(x.run_at, x.created_at) run_at
                                    FROM awa.ready_entries x
                                   WHERE x.slot = g.slot AND x.lane_id = g.lane_id
                                     AND x.lane_seq BETWEEN g.first_seq AND g.last_seq
                                   ORDER BY x.lane_seq OFFSET 0) e
             UNION ALL
-            SELECT d.job_id, d.run_at FROM awa.deferred_jobs d
-             WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+            SELECT d.job_id, d.run_at, NULL, coalesce(d.first_deferred_at, d.deferred_at)
+              FROM awa.deferred_jobs d WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
         ), results AS (
             SELECT * FROM awa.apply_action(p_rule, rule.action, rule.spec, p_ids, p_lanes, p_seqs,
                                            p_slots)
         ), recorded AS (
-            INSERT INTO awa.rule_jobs
-                   (rule_id, job_id, outcome, attempt, lane_id, lane_seq, slot, before, run_at)
+            INSERT INTO awa.rule_jobs (rule_id, job_id, outcome, attempt, lane_id, lane_seq, slot,
+                                       before, run_at, found_seq, found_deferred_at)
             SELECT p_rule, d.job_id, 'changed', d.attempt, d.lane_id, d.lane_seq, d.slot, d.before,
-                   u.run_at
+                   u.run_at, u.lane_seq, u.since
               FROM results d LEFT JOIN due u ON u.job_id = d.job_id WHERE d.outcome = 'moved'
             ON CONFLICT (rule_id, job_id) DO UPDATE
                SET outcome = 'changed', problem = NULL, at = excluded.at, held_from = NULL,
                    attempt = excluded.attempt, lane_id = excluded.lane_id,
                    lane_seq = excluded.lane_seq, slot = excluded.slot, before = excluded.before,
-                   run_at = excluded.run_at
+                   (run_at, found_seq, found_deferred_at) = (excluded.run_at, NULL, NULL)
             RETURNING job_id
         )
         SELECT array_agg(n.job_id) INTO changed FROM recorded n;

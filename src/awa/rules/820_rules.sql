@@ -62,6 +62,7 @@ BEGIN
             AND CASE jsonb_typeof(given -> 'values') WHEN 'array' THEN (
                 SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
                   FROM jsonb_array_elements(given -> 'values') e) END
+        WHEN p_field ~ '^ties' THEN given <> '[]' AND given <@ to_jsonb(awa.filter_fields('ties'))
         WHEN p_field = 'large_args' THEN words = 'include'
         WHEN p_field = 'priority' THEN awa.is_number(given, 1, 4, true)
         WHEN p_field = 'workflow_id' THEN awa.is_number(given, 1, 9223372036854775807, true)
@@ -319,8 +320,10 @@ BEGIN
             rule.created_at, now_, now_, jobs, jobs, now_ + make_interval(secs => p_retention_s),
             rule.reason);
     INSERT INTO awa.batch_operation_items
-           (operation_id, job_id, state, processed_at, lane_id, lane_seq, slot, before, attempt)
-    SELECT p_id, c.job_id, 'processed', c.at, c.lane_id, c.lane_seq, c.slot, c.before, c.attempt
+           (operation_id, job_id, state, processed_at, lane_id, lane_seq, slot, before, attempt,
+            found_seq, found_deferred_at)
+    SELECT p_id, c.job_id, 'processed', c.at, c.lane_id, c.lane_seq, c.slot, c.before, c.attempt,
+           c.found_seq, c.found_deferred_at
       FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed';
     INSERT INTO awa.batch_operation_totals SELECT p_id, 'processed', 'changed', jobs WHERE jobs > 0;
     INSERT INTO awa.fleet_operations (operation_id, databases, left_out)

@@ -82,6 +82,11 @@ class Rule:
                 f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
             )
             refused.append(FieldProblem("args_in", problem))
+        refused += [
+            FieldProblem(name, "a rule can't depend on whether rules hold a job; use an operation")
+            for name in ("ties", "ties_none")
+            if "held" in (getattr(given, name) or ())
+        ]
         if refused:
             raise invalid_fields("filter", refused)
         return cls(checked, given)

@@ -10,7 +10,7 @@ from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from awa.batch import KINDS, Kind
+from awa.batch import KINDS, Effect, Kind
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.values import PER_EXAMPLES, check_per
 from awa.core.units.formatting import rate_words
@@ -25,6 +25,8 @@ Per = Annotated[str, checked_by(check_per)]
 
 class Holding(Kind):
     """An action that holds jobs instead of changing them."""
+
+    effect = Effect.TIMES
 
     @property
     def lifetime(self) -> timedelta | None:
@@ -56,9 +58,9 @@ class Admitting(Holding):
 
     def target(self) -> str:
         per = f" per {self.per}" if self.per else ""
-        return f"{self.effect()}{per}{', only observing' if self.observe else ''}"
+        return f"{self.restriction()}{per}{', only observing' if self.observe else ''}"
 
-    def effect(self) -> str:
+    def restriction(self) -> str:
         """Return `target` without `per` and `observe`."""
         raise NotImplementedError
 
@@ -94,7 +96,7 @@ class Limit(Admitting):
     def lifetime(self) -> timedelta | None:
         return None if self.per else DEFAULT_LIFETIME
 
-    def effect(self) -> str:
+    def restriction(self) -> str:
         limits = [f"{self.max_running:,} at once"] if self.max_running else []
         if self.rate_limit:
             limits.append(rate_words(self.rate_limit, self.rate_period_seconds or 1.0))
@@ -111,7 +113,7 @@ class Fair(Admitting):
 
     per: Per
 
-    def effect(self) -> str:
+    def restriction(self) -> str:
         return "fairly"
 
 
@@ -129,7 +131,7 @@ class Breaker(Admitting):
     min_attempts: Annotated[int, Field(ge=1, le=10_000)] | None = None
     max_open_seconds: Annotated[float, Field(ge=1, le=366 * 86_400)] | None = None
 
-    def effect(self) -> str:
+    def restriction(self) -> str:
         return "with a circuit breaker"
 
 

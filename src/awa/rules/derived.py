@@ -1,4 +1,4 @@
-"""Write the SQL that is derived from filter fields and actions. `make schema` calls this.
+"""Write the SQL that is derived from filter fields, ties and actions. `make schema` calls this.
 
 Each part stands between the lines `-- generated: name` and `-- end generated`.
 """
@@ -9,13 +9,16 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from awa import batch
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS, fields_with
+from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.actions import REFUSED_FIELDS
 from awa.rules.definitions import DEFINITIONS, Admitting, Holding
 
 FILES: Final = [
-    Path(__file__).with_name(name) for name in ("539_actions.sql", "540_match_rules.sql")
+    Path(__file__).with_name(f"{name}.sql")
+    for name in ("539_actions", "540_match_rules", "541_ties")
 ]
 LINE_MAX_CHARS: Final = 100
 _PART: Final = re.compile(r"^( *)-- generated: (\w+)\n.*?-- end generated$", re.M | re.S)
@@ -56,6 +59,7 @@ def _field_sets() -> Iterator[str]:
         "not_waiting": fields_with(Trait.NOT_WAITING),
         "not_in_rules": set(REFUSED_FIELDS),
         "not_in_holds": {name for name, field in FIELDS.items() if not field.can_hold},
+        "ties": set(TIES),
     }
     for name, fields in sets.items():
         yield f"WHEN '{name}' THEN ARRAY{sorted(fields)}"
@@ -70,6 +74,29 @@ def _conditions() -> Iterator[str]:
         if field.rule_type and Trait.OWN_MATCH not in field.traits:
             condition = field.sql.replace("$value", f"f.{name}").replace("%%", "%")
             yield f"AND (f.{name} IS NULL OR {condition})"
+    for name, action in DEFINITIONS.items():
+        for applied in batch.skipped_by_rules(action.spec):
+            named = f"r.filter ?| {_literal(TIES[applied.tie].named_by)}"
+            named += f" OR f.ties @> {_literal([applied.tie])}"
+            yield f"AND (r.action <> '{name}' OR {applied.when} IS NOT TRUE OR {named})"
+
+
+def _awa_keys() -> Iterator[str]:
+    of_ties = (key for name, tie in TIES.items() if name != "labelled" for key in tie.keys)
+    yield ", ".join(map(_literal, sorted([*of_ties, *HARMLESS_KEYS])))
+
+
+def _job_parameters() -> Iterator[str]:
+    yield ", ".join(f"p_{name} {type_}" for name, type_ in COLUMNS.items())
+
+
+def _job_columns() -> Iterator[str]:
+    yield ", ".join(f"p_{name} AS {name}" for name in COLUMNS)
+
+
+def _ties() -> Iterator[str]:
+    for name, tie in TIES.items():
+        yield f"WHEN '{name}' THEN {tie.sql}"
 
 
 def _literal(value: object) -> str:
@@ -130,4 +157,8 @@ _PARTS: Final[dict[str, Callable[[], Iterator[str]]]] = {
     "numbers": _numbers,
     "changes": _changes,
     "done": _done,
+    "awa_keys": _awa_keys,
+    "job_parameters": _job_parameters,
+    "job_columns": _job_columns,
+    "ties": _ties,
 }

@@ -47,7 +47,16 @@ T = TypeVar("T")
 SPREAD_MAX_S: Final = 366 * 86_400
 # The call that ends a rule releases this many jobs itself, and the leader the rest.
 RELEASE_AT_ONCE_JOBS: Final = 5_000
-_PREVIEWED: Final = ("total_matched", "noop", "unchecked", "sample", "breakdown", "unreachable")
+_PREVIEWED: Final = (
+    "total_matched",
+    "noop",
+    "skipped",
+    "unchecked",
+    "sample",
+    "breakdown",
+    "consequences",
+    "unreachable",
+)
 
 
 class RulePreview(Result):
@@ -59,6 +68,8 @@ class RulePreview(Result):
     description: str
     total_matched: int
     noop: int
+    skipped: int
+    consequences: list[batch.Consequence]
     unchecked: int
     running: int
     sample: list[Row]
@@ -93,7 +104,9 @@ async def preview(
     has_noops = DEFINITIONS[action].is_done is not None
     # Every kind that changes the waiting jobs counts them alike.
     kind, like = (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
-    seen = await batch.preview_operation(databases, kind, rule.filter, like, **limits)
+    seen = await batch.preview_operation(
+        databases, kind, rule.filter, like, rule=rule.spec, **limits
+    )
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))

@@ -87,9 +87,8 @@ async def test_preview_warns_if_the_kept_job_is_due_later_or_in_another_queue(co
     await add_jobs(conn, 1, args={"n": 1}, queue="other")
     later, elsewhere = (await preview(conn, "dedupe", WORK, PER))["warnings"]
     assert ("due later" in later, "another queue" in elsewhere) == (True, True)
-    assert (await preview(conn, "dedupe", WORK, PER | {"keep": "newest"}))["warnings"] == [
-        elsewhere
-    ]
+    earlier, *others = (await preview(conn, "dedupe", WORK, PER | {"keep": "newest"}))["warnings"]
+    assert ("due earlier" in earlier, others) == (True, [elsewhere])
 
 
 async def test_all_tags_of_the_name_have_to_be_the_same(conn, runner):

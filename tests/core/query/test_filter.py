@@ -35,6 +35,8 @@ EVERYTHING: dict[str, Any] = {
     "args_match": "$.amount > 100",
     "states": ["available", "failed"],
     "tag_prefix": "customer:",
+    "ties": ["held"],
+    "ties_none": ["child", "tick"],
     "text": "acme mail",
     "error_fingerprint": "3f2a9c1b7d40",
     "failed_at_gte": "2026-06-01T00:00:00Z",

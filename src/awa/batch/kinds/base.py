@@ -36,8 +36,6 @@ Read = Callable[[str], Awaitable[list[dict[str, Any]]]]
 """Runs a statement about the jobs of a preview."""
 Sentences = Mapping[str, str]
 """Sentences of a preview, by the count of `batch/relatives` that has to be above zero."""
-OF_CHILDREN: Final = "This includes {children} of {parents}. "
-OF_WORKFLOWS: Final = "This includes {workflows} with a journal. "
 
 QueueName = Annotated[str, checked_by(check_queue)]
 Priority = Annotated[
@@ -123,7 +121,9 @@ class Kind(BaseModel):
     icon: ClassVar[str]
     """The name of a picture in `awa.toolkit.console.render`."""
     effect: ClassVar[Effect] = Effect.NONE
-    """What the kind does to its jobs."""
+    """What the kind does to its jobs. `consequences/table.py` says what that means for ties."""
+    after: ClassVar[Mapping[str, str]] = {}
+    """The values that a job has afterwards, as `effects.values` describes them."""
     sql: ClassVar[str]
     """The name of the kind's SQL in this folder.
 
@@ -158,8 +158,6 @@ class Kind(BaseModel):
     """True if unique-key conflicts never make the operation fail."""
     leads_to_runs: ClassVar[bool] = True
     """False if no job runs afterwards, so that there is no trial and nothing to follow."""
-    runs_again: ClassVar[bool] = False
-    """True if ended jobs run again. The preview then names the rules that would stop them."""
     can_hold: ClassVar[bool] = True
     """False if the option `hold_jobs` is refused, because none of the jobs could start."""
     holds_by_default: ClassVar[bool] = False
@@ -173,7 +171,7 @@ class Kind(BaseModel):
     descendants: ClassVar[Literal["cancelled", "revived"] | None] = None
     """What becomes of the descendants of a selected workflow."""
     relatives: ClassVar[Sentences] = {}
-    """What a preview says about workflows and their children."""
+    """What a preview says about the relatives of selected workflows."""
     undo_relatives: ClassVar[Sentences] = {}
     """The same for the preview of an undo, by the counts of `batch/undone_relatives`."""
     fleet_warning: ClassVar[str | None] = None
@@ -203,6 +201,11 @@ class Kind(BaseModel):
     def jobs(self) -> JobSource:
         """Where this operation finds its jobs."""
         return self.source
+
+    @property
+    def effects(self) -> Effect:
+        """The effects of this operation."""
+        return self.effect
 
     @property
     def verbs(self) -> tuple[str, str, str]:

@@ -5,8 +5,8 @@ from typing import Annotated, Any, ClassVar
 from pydantic import Field
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
-from awa.batch.kinds.base import OF_CHILDREN, Kind, Sentences, register
+from awa.batch.effects import Effect, values
+from awa.batch.kinds.base import Kind, Sentences, register
 from awa.batch.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
 from awa.core.checks import check_reason
 from awa.core.pydantic_errors import checked_by
@@ -25,6 +25,7 @@ class Cancel(Kind):
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "stop"
     effect = Effect.STOPS
+    after = values(state="'cancelled'")
     sql = "cancel"
     has_noops = False
     eligible = WAITING_STATES | {JobState.WAITING_EXTERNAL, JobState.RUNNING}
@@ -32,7 +33,6 @@ class Cancel(Kind):
     holds_by_default = can_be_rule = True
     descendants = "cancelled"
     relatives: ClassVar[Sentences] = {
-        "children": OF_CHILDREN + "{delay}",
         "open": "Unless they are running, {open} of the selected workflows will be cancelled, too, "
         "with their own descendants. An undo restores them.",
         "on_cancel": "When the time for an undo has passed, {on_cancel} of awa.on_cancel will be "
@@ -40,7 +40,6 @@ class Cancel(Kind):
     }
     undo_relatives: ClassVar[Sentences] = {
         "restored": "This also restores {restored} of these workflows, with their descendants.",
-        "handled": "This skips {handled}, because the workflow has gone on after the cancellation.",
     }
 
     reason: Annotated[str, checked_by(check_reason)] | None = Field(

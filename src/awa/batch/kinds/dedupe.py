@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import Field
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Read, number_of_jobs, register
 from awa.batch.sources import DUPLICATES
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_field
@@ -35,6 +35,7 @@ class Dedupe(Kind):
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "copy"
     effect = Effect.STOPS | Effect.MERGES
+    after = values(state="'cancelled'")
     source = DUPLICATES
     has_noops = False
     leads_to_runs = False
@@ -88,8 +89,6 @@ class Dedupe(Kind):
             "earlier": "For {}, the job that is kept is due later, so the work is postponed.",
             "elsewhere": "For {}, the job that is kept waits in another queue.",
             "lacking": f"This leaves out {{}} without a value for {self.per}.",
-            "needed": "This leaves out {} that no other job can replace: children of workflows, "
-            "members of Celery groups, and jobs that have begun their work or will expire.",
         }
         return [
             text.replace("{}", number_of_jobs(counts[name]), 1)

@@ -13,39 +13,58 @@ SELECT r.*
 -- bound: the backlog; sorts the matching jobs
 -- params: per, keeps_newest, and those of the filter
 SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
-  FROM (SELECT c.*, first_value(c.id) OVER (
-                   PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
-                   ORDER BY CASE WHEN %(keeps_newest)s THEN -c.id ELSE c.id END
-                   ROWS UNBOUNDED PRECEDING) AS kept_id
+  FROM (SELECT c.*, first_value(c.id) OVER kept AS kept_id,
+               first_value(c.created_at) OVER kept AS kept_created_at,
+               first_value(c.run_at) OVER kept AS kept_run_at,
+               first_value(c.tags) OVER kept AS kept_tags,
+               first_value(c.metadata) OVER kept AS kept_metadata
           FROM (SELECT j.*, awa.compared_value(%(per)s::text, j.tags, j.args) AS value
-                  FROM {jobs} j
-                 WHERE {filter} AND awa.is_replaceable(j.id, j.metadata, j.created_at, j.run_at)
-                OFFSET 0) c
-         WHERE c.value IS NOT NULL) k
+                  FROM {jobs} j WHERE {filter} OFFSET 0) c
+         WHERE c.value IS NOT NULL
+        WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
+                        ORDER BY CASE WHEN %(keeps_newest)s THEN -c.id ELSE c.id END
+                        ROWS UNBOUNDED PRECEDING)) k
  WHERE k.id <> k.kept_id
 
 
 -- name: dedupe_findings
--- Counts the matching jobs that can't be duplicates, and the duplicates that differ from their kept
+-- Counts the matching jobs without a value, and the duplicates that differ from their kept
 -- job in their arguments, their due time or their queue.
 -- index: that of {jobs}
 -- bound: the backlog; sorts the matching jobs
 -- params: per, keeps_newest, compares_args, and those of the filter
-SELECT count(*) FILTER (WHERE NOT k.is_replaceable) AS needed,
-       count(*) FILTER (WHERE k.is_replaceable AND k.value IS NULL) AS lacking,
+SELECT count(*) FILTER (WHERE NOT k.is_compared) AS lacking,
        count(*) FILTER (WHERE k.is_compared AND k.has_other_args) AS differing,
        count(*) FILTER (WHERE k.is_compared AND k.is_earlier) AS earlier,
        count(*) FILTER (WHERE k.is_compared AND k.is_elsewhere) AS elsewhere
-  FROM (SELECT c.is_replaceable, c.value, c.is_replaceable AND c.value IS NOT NULL AS is_compared,
+  FROM (SELECT c.value IS NOT NULL AS is_compared,
                c.digest <> first_value(c.digest) OVER kept AS has_other_args,
                greatest(c.run_at, now()) < first_value(c.run_at) OVER kept AS is_earlier,
                c.queue <> first_value(c.queue) OVER kept AS is_elsewhere
           FROM (SELECT j.id, j.kind, j.queue, j.run_at,
                        awa.compared_value(%(per)s::text, j.tags, j.args) AS value,
-                       awa.is_replaceable(j.id, j.metadata, j.created_at, j.run_at),
                        CASE WHEN %(compares_args)s AND awa.args_are_small(j.args)
                             THEN jsonb_hash_extended(awa.readable_args(j.args), 0) END AS digest
                   FROM {jobs} j WHERE {filter} OFFSET 0) c
-        WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C", c.is_replaceable
+        WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
                         ORDER BY CASE WHEN %(keeps_newest)s THEN -c.id ELSE c.id END
                         ROWS UNBOUNDED PRECEDING)) k
+
+
+-- name: sample_duplicates
+-- As batch/sample, with the id of the job that is kept in the place of each.
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.tags,
+       k.run_at, k.kept_id
+  FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args, j.tags, j.run_at, j.kept_id
+          FROM {jobs} j WHERE {filter} ORDER BY j.id LIMIT %(limit)s) k
+ ORDER BY k.id
+
+
+-- name: kept_jobs
+-- Returns the jobs that are kept in the place of a sample's duplicates.
+-- index: those of awa.job_places
+-- params: ids
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.tags,
+       k.run_at
+  FROM unnest(%(ids)s::bigint[]) u(id)
+ CROSS JOIN LATERAL (SELECT x.* FROM awa.job_places x WHERE x.id = u.id OFFSET 0) k

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import pairwise
-from typing import Annotated, Any, ClassVar, Final, Self
+from typing import Annotated, Any, Final, Self
 
 import orjson
 from psycopg.types.json import Jsonb
@@ -13,8 +13,8 @@ from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic_core import PydanticCustomError
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
-from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register, split_list
+from awa.batch.effects import Effect, values
+from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register, split_list
 from awa.batch.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
 from awa.core.json import STRICT, loads_strictly
@@ -129,10 +129,10 @@ class EditArgs(EditingKind):
     verb = ("Edit", "Editing", "edited")
     icon = "check"
     effect = Effect.EDITS
+    after = values(args="coalesce({new_args}, j.args)", has_new_args="true")
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
     source = EDITABLE
     changes_args = True
-    relatives: ClassVar[Sentences] = {"workflows": "This skips {workflows} with a journal."}
 
     set: Values | None = Field(
         default=None,

@@ -11,7 +11,8 @@ SELECT r.*
 -- Returns the jobs that an edit changed and no undo has restored, as batch/undone does.
 -- index: batch_operation_items primary key; those of {current} and awa.keys_of_job
 -- params: undo_of, undos (the earlier ones)
-SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, i.before,
+SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
+       j.created_at, j.run_at, j.tags, j.metadata, j.errors, i.before,
        CASE WHEN j.id IS NULL THEN 'not_waiting'
             WHEN i.before ? 'args' AND (
                  x.metadata ? '_awa_awaits' OR (x.metadata ? '_awa_workflow') IS TRUE

@@ -5,15 +5,12 @@ from typing import Annotated, Any, ClassVar, Self
 from pydantic import Field, model_validator
 
 from awa.batch.changes import DEAD_LETTER, DUE, GONE, Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import RELOCATED, Effect, values
 from awa.batch.kinds.base import (
-    OF_CHILDREN,
-    OF_WORKFLOWS,
     Kind,
     Priority,
     QueueName,
     Read,
-    Sentences,
     Spread,
     check_due_times,
     past_warnings,
@@ -75,8 +72,14 @@ class RetryFromDlq(EndedKind):
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
     effect = Effect.RERUNS
+    after = values(
+        state="'available'",
+        attempt="0::smallint",
+        run_at="greatest(%(to_run_at)s::timestamptz, now())",
+        **RELOCATED,
+    )
     source = DEAD_LETTERS
-    expects_conflicts = runs_again = True
+    expects_conflicts = True
     descendants = "revived"
     relatives = Retry.relatives
 
@@ -131,16 +134,13 @@ class Discard(EndedKind):
     verb = ("Delete", "Deleting", "deleted")
     icon = "close"
     effect = Effect.DELETES
+    after = values(state="'gone'")
     sql = "delete"
     eligible = frozenset({JobState.FAILED, JobState.CANCELLED})
     source = FAILED_OR_CANCELLED
     undoable = leads_to_runs = False
     for_dead_letters: ClassVar[str | None] = "purge_dlq"
     descendants = "cancelled"
-    relatives: ClassVar[Sentences] = {
-        "children": OF_CHILDREN + "Their failures become final, and reach the workflows at once.",
-        "workflows": OF_WORKFLOWS + "The journals are deleted, too.",
-    }
 
     def params(self) -> dict[str, Any]:
         return {"eligible": sorted(self.eligible), "letters": self.source.letters}

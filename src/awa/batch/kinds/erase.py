@@ -3,8 +3,8 @@
 from typing import Any, ClassVar
 
 from awa.batch.changes import GONE, Changes
-from awa.batch.effects import Effect
-from awa.batch.kinds.base import OF_CHILDREN, OF_WORKFLOWS, Kind, Read, Sentences, register
+from awa.batch.effects import Effect, values
+from awa.batch.kinds.base import Kind, Read, Sentences, register
 from awa.batch.sources import EVERYTHING
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
@@ -23,15 +23,15 @@ class Erase(Kind):
     verb = ("Erase", "Erasing", "erased")
     icon = "close"
     effect = Effect.STOPS | Effect.DELETES
+    after = values(state="'gone'")
     eligible = frozenset(JobState)
     source = EVERYTHING
     undoable = has_noops = leads_to_runs = False
     erases_records = True
     descendants = "cancelled"
     relatives: ClassVar[Sentences] = {
-        "children": OF_CHILDREN + "A workflow fails if it still needs an erased result.",
-        "workflows": OF_WORKFLOWS + "The journals are erased, but their children aren't: select "
-        "these first, with workflow:ID. Children that still wait are cancelled.",
+        "workflows": "The children of {workflows} aren't erased: select these first, with "
+        "workflow:ID. Children that still wait are cancelled.",
     }
 
     def params(self) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from typing import Any
 from pydantic import Field
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import RELOCATED, Effect
 from awa.batch.kinds.base import Kind, Priority, QueueName, register
 
 
@@ -22,6 +22,7 @@ class MoveQueue(Kind):
     verb = ("Move", "Moving", "moved")
     icon = "move"
     effect = Effect.MOVES
+    after = RELOCATED
     sql = "relocate"
     can_be_rule = True
 

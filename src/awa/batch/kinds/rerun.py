@@ -1,19 +1,16 @@
 """The kind `rerun`: run completed jobs again, as new jobs."""
 
-from typing import Any, ClassVar
+from typing import Any
 
 from pydantic import Field
 
 from awa.batch.changes import DUE, Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import RELOCATED, Effect, values
 from awa.batch.kinds.base import (
-    OF_CHILDREN,
-    OF_WORKFLOWS,
     Kind,
     Priority,
     QueueName,
     Read,
-    Sentences,
     Spread,
     register,
     spread_field,
@@ -36,6 +33,14 @@ class Rerun(Kind):
     verb = ("Rerun", "Rerunning", "copied")
     icon = "retry"
     effect = Effect.RERUNS
+    after = values(
+        state="'available'",
+        attempt="0::smallint",
+        errors="'[]'::jsonb",
+        created_at="now()",
+        run_at="now()",
+        **RELOCATED,
+    )
     eligible = frozenset({JobState.COMPLETED})
     source = COMPLETED
     undo_source = UNDONE_COPIES
@@ -45,11 +50,7 @@ class Rerun(Kind):
     undo_target = "of a rerun"
     undo_acts_as = "cancel"
     has_noops = can_hold = undo_moves_jobs = False
-    expects_conflicts = runs_again = True
-    relatives: ClassVar[Sentences] = {
-        "children": OF_CHILDREN + "Their copies belong to no workflow.",
-        "workflows": OF_WORKFLOWS + "Each copy has a new journal, and runs all steps again.",
-    }
+    expects_conflicts = True
 
     queue: QueueName | None = Field(
         default=None,

@@ -20,7 +20,8 @@ SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.cancel_copies(s.ids, s.lanes, s.
 -- Returns the copies of a rerun that no undo has cancelled, as batch/undone does.
 -- index: batch_operation_items primary key; that of {current}
 -- params: undo_of, undos (the earlier ones)
-SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args,
+SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
+       j.created_at, j.run_at, j.tags, j.metadata, j.errors,
        jsonb_build_object('state', 'cancelled') AS before,
        CASE WHEN j.id IS NULL THEN 'not_waiting' WHEN j.attempt > 0 THEN 'changed_since' END AS why
   FROM {items} i

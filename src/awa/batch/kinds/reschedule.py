@@ -1,17 +1,15 @@
 """The kind `reschedule`: give waiting jobs another due time."""
 
-from typing import Any, ClassVar, Self
+from typing import Any, Self
 
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from awa.batch.changes import DUE, Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import (
     Kind,
-    Read,
     Seconds,
-    Sentences,
     Spread,
     check_due_times,
     past_warnings,
@@ -20,7 +18,7 @@ from awa.batch.kinds.base import (
     spread_words,
 )
 from awa.core.query.filter import Moment
-from awa.core.units.formatting import format_span, quantity
+from awa.core.units.formatting import format_span
 
 
 @register
@@ -35,11 +33,12 @@ class Reschedule(Kind):
     verb = ("Reschedule", "Rescheduling", "rescheduled")
     icon = "clock"
     effect = Effect.TIMES
+    after = values(
+        run_at="coalesce(%(to_run_at)s::timestamptz,"
+        " greatest(j.run_at, now()) + make_interval(secs => %(shift_s)s::float8))"
+    )
     sql = "reschedule"
     holds_by_default = True
-    relatives: ClassVar[Sentences] = {
-        "waiting": "This skips {waiting} waiting for a step, a signal or a timer."
-    }
 
     run_at: Moment | None = Field(
         default=None,
@@ -65,11 +64,6 @@ class Reschedule(Kind):
 
     def warnings(self) -> list[str]:
         return past_warnings(self.run_at, self.spread_seconds)
-
-    async def findings(self, read: Read) -> list[str]:
-        (counts,) = await read("kinds/expired_when_due")
-        warning = f"{quantity(counts['jobs'])} will expire before the new time, and won't run."
-        return [warning] if counts["jobs"] else []
 
     def params(self) -> dict[str, Any]:
         return {

@@ -12,18 +12,6 @@ SELECT r.*
        %(shift_s)s::float8, %(spread_s)s::float8, p.done, p.total, p.started_at) r
 
 
--- name: expired_when_due
--- Counts the matching jobs whose `expires` passes before their new time, without a spread.
--- index: that of {jobs}
--- bound: the matching jobs
--- params: as reschedule, and those of the filter
-SELECT count(*) AS jobs FROM {jobs} j
- WHERE {filter} AND j.metadata ? '_awa_expires'
-   AND awa.is_expired(j.metadata, j.created_at, greatest(now(), coalesce(
-           %(to_run_at)s::timestamptz,
-           greatest(j.run_at, now()) + make_interval(secs => %(shift_s)s::float8))))
-
-
 -- name: unchanged_reschedule
 -- Selects jobs that are due at this time already. Their items become noop.
 -- params: as reschedule

@@ -5,9 +5,8 @@ from typing import Any, ClassVar
 from pydantic import Field
 
 from awa.batch.changes import DUE, Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import (
-    OF_CHILDREN,
     Kind,
     MaxAttempts,
     Read,
@@ -20,19 +19,14 @@ from awa.batch.kinds.base import (
 from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.query import variants
 from awa.core.states import JobState
-from awa.core.units.formatting import format_span, quantity
+from awa.core.units.formatting import format_span
 
 
 async def retry_warnings(read: Read) -> list[str]:
-    """Warn if the matching jobs have several causes or variants, or have expired."""
+    """Warn if the matching jobs have several causes or variants."""
     jobs = await read("kinds/last_errors")
     errors = variants.errors_in(jobs, jobs[0]["total"] if jobs else 0)
-    warnings = variants.warning(errors, is_one_cause=len({job["fingerprint"] for job in jobs}) == 1)
-    if jobs and (expired := jobs[0]["expired"]):
-        warnings.append(
-            f"The time in `expires` has passed for {quantity(expired)}. A retry removes that limit."
-        )
-    return warnings
+    return variants.warning(errors, is_one_cause=len({job["fingerprint"] for job in jobs}) == 1)
 
 
 @register
@@ -47,17 +41,16 @@ class Retry(Kind):
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
     effect = Effect.RERUNS
+    after = values(state="'available'", run_at="now()")
     sql = "retry"
     eligible = frozenset({JobState.FAILED, JobState.CANCELLED, JobState.RETRYABLE})
     source = RETRIABLE
     has_noops = False
-    expects_conflicts = runs_again = True
+    expects_conflicts = True
     for_dead_letters = "retry_from_dlq"
     offers_dead_letters = True
     descendants = "revived"
     relatives: ClassVar[Sentences] = {
-        "children": OF_CHILDREN
-        + "A child is skipped if its workflow has handled the failure, is cancelled or is gone.",
         "failed": "The selected workflows continue from their journals, after {failed} that failed "
         "or were cancelled run again.",
         "letters": "The dead letter queue has {letters} of the selected workflows. Retry them "

@@ -12,15 +12,12 @@ SELECT r.*
 
 -- name: last_errors
 -- Returns the last errors of a sample of the matching jobs, and the number of those with an error.
--- `expired` counts those of them whose `expires` has passed.
 -- index: that of {jobs}
 -- bound: the matching jobs; returns 1,000
 -- params: those of the filter
-SELECT awa.error_fingerprint(k.last) AS fingerprint, left(k.last ->> 'error', 300) AS error, k.total,
-       k.expired
-  FROM (SELECT s.errors -> -1 AS last, s.total, s.expired
-          FROM (SELECT j.errors, count(*) OVER () AS total,
-                       sum(awa.is_expired(j.metadata, j.created_at, now())::int) OVER () AS expired
+SELECT awa.error_fingerprint(k.last) AS fingerprint, left(k.last ->> 'error', 300) AS error, k.total
+  FROM (SELECT s.errors -> -1 AS last, s.total
+          FROM (SELECT j.errors, count(*) OVER () AS total
                   FROM {jobs} j
                  WHERE {filter} AND j.errors <> '[]' ORDER BY hashint8(j.id) LIMIT 1000) s
         OFFSET 0) k

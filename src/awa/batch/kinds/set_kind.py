@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator
 from shlex import quote
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, Final
 
 from pydantic import Field
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
-from awa.batch.kinds.base import EditingKind, Read, Sentences, number_of_jobs, register
+from awa.batch.effects import Effect, values
+from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.sources import EDITABLE
 from awa.core.checks import check_kind
 from awa.core.errors import nearest
@@ -29,15 +29,10 @@ class SetKind(EditingKind):
     verb = ("Rename", "Renaming", "renamed")
     icon = "check"
     effect = Effect.EDITS
+    after = values(kind="%(to_kind)s::text")
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
     source = EDITABLE
     expects_conflicts = True
-    relatives: ClassVar[Sentences] = {
-        "workflows": "This includes {workflows} with a journal. The new kind continues from that "
-        "journal, so it must be the same workflow.",
-        "children": "This includes {children} of {parents}. A workflow knows its steps by their "
-        "old kind, so keep that in the task's `aliases`.",
-    }
 
     kind: Annotated[str, checked_by(check_kind)] = Field(
         title="New kind",

@@ -5,7 +5,7 @@ from typing import Any
 from pydantic import Field
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import RELOCATED, Effect
 from awa.batch.kinds.base import Kind, Priority, register
 
 
@@ -21,6 +21,7 @@ class SetPriority(Kind):
     verb = ("Give", "Giving", "given")
     icon = "priority"
     effect = Effect.MOVES
+    after = RELOCATED
     sql = "relocate"
     can_be_rule = True
 

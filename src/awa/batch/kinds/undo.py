@@ -10,6 +10,7 @@ from uuid import UUID
 
 from pydantic import field_validator
 
+from awa.batch.effects import Effect, changed_tags, values
 from awa.batch.kinds.base import KINDS, UNDO, Kind, get
 from awa.batch.sources import JobSource
 from awa.core.errors import invalid_field
@@ -33,6 +34,16 @@ class Undo(Kind):
     icon = "retry"
     sql = "undo"
     leads_to_runs = can_hold = False
+    after = values(
+        state="coalesce(j.before ->> 'state', j.state)",
+        kind="coalesce(j.before ->> 'kind', j.kind)",
+        queue="coalesce(j.before ->> 'queue', j.queue)",
+        priority="coalesce((j.before ->> 'priority')::smallint, j.priority)",
+        run_at="coalesce((j.before ->> 'run_at')::timestamptz, j.run_at)",
+        args="coalesce((j.before ->> 'args')::json, j.args)",
+        has_new_args="j.before ? 'args'",
+        tags=changed_tags("j.before"),
+    )
 
     operation_id: str
     op_kind: Annotated[str, checked_by(check_undoable)]
@@ -46,6 +57,12 @@ class Undo(Kind):
     @property
     def jobs(self) -> JobSource:
         return get(self.op_kind).undo_source
+
+    @property
+    def effects(self) -> Effect:
+        """Both directions, because this may undo another undo."""
+        undone = get(self.op_kind).effect
+        return Effect.STOPS | Effect.RESTORES if undone & (Effect.STOPS | Effect.RERUNS) else undone
 
     @property
     def verbs(self) -> tuple[str, str, str]:

@@ -84,8 +84,7 @@ class Check:
     def count(self) -> Count:
         """The operation to compare with the plan token."""
         seen, by = self.preview, self.preview["breakdown"]
-        unchanged = seen["noop"] + seen["skipped"]
-        return Count(seen["total_matched"], unchanged, by["queue"], by["state"])
+        return Count(seen["total_matched"], seen["noop"], by["queue"], by["state"], seen["skipped"])
 
 
 @dataclass(frozen=True, slots=True)

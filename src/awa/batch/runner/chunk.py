@@ -15,6 +15,7 @@ from typing import Any, Final
 from psycopg import sql
 from psycopg.types.json import Jsonb
 
+from awa.batch.consequences.change import Change
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.plan import ParsedOperation
 from awa.core.db import run
@@ -108,11 +109,14 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
 def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
     changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS + KIND_FIELDS))
     predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
+    change = Change(parsed.spec, parsed.filter)
+    needs_rows = change.skips_jobs or not predicate.asks_for_places_only
     renamed, renamed_params = _renamed(parsed)
     statement = run.statement("runner/change").format(
         renamed=renamed,
         filter=predicate.sql,
-        rows=_locked(parsed, PLACES if predicate.asks_for_places_only else ROWS),
+        skip_reason=sql.SQL(change.skip_reason),
+        rows=_locked(parsed, ROWS if needs_rows else PLACES),
         alike=run.statement(ALIKE.get(parsed.spec.statement, "runner/none_alike")),
         apply=run.statement(parsed.spec.statement).format(
             filter=predicate.sql,

@@ -52,8 +52,11 @@ WITH picked AS MATERIALIZED (
 ), stays AS MATERIALIZED (
     SELECT array_agg(d.job_id) AS ids,
            array_agg(coalesce(d.first_deferred_at, d.deferred_at)) AS since FROM deferred d
-), drifted AS MATERIALIZED (
-    SELECT j.id FROM ({rows}) j WHERE ({filter}) IS NOT TRUE {renamed}
+), drifted AS MATERIALIZED (  -- or skipped because of a tie
+    SELECT k.id, min(k.reason) AS reason
+      FROM (SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END AS reason
+              FROM ({rows}) j WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE {renamed}) k
+     GROUP BY k.id
 ), whole AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and still match
     SELECT * FROM picked WHERE ids = items AND NOT EXISTS (SELECT FROM drifted) OFFSET 0
 ), alike AS MATERIALIZED (
@@ -93,7 +96,7 @@ WITH picked AS MATERIALIZED (
                THEN (SELECT since FROM stays)[width_bucket(o.job_id, (SELECT ids FROM stays))] END
       FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
             UNION ALL
-            SELECT id, 'filter_drift', NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
+            SELECT id, reason, NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
             UNION ALL
             SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
               FROM (SELECT array_agg(k.id) AS ids

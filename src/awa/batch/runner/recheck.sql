@@ -33,8 +33,8 @@ SELECT d.job_id, d.queue, d.state, d.priority FROM deferred d
 -- been renamed since the operation started.
 -- index: batch_operations_renames; those of {rows}
 -- params: id (operation), and those of the filter
-UNION
-SELECT j.id FROM ({rows}) j
+UNION ALL
+SELECT j.id, 'filter_drift' FROM ({rows}) j
  WHERE ({filter}) IS NOT TRUE AND EXISTS (
        SELECT FROM awa.batch_operations r
         WHERE (r.op_kind = 'set_kind' OR r.spec ->> 'op_kind' = 'set_kind')

@@ -27,7 +27,8 @@ from typing import Any, Final
 from psycopg import sql
 
 from awa.batch import unchecked
-from awa.batch.candidates import matching
+from awa.batch.candidates import matching, unless_skipped
+from awa.batch.consequences.change import Change
 from awa.batch.operation import BatchOperation
 from awa.batch.plan import ParsedOperation
 from awa.batch.runner import leftovers, unmatched
@@ -215,7 +216,9 @@ class Scan:
         """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
         ids, jobs = self._given.ids, matching(self._spec, self._given)
         where = run.statement("runner/in_scan").format(filter=self._predicate.sql)
-        selected = self._spec.jobs.compared(jobs.jobs, where)
+        selected = self._spec.jobs.compared(
+            jobs.jobs, unless_skipped(Change(self._spec, self._given), where)
+        )
         if ids is None:
             await run.row(self._conn, "batch/by_any_plan")
         async with jobs.reading(self._conn, COMPARE_MAX_MS, "nothing was changed"):

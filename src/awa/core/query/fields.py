@@ -10,6 +10,7 @@ from typing import Any, Final
 from psycopg.types.json import Jsonb
 
 from awa.core.query.field import FilterField, Trait, Word
+from awa.core.query.ties import columns_of
 
 ARG_KEY: Final = "awa.arg_key(j.args, %(f_args_in_path)s)"
 """The text of a job that `args_in` compares."""
@@ -26,6 +27,8 @@ OF_RELEASE: Final = (
 )
 # A scalar subquery, because for EXISTS the planner may read all dead letters for each chunk.
 _OF_LETTER: Final = "(SELECT q.{} FROM awa.dlq_entries q WHERE q.job_id = j.id)"
+
+_TIES: Final = f"awa.ties_among($value::text[], {columns_of('j')})"
 
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
 _WHEN_DUE: Final = "has no meaning in a rule, which applies to each job when it is about to start"
@@ -47,6 +50,7 @@ _tags = partial(FilterField, traits=_TAG, rule_type="text[]", topic="tag")
 _ids = partial(FilterField, traits=Trait.OWN_MATCH, refusal=_ONLY_EXISTING, topic="id")
 _args = partial(FilterField, traits=_ARGS, topic="arguments", scan=_PARSES)
 _error = partial(FilterField, rule_type="text", topic="error", scan=_READS_ERRORS)
+_ties = partial(FilterField, traits=Trait.PUBLIC, rule_type="text[]", topic="ties")
 _attempt = partial(FilterField, traits=Trait.IN_URL, rule_type="int", topic="number of attempts")
 
 
@@ -236,6 +240,8 @@ FIELDS: Final[dict[str, FilterField]] = {
         rule_type="boolean",
         topic="workflow",
     ),
+    "ties": _ties(f"{_TIES} @> $value::text[]"),
+    "ties_none": _ties(f"cardinality({_TIES}) = 0"),
     "parent_id": FilterField(
         "(coalesce(j.metadata -> '_awa_parent', j.metadata -> '_awa_enqueued_by')"
         " = to_jsonb($value::bigint)) IS TRUE",

@@ -32,6 +32,7 @@ from awa.core.errors import FieldProblem, invalid_fields
 from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
+from awa.core.query.ties import TIES
 from awa.core.states import JobState
 from awa.core.units.times import InvalidTime, read_time
 
@@ -76,6 +77,12 @@ def _state(value: object) -> object:
     raise refused(f"expected one of {', '.join(JobState)}, got {value!r}")
 
 
+def _tie(value: object) -> object:
+    if isinstance(value, str) and value in TIES:
+        return value
+    raise refused(f"expected one of {', '.join(TIES)}, got {value!r}")
+
+
 def _json_container(value: object) -> object:
     if not isinstance(value, dict | list):
         raise refused(f"expected a JSON object or list, got {type(value).__name__}")
@@ -108,6 +115,9 @@ Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
 Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
 State = Annotated[JobState, BeforeValidator(_state)]
 ArgsIn = Annotated[Any, BeforeValidator(listed.check_args_in), WithJsonSchema(listed.SCHEMA)]
+TieName = Annotated[
+    str, BeforeValidator(_tie), WithJsonSchema({"type": "string", "enum": list(TIES)})
+]
 Names = Field(default=None, min_length=1, max_length=NAMES_MAX_COUNT)
 
 
@@ -159,6 +169,8 @@ class JobFilter(BaseModel):
     parent_id: JobId | None = None
     running_since_gte: Moment | None = None
     running_since_lt: Moment | None = None
+    ties: list[TieName] | None = Names
+    ties_none: list[TieName] | None = Names
 
     @model_validator(mode="after")
     def _bounds_in_order(self) -> Self:

@@ -24,6 +24,7 @@ from awa.core.query.listed import doubt_about
 from awa.core.query.search_reader import Problem, SearchTerm, Value, words_of
 from awa.core.query.search_text import phrases, write
 from awa.core.query.search_words import FIELD_OF, NO_IDS
+from awa.core.query.ties import TIES
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, time_of_day
 
@@ -136,7 +137,7 @@ class _Meaning:
             tags = [before] if before is not None else self.fields["tags_all"]
             self.fields["tags_all"] = list(dict.fromkeys([*tags, value]))
             self.origin["tags_all"] = term
-        elif name == "tags_none" and name in self.fields:
+        elif name in {"tags_none", "ties", "ties_none"} and name in self.fields:
             self.fields[name] = list(dict.fromkeys([*self.fields[name], *value]))
         elif name == "text" and name in self.fields:
             self.fields[name] += f" {value}"
@@ -212,7 +213,10 @@ def _workflow(term: SearchTerm) -> dict[str, Any]:
     name, value = term.word.name, _only(term).lower()
     if value == "workflow":
         return {"is_workflow": name == "is"}
-    meant = f"state:{value}" if name == "is" and value in list(JobState) else term.word.example
+    if value in TIES:
+        return {"ties" if name == "is" else "ties_none": [value]}
+    meant = f"{name}:{nearest(value, TIES) or 'workflow'}"
+    meant = f"state:{value}" if name == "is" and value in list(JobState) else meant
     raise _Wrong(f"{name}: unknown value {value!r}; write {meant}", meant)
 
 

@@ -11,6 +11,7 @@ from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import doubt_about, key_of, length_of
 from awa.core.query.search_words import NO_IDS, instant, quoted, word
+from awa.core.query.ties import TIES
 from awa.core.units.formatting import plural
 
 SHOWN_MAX_VALUES: Final = 10
@@ -40,6 +41,10 @@ def _phrase(name: str, value: Any) -> str:
             return _of_list(name, value)
         case "is_workflow":
             return "that are workflows" if value else "that aren't workflows"
+        case "ties":
+            return "that are " + " and ".join(TIES[tie].phrase for tie in value)
+        case "ties_none":
+            return "that aren't " + " or ".join(TIES[tie].phrase for tie in value)
         case "tags_all":
             return f"with the tags {_list_text(value, 'and')}"
         case "state" | "states":
@@ -127,6 +132,8 @@ def _words(given: JobFilter) -> Iterator[str]:
                 yield _list_word(name, value)
             case "is_workflow":
                 yield "is:workflow" if value else "-is:workflow"
+            case "ties" | "ties_none":
+                yield from (word("is" if name == "ties" else "-is", tie) for tie in value)
             case "args_contains":
                 yield f"args:{json.dumps(value, ensure_ascii=False, separators=(',', ':'))}"
             case _:

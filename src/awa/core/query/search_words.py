@@ -56,8 +56,13 @@ _FIRST: Final = (
     _OF_FIELDS["workflow"],
     _OF_FIELDS["parent"],
     _OF_FIELDS["release"],
-    Word("is", "workflow", "is:workflow", "that are workflows"),
-    Word("-is", "workflow", "-is:workflow", "that aren't workflows"),
+    Word(
+        "is",
+        "workflow",
+        "is:workflow",
+        "that are workflows, or have a tie: is:held, is:child, is:later, …",
+    ),
+    Word("-is", "workflow", "-is:workflow", "that aren't workflows, or don't have this tie"),
 )
 WORDS: Final = tuple(dict.fromkeys([*_FIRST, *_OF_FIELDS.values()]))
 BY_NAME: Final = {word.name: word for word in WORDS}

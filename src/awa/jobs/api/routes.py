@@ -184,12 +184,13 @@ async def cancel_job(
     request: Request, id: JobId, body: Reason = NO_REASON, if_match: IfMatch = None
 ) -> Response:
     """Cancel a waiting or running job. Returns 409 if it has ended."""
+    warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
         reason = with_actor(request, body.reason)
         job = await jobs_change.cancel_job(
-            conn, job_number(id), reason=reason, actor=actor_of(request).name
+            conn, job_number(id), reason=reason, actor=actor_of(request).name, warn=warnings.extend
         )
-    return _versioned(request, _shown(request, job))
+    return _versioned(request, remarks.added(_shown(request, job), warnings))
 
 
 @router.post(
@@ -198,9 +199,12 @@ async def cancel_job(
 @needs(Right.CHANGE)
 async def retry_job(request: Request, id: JobId, if_match: IfMatch = None) -> Response:
     """Run a failed, cancelled, retryable or scheduled job now. Returns 409 in other states."""
+    warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
-        job = await jobs_change.retry_job(conn, job_number(id), actor=actor_of(request).name)
-    return _versioned(request, _shown(request, job))
+        job = await jobs_change.retry_job(
+            conn, job_number(id), actor=actor_of(request).name, warn=warnings.extend
+        )
+    return _versioned(request, remarks.added(_shown(request, job), warnings))
 
 
 @router.patch(
@@ -229,9 +233,13 @@ async def change_job(
                 conn, job_id, body.queue, body.priority, actor=actor, warn=warnings.extend
             )
         elif body.priority is not None:
-            job = await jobs_change.set_job_priority(conn, job_id, body.priority, actor=actor)
+            job = await jobs_change.set_job_priority(
+                conn, job_id, body.priority, actor=actor, warn=warnings.extend
+            )
         if body.run_at is not None:
-            job = await jobs_change.reschedule_job(conn, job_id, body.run_at, actor=actor)
+            job = await jobs_change.reschedule_job(
+                conn, job_id, body.run_at, actor=actor, warn=warnings.extend
+            )
     if job is None:
         raise invalid_field("priority", "pass at least one of priority, queue, run_at and args")
     return _versioned(request, remarks.added(_shown(request, job), warnings))

@@ -266,13 +266,17 @@ def cancel(
     given = None if args is None else json_value(args, "--args")
 
     async def work(session: Session[JobMethods]) -> None:
+        warnings: list[str] = []
         if job_id is not None:
-            job = await session.client.cancel(job_id)
+            async with session.client.connection() as conn:
+                job = await jobs_change.cancel_job(conn, job_id, warn=warnings.extend)
         else:
             job = await session.client.cancel_by_unique_key(
                 given, kind=kind, queue=queue, unique_opts=opts
             )
-        session.out.result(job_document(job), f"Job {job.id} is {job.state}.")
+        session.out.result(
+            remarks.added(job_document(job), warnings), f"Job {job.id} is {job.state}."
+        )
 
     run(context, work, JobMethods, Scope.CHOSEN)
 
@@ -281,8 +285,12 @@ def cancel(
 @in_session(JobMethods)
 async def retry(session: Session[JobMethods], job_id: JobId) -> None:
     """Run a failed, cancelled, scheduled or retryable job now."""
-    job = await session.client.retry(job_id)
-    session.out.result(job_document(job), f"Job {job_id} is {job.state} again.")
+    warnings: list[str] = []
+    async with session.client.connection() as conn:
+        job = await jobs_change.retry_job(conn, job_id, warn=warnings.extend)
+    session.out.result(
+        remarks.added(job_document(job), warnings), f"Job {job_id} is {job.state} again."
+    )
 
 
 @app.command("set-priority")
@@ -293,8 +301,12 @@ async def set_priority(
     priority: Annotated[int, typer.Argument(help="1 (first) to 4.")],
 ) -> None:
     """Change the priority of a waiting job."""
-    job = await session.client.set_job_priority(job_id, priority)
-    session.out.result(job_document(job), f"Job {job_id} has priority {priority}.")
+    warnings: list[str] = []
+    async with session.client.connection() as conn:
+        job = await jobs_change.set_job_priority(conn, job_id, priority, warn=warnings.extend)
+    session.out.result(
+        remarks.added(job_document(job), warnings), f"Job {job_id} has priority {priority}."
+    )
 
 
 @app.command("move")
@@ -323,9 +335,13 @@ def reschedule(
     moment = future_time(run_at, "run_at", datetime.now(UTC))
 
     async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.reschedule_job(job_id, moment)
+        warnings: list[str] = []
+        async with session.client.connection() as conn:
+            job = await jobs_change.reschedule_job(conn, job_id, moment, warn=warnings.extend)
         due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if job.state != "available" else "now"
-        session.out.result(job_document(job), f"Job {job_id} is due {due}.")
+        session.out.result(
+            remarks.added(job_document(job), warnings), f"Job {job_id} is due {due}."
+        )
 
     run(context, work, JobMethods)
 

@@ -1,0 +1,52 @@
+-- Functions for the conditions in batch/consequences. They only predict, and lock nothing.
+
+-- Returns the unique key that a job has to take for a change, or null if it needs no new one.
+-- index: those of awa.stored_keys
+-- params: the job; its state, queue, kind and arguments now, and then after the change
+CREATE OR REPLACE FUNCTION awa.wanted_key(
+    p_id bigint, p_state text, p_queue text, p_kind text, p_args json,
+    p_new_state text, p_new_queue text, p_new_kind text, p_new_args json) RETURNS bytea
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    recipe constant bytea := (awa.stored_keys(p_id)).unique_key;
+    new_recipe bytea := recipe;
+BEGIN
+    IF recipe IS NULL OR NOT awa.holds_key_in(recipe, p_new_state) THEN RETURN NULL; END IF;
+    IF p_new_kind <> p_kind OR p_new_args::text <> p_args::text THEN
+        new_recipe := coalesce(awa.changed_recipe(recipe, p_kind, p_new_kind, p_args, p_new_args),
+                               recipe);
+    END IF;
+    RETURN nullif(awa.held_key(new_recipe, p_new_queue),
+                  CASE WHEN p_state <> 'completed' AND awa.holds_key_in(recipe, p_state)
+                       THEN awa.held_key(recipe, p_queue) END);
+END $$;
+
+-- Returns whether a moved job can get another shard than a new job with the same ordering key.
+-- index: queue_meta primary key
+CREATE OR REPLACE FUNCTION awa.splits_keys(p_queue text, p_new_queue text) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN mod(coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = p_queue), 1),
+               (SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = p_new_queue)) <> 0;
+
+-- Returns the reason that awa.closed_steps would give for an ended child, or null.
+-- index: both of workflow_steps; finished_jobs primary key; those of awa.gone_jobs
+CREATE OR REPLACE FUNCTION awa.closed_step_of(p_id bigint) RETURNS text
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    step_id constant bigint := (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = p_id);
+    step record;
+    workflow_state text;
+BEGIN
+    IF step_id IS NULL THEN RETURN NULL; END IF;
+    SELECT s.workflow_id, s.key INTO step FROM awa.workflow_steps s WHERE s.id = step_id;
+    IF NOT FOUND OR awa.gone_jobs(ARRAY[step.workflow_id]) <> '{}' THEN
+        RETURN 'workflow_gone';
+    END IF;
+    workflow_state := (SELECT f.state FROM awa.finished_jobs f WHERE f.job_id = step.workflow_id);
+    RETURN CASE WHEN workflow_state = 'completed' OR EXISTS (
+                     SELECT FROM awa.workflow_steps h
+                      WHERE h.workflow_id = step.workflow_id AND h.key = step.key || '!')
+                     THEN 'workflow_continued'
+                WHEN workflow_state = 'cancelled' THEN 'workflow_cancelled'
+                WHEN workflow_state = 'failed' THEN awa.closed_step_of(step.workflow_id) END;
+END $$;

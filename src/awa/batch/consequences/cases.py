@@ -1,0 +1,62 @@
+"""The form of the table of ties and effects. `table.py` has its contents."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from typing import Final, TypeAlias
+
+from awa.batch.effects import Effect
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """A warning about some jobs with a tie or, with `skips`, the reason for skipping them.
+
+    Conditions read the job `j`, its values `n` after the change, and for a duplicate the job `k`
+    that is kept in its place.
+    """
+
+    text: str
+    """The sentence. `{jobs}` is their number, and `{detail}` the `detail` of one of them."""
+    when: str = "$tie"
+    """The condition. `$tie` is that of the tie."""
+    _: KW_ONLY
+    skips: str | None = None
+    """The reason that their items get."""
+    is_checked_by_kind: bool = False
+    """True if the SQL that changes the jobs has to decide this itself, so `when` only predicts."""
+    detail: str = "''"
+    """A text about the job. The case doesn't apply if it is null."""
+    detail_in_words: Callable[[str], str] = str
+    noun: str = "job"
+    hint: str | None = None
+    """As that of the tie, if only this case looks up each job."""
+    has_search: bool = True
+    """False if the jobs needn't have the tie before the change, so no term leaves them out."""
+    needs_consent: bool = False
+    if_named: bool | None = None
+    """True if it only applies when the filter names the tie, and false if only when it doesn't."""
+    in_rules: bool | None = None
+    """True if it only applies to rules, and false if only to operations."""
+
+
+Cell: TypeAlias = tuple[Case, ...]
+CARRIES: Final[Cell] = ()
+"""The change takes the tie along, or is meant to override it, so there is nothing to say."""
+Row: TypeAlias = Mapping[Effect, Cell]
+"""What each effect means for a tie. A test fails unless every effect is in exactly one key."""
+
+ENDED: Final = "j.state IN ('completed', 'failed', 'cancelled')"
+WILL_WAIT: Final = "n.state IN ('available', 'scheduled', 'retryable', 'waiting_external')"
+WAITING: Final = f"$tie AND NOT {ENDED}"
+COMPLETED: Final = "$tie AND j.state = 'completed'"
+AFFECTED: Final = {
+    Effect.STOPS: f"NOT {ENDED} AND n.state IN ('failed', 'cancelled')",
+    Effect.RESTORES: f"{ENDED} AND {WILL_WAIT}",
+}
+"""The jobs that have an effect, because an undo can stop some jobs and restore others."""
+
+
+def irreplaceable(which: str, when: str = "$tie") -> Case:
+    """Return the case of jobs that aren't compared with others, and so are never duplicates."""
+    text = f"This leaves out {{jobs}} that no other job can replace: {which}."
+    return Case(text, when, skips="no_longer_duplicate", if_named=False)

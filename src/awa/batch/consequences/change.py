@@ -1,0 +1,136 @@
+"""The cases of the table that apply to one operation, undo or rule, as SQL."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from awa.batch.consequences.cases import AFFECTED, Case
+from awa.batch.consequences.table import TABLE
+from awa.batch.effects import Effect
+from awa.batch.kinds.base import Kind
+from awa.core.query.filter import JobFilter
+from awa.core.query.ties import TIES
+
+_NOBODY: Final = "NULL::text"
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """A case, with the tie and the effect of its cell."""
+
+    tie: str
+    effect: Effect
+    case: Case
+
+    @property
+    def when(self) -> str:
+        """The condition of the case, for jobs that have the effect."""
+        return f"({self.case.when.replace('$tie', f'({TIES[self.tie].sql})')})"
+
+    @property
+    def condition(self) -> str:
+        """The condition of the case, for any job of the change."""
+        return f"({AFFECTED.get(self.effect, 'true')} AND {self.when})"
+
+    @property
+    def hint(self) -> str | None:
+        """A cheap necessary condition, if the case looks up each job."""
+        return self.case.hint or TIES[self.tie].hint
+
+    @property
+    def is_enforced(self) -> bool:
+        """True if chunks and rules skip the jobs because of this case."""
+        return self.case.skips is not None and not self.case.is_checked_by_kind
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """Cases that one statement counts, if any job passes their cheap `hint`."""
+
+    hint: str
+    cases: tuple[Applied, ...]
+    is_costly: bool = False
+    is_skipping: bool = False
+
+
+def cases_of(effects: Effect) -> Iterator[Applied]:
+    """Yield the cases of these effects, in the order of the table."""
+    for tie, row in TABLE.items():
+        for covered, cell in row.items():
+            if shared := list(covered & effects):
+                yield from (Applied(tie, shared[-1], case) for case in cell)
+
+
+@dataclass(frozen=True)
+class Change:
+    """An operation, an undo or a rule. An undo has no filter."""
+
+    spec: Kind
+    filter: JobFilter | None = None
+    is_rule: bool = False
+
+    @cached_property
+    def cases(self) -> list[Applied]:
+        """The cases that apply."""
+        return [
+            applied
+            for applied in cases_of(self.spec.effects)
+            if applied.case.in_rules in (None, self.is_rule)
+            and applied.case.if_named in (None, self._names(applied.tie))
+        ]
+
+    @cached_property
+    def groups(self) -> list[Group]:
+        """The cases by the statement that counts them."""
+        cheap = [applied for applied in self.cases if applied.hint is None]
+        skips = tuple(applied for applied in cheap if applied.case.skips)
+        warnings = tuple(applied for applied in cheap if not applied.case.skips)
+        costly = defaultdict(list)
+        for applied in self.cases:
+            if applied.hint is not None:
+                costly[applied.hint].append(applied)
+        groups = [
+            Group(_any_tie(skips), skips, is_skipping=True),
+            Group(_any_tie(warnings), warnings),
+            *(Group(hint, tuple(cases), is_costly=True) for hint, cases in costly.items()),
+        ]
+        return [group for group in groups if group.cases]
+
+    @property
+    def hints(self) -> str:
+        """The SQL for a number with a bit for each group whose hint the job `j` passes."""
+        bits = (f"CASE WHEN {g.hint} THEN {1 << n} ELSE 0 END" for n, g in enumerate(self.groups))
+        return f"({' + '.join(bits) or '0'})"
+
+    @property
+    def skips_jobs(self) -> bool:
+        """True if `skip_reason` can be other than null."""
+        return self.skip_reason != _NOBODY
+
+    @cached_property
+    def skip_reason(self) -> str:
+        """The SQL for the reason for which a chunk skips the job `j`, which is usually null."""
+        reasons = [f"WHEN {a.when} THEN '{a.case.skips}'" for a in self.cases if a.is_enforced]
+        return f"CASE {' '.join(reasons)} END" if reasons else _NOBODY
+
+    def _names(self, tie: str) -> bool:
+        """Return whether the jobs with this tie were selected explicitly."""
+        if self.filter is None:
+            return True
+        given = self.filter.given()
+        return tie in given.get("ties", ()) or not given.keys().isdisjoint(TIES[tie].named_by)
+
+
+def _any_tie(cases: tuple[Applied, ...]) -> str:
+    ties = dict.fromkeys(applied.tie for applied in cases)
+    return "({})".format(" OR ".join(f"({TIES[tie].sql})" for tie in ties))
+
+
+def skipped_by_rules(action: type[Kind]) -> list[Applied]:
+    """Return the cases of the jobs that a rule doesn't apply to, unless its filter names them."""
+    cases = cases_of(action.effect)
+    return [
+        applied for applied in cases if applied.is_enforced and applied.case.in_rules is not False
+    ]

@@ -1,0 +1,201 @@
+"""The rows of the table for jobs that are part of a larger piece of work."""
+
+from dataclasses import replace
+from typing import Final
+
+from awa.batch.consequences.cases import (
+    CARRIES,
+    COMPLETED,
+    WAITING,
+    Case,
+    Cell,
+    Row,
+    irreplaceable,
+)
+from awa.batch.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.core.query.ties import HAS_OPAQUE_BODY, TIES
+from awa.core.units.formatting import format_span
+
+_OPAQUE: Final = f"({HAS_OPAQUE_BODY}) IS TRUE"
+_UNREADABLE: Final = "Awa can't read the Celery messages of {jobs}. If they are part of chains, "
+_CHAIN_ENDS: Final[Cell] = (
+    Case(
+        "This ends the Celery chains of {jobs}, so their later tasks and callbacks won't run.",
+        f"{WAITING} AND NOT {_OPAQUE}",
+    ),
+    Case(_UNREADABLE + "their later tasks won't run.", f"{WAITING} AND {_OPAQUE}"),
+)
+
+_CHILDREN: Final = "This includes {jobs} that a workflow has started. "
+_JOURNALS: Final = "This includes {jobs} with a journal. "
+_CHILD_REFUSED: Final[Cell] = tuple(
+    Case(
+        f"This skips {{jobs}} whose workflow {why}.",
+        f"$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) = '{reason}'",
+        skips=reason,
+        is_checked_by_kind=True,
+        hint=TIES["child"].sql,
+    )
+    for reason, why in (
+        ("workflow_continued", "has gone on after the failure or cancellation"),
+        ("workflow_gone", "was deleted"),
+    )
+)
+_COMPENSATED: Final = Case(
+    "This skips {jobs} whose jobs of awa.on_cancel have been enqueued.",
+    "$tie AND j.state = 'cancelled' AND awa.compensated(ARRAY[j.id]) <> '{}'",
+    skips="workflow_compensated",
+    is_checked_by_kind=True,
+    noun="workflow",
+)
+_CALLBACK_ENDS: Final = Case(
+    "For {jobs}, an outside system has been asked to do work and to call back. That work isn't "
+    "stopped, and its response will be lost.",
+    WAITING,
+)
+_COMPENSATION_ENDS: Final = Case(
+    "This includes {jobs} of awa.on_cancel, such as refunds. What the cancelled workflows have "
+    "done will not be compensated.",
+    needs_consent=True,
+)
+
+FLOWS: Final[dict[str, Row]] = {
+    "chained": {
+        STOPS | DELETES: _CHAIN_ENDS,
+        MERGES: (irreplaceable("tasks of Celery chains", f"$tie AND NOT {_OPAQUE}"),),
+        RERUNS: (
+            Case(
+                "This also repeats the later tasks and callbacks of the Celery chains of {jobs}.",
+                f"{COMPLETED} AND NOT {_OPAQUE}",
+                needs_consent=True,
+            ),
+            Case(_UNREADABLE + "their later tasks run again.", f"{COMPLETED} AND {_OPAQUE}"),
+        ),
+        RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "grouped": {
+        STOPS: (Case("Celery groups or chords wait for {jobs}, and won't complete without them."),),
+        MERGES: (irreplaceable("members of Celery groups"),),
+        DELETES: (
+            Case(
+                "Celery groups or chords wait for {jobs}, and can never complete without them.",
+                "$tie AND j.state <> 'completed'",
+            ),
+        ),
+        RERUNS: (
+            Case(
+                "This includes {jobs} of Celery groups or chords, which have counted the first "
+                "result and don't wait for another.",
+                COMPLETED,
+            ),
+        ),
+        RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "child": {
+        STOPS: (
+            Case(
+                _CHILDREN + "A cancelled child fails its step at once.",
+                "$tie AND awa.workflow_undo_s() = 0",
+            ),
+            Case(
+                _CHILDREN + "A cancelled child counts as waiting for {detail}, so that you can "
+                "undo this. After that, its step fails.",
+                detail="(SELECT nullif(awa.workflow_undo_s(), 0)::text)",
+                detail_in_words=lambda seconds: format_span(float(seconds)),
+            ),
+        ),
+        MERGES: (irreplaceable("children of workflows"),),
+        DELETES: (
+            Case(
+                _CHILDREN + "Their failures become final, and reach the workflows at once.",
+                "$tie AND j.state <> 'completed'",
+            ),
+            Case(_CHILDREN + "A workflow fails if it still needs an erased result.", COMPLETED),
+        ),
+        RERUNS: (
+            *_CHILD_REFUSED,
+            Case(
+                _CHILDREN
+                + "A child of a cancelled workflow is skipped, unless that is retried too.",
+                "$tie AND j.state <> 'completed'"
+                " AND awa.closed_step_of(j.id) = 'workflow_cancelled'",
+                hint=TIES["child"].sql,
+            ),
+            Case(_CHILDREN + "Their copies belong to no workflow.", COMPLETED),
+        ),
+        RESTORES: _CHILD_REFUSED,
+        EDITS: (
+            Case(
+                _CHILDREN + "A workflow knows its steps by their old kind, so keep that in the "
+                "task's `aliases`.",
+                "$tie AND n.kind <> j.kind",
+            ),
+        ),
+        MOVES | TIMES: CARRIES,
+    },
+    "started": {
+        STOPS: (Case(_JOURNALS + "The remaining steps won't run.", noun="workflow"),),
+        MERGES: (irreplaceable("workflows that have begun their work"),),
+        DELETES: (Case(_JOURNALS + "The journals are deleted, too.", noun="workflow"),),
+        RERUNS: (
+            _COMPENSATED,
+            Case(
+                _JOURNALS + "Each copy has a new journal, and runs all steps again.",
+                COMPLETED,
+                noun="workflow",
+            ),
+        ),
+        RESTORES: (_COMPENSATED,),
+        EDITS: (
+            Case(
+                "This skips {jobs} with a journal.",
+                "$tie AND n.has_new_args",
+                skips="workflow_started",
+                is_checked_by_kind=True,
+                noun="workflow",
+            ),
+            Case(
+                _JOURNALS + "The new kind continues from that journal, so it must be the same "
+                "workflow.",
+                "$tie AND n.kind <> j.kind",
+                noun="workflow",
+            ),
+        ),
+        TIMES: (
+            Case(
+                "This skips {jobs} waiting for a step, a signal or a timer.",
+                "j.state = 'scheduled' AND jsonb_typeof(j.metadata -> '_awa_awaits') = 'object'",
+                skips="workflow_waiting",
+                is_checked_by_kind=True,
+                noun="workflow",
+                in_rules=False,
+            ),
+        ),
+        MOVES: CARRIES,
+    },
+    "callback": {
+        STOPS | DELETES: (_CALLBACK_ENDS,),
+        MERGES: (
+            irreplaceable(
+                "those that continue after a callback", "$tie AND j.state <> 'waiting_external'"
+            ),
+        ),
+        RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "compensation": {
+        STOPS: (
+            replace(_COMPENSATION_ENDS, in_rules=False, if_named=False),
+            replace(_COMPENSATION_ENDS, if_named=True, needs_consent=False),
+            # A rule also meets the jobs that its own cancellations enqueue, after its preview.
+            Case(
+                "The rule spares {jobs} of awa.on_cancel, such as refunds, and all later ones.",
+                skips="compensation",
+                in_rules=True,
+                if_named=False,
+            ),
+        ),
+        MERGES: (irreplaceable("jobs of awa.on_cancel"),),
+        DELETES: (replace(_COMPENSATION_ENDS, when="$tie AND j.state <> 'completed'"),),
+        RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+}

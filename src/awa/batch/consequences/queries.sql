@@ -1,0 +1,22 @@
+-- name: cases
+-- Counts the jobs to which each of some cases applies, and returns a detail for each case.
+-- index: that of {jobs}
+-- bound: the matching jobs; the conditions are evaluated for one in `step` of those with the hint
+-- params: step, and those of the filter and of the kind
+SELECT ARRAY[{counts}] AS jobs, ARRAY[{examples}] AS details
+  FROM (SELECT {details}
+          FROM (SELECT * FROM {jobs} j
+                 WHERE {filter} AND mod(hashint8(j.id), %(step)s::int) = 0 AND {hint} OFFSET 0) j
+         CROSS JOIN LATERAL (SELECT {after}) n
+         CROSS JOIN LATERAL (SELECT {kept}) k
+        OFFSET 0) cases
+
+
+-- name: hints
+-- Counts the matching jobs by their hints, as batch/preview_counts does.
+-- index: that of {jobs}
+-- bound: the matching jobs
+-- params: those of the filter
+SELECT {hints} AS hints, count(*) AS jobs
+  FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
+ GROUP BY 1

@@ -1,0 +1,228 @@
+"""What each effect of a change means for each tie of a job: it carries, warns or skips.
+
+Previews, chunks, rules, changes of a single job and the reference all read this table. Skip only
+where a change would be a wrong result, and warn otherwise. After a change, run `make schema
+wording`.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from awa.batch.consequences.cases import (
+    CARRIES,
+    ENDED,
+    WILL_WAIT,
+    Case,
+    Cell,
+    Row,
+    irreplaceable,
+)
+from awa.batch.consequences.flows import FLOWS
+from awa.batch.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.core.query.ties import columns_of
+
+_RULES_BEFORE: Final = f"awa.rules_of_job({columns_of('j')})"
+_RULES_AFTER: Final = f"awa.rules_of_job({columns_of('n')})"
+
+
+def _escapes(holding: str, *, in_rules: bool) -> Case:
+    still_applies = "a.rule_id = b.rule_id AND a.value IS NOT DISTINCT FROM b.value"
+    return Case(
+        "This releases {jobs} that a rule holds: awa rule show {detail}",
+        WILL_WAIT,
+        detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE {holding} AND NOT EXISTS"
+        f" (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold' OR {still_applies}))",
+        in_rules=in_rules,
+        has_search=not in_rules,
+    )
+
+
+def _meets(action: str) -> Case:
+    return Case(
+        f"After this change, a {action} rule will {action} {{jobs}}: awa rule show {{detail}}",
+        WILL_WAIT,
+        detail=f"(SELECT min(a.rule_id::text) FROM {_RULES_AFTER} a WHERE a.action = '{action}'"
+        f" AND ({ENDED} OR a.rule_id NOT IN (SELECT b.rule_id FROM {_RULES_BEFORE} b)))",
+        has_search=False,
+    )
+
+
+_RULED: Final[Cell] = (
+    _escapes("b.holds", in_rules=False),
+    # A hold comes before a rule that changes jobs.
+    _escapes("b.holds AND b.action <> 'hold'", in_rules=True),
+    _meets("cancel"),
+    _meets("hold"),
+)
+
+_EXPIRY: Final = "awa.expiry_time(j.metadata, j.created_at)"
+_EXPIRES_FIRST: Final = f"$tie AND {_EXPIRY} <= greatest(now(), n.run_at)"
+_HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
+
+_RUNS_TWICE: Final = Case(
+    "This brings back {jobs} whose work was left to another job, so that work may be done twice."
+)
+_STALE_CALL: Final = Case(
+    "This includes {jobs} of debounced calls. If a later call has run since, the older arguments "
+    "will run after the newer ones.",
+    f"{ENDED} AND $tie",
+)
+_KEY_AFTER: Final = (
+    "awa.wanted_key(j.id, j.state, j.queue, j.kind, j.args, n.state, n.queue, n.kind, n.args)"
+)
+_CONFLICT: Final = Case(
+    "This skips {jobs} whose unique key another job holds, or will take first.",
+    f"({_KEY_AFTER} IS NOT NULL"
+    f" AND (row_number() OVER (PARTITION BY {_KEY_AFTER} ORDER BY j.id) > 1"
+    f" OR (SELECT u.job_id FROM awa.unique_keys u WHERE u.key = {_KEY_AFTER}) <> j.id))",
+    skips="unique_conflict",
+    is_checked_by_kind=True,
+    in_rules=False,
+)
+_RESHARDED: Final = Case(
+    "The new queue has a different number of shards, so newer jobs with the same ordering key may "
+    "run before {jobs}.",
+    "n.queue <> j.queue AND awa.splits_keys(j.queue, n.queue) AND $tie",
+)
+
+
+def _differs(key: str, name: str) -> Case:
+    text = f"The {name} of {{jobs}} differs from that of the job that is kept."
+    return Case(
+        text, f"(awa.stored_keys(j.id)).{key} IS DISTINCT FROM (awa.stored_keys(k.id)).{key}"
+    )
+
+
+TABLE: Final[dict[str, Row]] = {
+    "held": {
+        MERGES: (
+            Case(
+                "For {jobs}, a rule holds the job that is kept, so the work waits for that rule.",
+                "NOT $tie AND EXISTS (SELECT FROM awa.waiting_places x,"
+                f" awa.rules_of_job({columns_of('x')}) r WHERE x.id = k.id AND r.holds)",
+            ),
+        ),
+        RERUNS | RESTORES | EDITS | MOVES | TIMES: _RULED,
+        STOPS | DELETES: CARRIES,
+    },
+    "later": {
+        MERGES: (
+            Case(
+                "For {jobs}, the job that is kept is due earlier, so nothing will run at the later "
+                "time.",
+                "$tie AND j.run_at > k.run_at",
+            ),
+        ),
+        RERUNS: (
+            Case(
+                "This runs {jobs} early, before the time at which each was due.",
+                "$tie AND j.state <> 'scheduled' AND n.run_at < j.run_at",
+            ),
+        ),
+        STOPS | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "expiring": {
+        MERGES: (
+            irreplaceable(
+                "those that will expire before they run",
+                _EXPIRES_FIRST.replace("n.run_at", "j.run_at"),
+            ),
+            Case(
+                "For {jobs}, the job that is kept expires earlier. If it hasn't started by then, "
+                "the work is lost.",
+                f"awa.expiry_time(k.metadata, k.created_at) < coalesce({_EXPIRY}, 'infinity')",
+            ),
+        ),
+        RERUNS: (
+            Case(
+                "The time in `expires` has passed for {jobs}. Running them again removes that "
+                "limit.",
+                f"{_EXPIRES_FIRST} AND {_HAS_OWN_EXPIRY}",
+            ),
+            Case(
+                "Celery will revoke {jobs} instead of running them, because the time in `expires` "
+                "has passed.",
+                f"{_EXPIRES_FIRST} AND NOT {_HAS_OWN_EXPIRY}",
+            ),
+        ),
+        RESTORES: (Case("{jobs} will have expired, and won't run.", _EXPIRES_FIRST),),
+        TIMES: (
+            Case(
+                "{jobs} will expire before the new time, and won't run.",
+                _EXPIRES_FIRST,
+                in_rules=False,
+            ),
+            Case("{jobs} can expire while held, and then won't run.", in_rules=True),
+        ),
+        STOPS | DELETES | EDITS | MOVES: CARRIES,
+    },
+    "labelled": {
+        MERGES: (
+            Case(
+                "The tags, metadata or headers of {jobs} differ from those of the job that is "
+                "kept, so this may merge the work of different tenants.",
+                "NOT (j.tags @> k.tags AND j.tags <@ k.tags) OR j.metadata <> k.metadata"
+                " AND awa.own_metadata(j.metadata) <> awa.own_metadata(k.metadata)",
+            ),
+        ),
+        STOPS | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "tick": {
+        MERGES: (
+            Case(
+                "For {jobs}, the job that is kept isn't for the same tick of a schedule. If each "
+                "tick has its own work, as in a backfill, that work is lost.",
+                "j.metadata -> '_awa_cron' IS DISTINCT FROM k.metadata -> '_awa_cron'",
+            ),
+        ),
+        STOPS | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "debounced": {
+        MERGES: (
+            Case(
+                "This cancels {jobs} of later debounced calls, so older arguments will run last.",
+                "j.id > k.id AND $tie",
+            ),
+        ),
+        RERUNS | RESTORES: (_STALE_CALL,),
+        STOPS | DELETES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    **FLOWS,
+    "duplicate": {
+        RERUNS: (
+            Case(
+                "This skips {jobs} whose work was left to another job by a dedupe, a later call or "
+                "the undo of a rerun.",
+                skips="duplicate",
+                if_named=False,
+            ),
+            replace(_RUNS_TWICE, if_named=True),
+        ),
+        RESTORES: (_RUNS_TWICE,),
+        STOPS | MERGES | DELETES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "cancelled": {
+        RERUNS: (
+            Case(
+                "This includes {jobs}, which somebody may have stopped on purpose.",
+                noun="cancelled job",
+                needs_consent=True,
+                if_named=False,
+            ),
+        ),
+        STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "unique": {
+        MERGES: (_differs("unique_key", "unique key"),),
+        RERUNS | RESTORES | EDITS | MOVES: (_CONFLICT,),
+        STOPS | DELETES | TIMES: CARRIES,
+    },
+    "limited": {
+        MERGES: (_differs("concurrency_key", "concurrency key"),),
+        STOPS | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    "ordered": {
+        RERUNS | MOVES: (_RESHARDED,),
+        STOPS | MERGES | DELETES | RESTORES | EDITS | TIMES: CARRIES,
+    },
+}

@@ -1,0 +1,154 @@
+"""Ties: what other features have made of a job, beyond its kind and arguments.
+
+Each tie is a value of the search terms `is:` and `-is:`. `batch/consequences` says what each effect
+of an operation means for it. After a change, `make schema` renews `rules/541_ties.sql`.
+"""
+
+from dataclasses import KW_ONLY, dataclass
+from typing import Final
+
+COLUMNS: Final = {
+    "id": "bigint",
+    "kind": "text",
+    "queue": "text",
+    "priority": "int",
+    "state": "text",
+    "attempt": "int",
+    "created_at": "timestamptz",
+    "run_at": "timestamptz",
+    "tags": "text[]",
+    "metadata": "jsonb",
+    "errors": "jsonb",
+    "args": "json",
+}
+"""The columns of a job that ties read, in the order in which SQL functions take them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tie:
+    """Something that makes a job more than a call."""
+
+    phrase: str
+    """The tie in words, after "jobs that are"."""
+    sql: str
+    """The condition for a job `j`. Null counts as false."""
+    _: KW_ONLY
+    keys: tuple[str, ...] = ()
+    """The keys of the metadata that stand for the tie."""
+    hint: str | None = None
+    """If `sql` looks up each job: a cheap condition, false if the tie is absent or irrelevant."""
+    named_by: tuple[str, ...] = ()
+    """Filter fields that select such jobs as explicitly as `is:` does."""
+
+
+HARMLESS_KEYS: Final = {
+    "_awa_call": "says how the arguments were passed, which doesn't change the call",
+    "_awa_continued": "counts the runs of a workflow",
+    "_awa_enqueued_by": "names the job whose handler enqueued this one, and doesn't wait for it",
+    "_awa_keep": "says how long the job is kept after it has completed",
+    "_awa_original_priority": "records a change for the job's history",
+    "_awa_original_queue": "records a change for the job's history",
+    "_awa_progress": "is what an earlier attempt has reported",
+    "_awa_rerun_of": "names the job that a rerun has copied",
+    "_awa_trace": "links the job to a trace",
+}
+"""The other keys that Awa writes into the metadata, and why no operation has to consider them."""
+
+
+def columns_of(alias: str) -> str:
+    """Return the arguments with which an SQL function takes a job."""
+    return ", ".join(f"{alias}.{name}" for name in COLUMNS)
+
+
+def _among(query: str) -> str:
+    """Return whether the job is in a set that is read once for all jobs."""
+    return f"j.id <@ (SELECT range_agg(int8range(x.job_id, x.job_id + 1)) FROM ({query}) x)"
+
+
+_WITH_KEY: Final = "SELECT job_id FROM awa.{} WHERE unique_key IS NOT NULL"
+_MAY_HAVE_KEY: Final = (
+    "CASE WHEN j.state = 'completed' THEN "
+    + _among(f"{_WITH_KEY.format('finished_jobs')} UNION ALL {_WITH_KEY.format('ready_entries')}")
+    + f" WHEN j.state IN ('failed', 'cancelled') THEN {_among(_WITH_KEY.format('finished_jobs'))}"
+    + f" ELSE {_among('SELECT job_id FROM awa.unique_keys')} END"
+)
+_IS_BY_ID: Final = ("ids", "ids_in")
+CANVAS: Final = "j.metadata #>> '{celery,_call,secret_canvas}'"
+HAS_OPAQUE_BODY: Final = "j.metadata #> '{celery,_call}' ? 'content'"
+
+TIES: Final[dict[str, Tie]] = {
+    "held": Tie(
+        "held by a rule",
+        f"EXISTS (SELECT FROM awa.rules_of_job({columns_of('j')}) r WHERE r.holds)",
+        hint="(SELECT EXISTS (SELECT FROM awa.enforced_rules r WHERE r.guards_up_to IS NULL))",
+    ),
+    "later": Tie(
+        "due later",
+        "j.run_at > now() AND j.state <> 'retryable' AND NOT awa.continues_work(j.metadata)",
+    ),
+    "expiring": Tie(
+        "set to expire",
+        "(j.metadata ? '_awa_expires' OR j.metadata -> 'celery' ?| '{expires,expires_s}')"
+        " AND NOT awa.continues_work(j.metadata)",
+        keys=("_awa_expires",),
+    ),
+    "labelled": Tie(
+        "labelled with tags, metadata or headers",
+        "(j.tags <> '{}' OR j.metadata <> '{}' AND awa.own_metadata(j.metadata) <> '{}')",
+        keys=("_awa_context",),
+    ),
+    "tick": Tie("ticks of a schedule", "j.metadata ? '_awa_cron'", keys=("_awa_cron",)),
+    "debounced": Tie(
+        "debounced", "awa.is_debounced((awa.stored_keys(j.id)).unique_key)", hint=_MAY_HAVE_KEY
+    ),
+    # The text is empty if the canvas is so large that it is among the arguments.
+    "chained": Tie(
+        "followed by other Celery tasks",
+        f"""({CANVAS} ~ '"(chain|callbacks|chord)":|^$' OR {HAS_OPAQUE_BODY})""",
+    ),
+    "grouped": Tie("members of a Celery group", "j.metadata -> 'celery' ? 'group'"),
+    "child": Tie("children of a workflow", "j.metadata ? '_awa_parent'", keys=("_awa_parent",)),
+    "started": Tie(
+        "workflows with a journal",
+        "(j.metadata ? '_awa_awaits' OR j.metadata ? '_awa_workflow' AND"
+        " (SELECT true FROM awa.workflow_steps s WHERE s.workflow_id = j.id LIMIT 1))",
+        keys=("_awa_workflow", "_awa_awaits"),
+    ),
+    "callback": Tie(
+        "waiting for a callback, or continuing after one",
+        "(j.state = 'waiting_external' OR j.metadata ? '_awa_callback')",
+        keys=("_awa_callback",),
+    ),
+    "compensation": Tie(
+        "compensations for a cancelled workflow",
+        "j.metadata ? '_awa_compensates'",
+        keys=("_awa_compensates",),
+        named_by=("kind", "kinds", *_IS_BY_ID),
+    ),
+    "duplicate": Tie(
+        "cancelled because another job does their work",
+        "j.state = 'cancelled' AND j.errors -> -1 ->> 'error'"
+        " ~ '^((duplicate of|superseded by) job [0-9]|its rerun was undone)'",
+        named_by=_IS_BY_ID,
+    ),
+    "cancelled": Tie(
+        "cancelled", "j.state = 'cancelled'", named_by=("state", "states", *_IS_BY_ID)
+    ),
+    "unique": Tie(
+        "unique by a key", "(awa.stored_keys(j.id)).unique_key IS NOT NULL", hint=_MAY_HAVE_KEY
+    ),
+    "limited": Tie(
+        "limited by a concurrency key",
+        "(awa.stored_keys(j.id)).concurrency_key IS NOT NULL",
+        hint=_among(
+            "SELECT job_id FROM awa.concurrency_admissions"
+            " UNION ALL SELECT job_id FROM awa.deferred_jobs WHERE concurrency_key IS NOT NULL"
+        ),
+    ),
+    # An ordering key only chooses the shard, so it makes no difference in a queue with one.
+    "ordered": Tie(
+        "ordered by a key",
+        "(awa.stored_keys(j.id)).route_shard IS NOT NULL",
+        hint="(SELECT EXISTS (SELECT FROM awa.queue_meta m WHERE m.enqueue_shards > 1))",
+    ),
+}

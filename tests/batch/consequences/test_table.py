@@ -1,0 +1,217 @@
+"""The table has no gap, and previews, chunks, rules and single changes follow it."""
+
+import logging
+import re
+from datetime import UTC, datetime, timedelta
+from functools import reduce
+from operator import or_
+from pathlib import Path
+
+import pytest
+
+import awa
+from awa.batch import KINDS, Effect
+from awa.batch.consequences import count
+from awa.batch.consequences.change import cases_of
+from awa.batch.consequences.table import TABLE
+from awa.batch.kinds.undo import Undo
+from awa.batch.preview import preview
+from awa.batch.submit import submit
+from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
+from awa.rules.actions import ACTIONS
+from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, undone, value
+from tests.rules import kit as rules
+
+WORK = {"kind": "work"}
+# These aren't in a job's metadata: attributes of Python objects, and markers inside values.
+NOT_METADATA = "cursors error fields nul omitted report reported right__ signature stored type"
+
+
+def said(seen):
+    return [(each["tie"], each["jobs"], each["skip_reason"]) for each in seen["consequences"]]
+
+
+def test_every_tie_has_one_cell_for_each_effect():
+    assert TABLE.keys() == TIES.keys()
+    for tie, row in TABLE.items():
+        assert (reduce(or_, row), sum(map(len, row))) == (~Effect.NONE, len(Effect)), tie
+
+
+def test_every_kind_undo_and_action_has_an_effect():
+    undos = [
+        Undo(operation_id="0" * 32, op_kind=name) for name, kind in KINDS.items() if kind.undoable
+    ]
+    effects = [kind.effect for kind in (*KINDS.values(), *ACTIONS.values())]
+    assert all([*effects, *(undo.effects for undo in undos)])
+
+
+def test_every_kind_describes_the_new_values_that_ties_read():
+    for name, kind in KINDS.items():
+        changed = kind.changes.columns & COLUMNS.keys() - {"id", "attempt", "errors"}
+        assert changed <= kind.after.keys(), name
+
+
+def test_every_key_that_awa_writes_is_a_tie_or_harmless():
+    files = [p for p in Path(awa.__file__).parent.rglob("*") if p.suffix in (".py", ".sql")]
+    written = {key for path in files for key in re.findall(r"_awa_[a-z_]+", path.read_text())}
+    written -= {f"_awa_{name}" for name in NOT_METADATA.split()}
+    assert written == {key for tie in TIES.values() for key in tie.keys} | HARMLESS_KEYS.keys()
+
+
+def test_skips_that_chunks_enforce_are_cheap_and_read_only_the_job():
+    for applied in cases_of(~Effect.NONE):
+        if applied.is_enforced:
+            assert (applied.hint, re.search(r"\b[nk]\.", applied.when)) == (None, None)
+
+
+@pytest.mark.parametrize("op_kind", KINDS)
+async def test_preview_of_jobs_without_ties_counts_no_case(conn, op_kind, monkeypatch):
+    await add_jobs(conn, 2, args={"product": 1})
+    monkeypatch.setattr(count, "_read", None)
+    assert said(await preview(conn, op_kind, WORK, KINDS[op_kind].example())) == []
+
+
+async def test_retry_skips_duplicates_unless_they_are_selected(conn, runner):
+    _, first, _ = await add_jobs(conn, 3)
+    await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)
+    for search in (WORK, WORK | {"state": "cancelled"}):
+        seen = await preview(conn, "retry", search, {})
+        assert (said(seen), seen["sample"]) == ([("duplicate", 2, "duplicate")], [])
+    done = await operate(conn, runner, "retry", {}, WORK, plan_token=None)
+    assert done["totals"] == {"skipped": {"duplicate": 2}}
+    for search in ({"ids": [first]}, {"ties": ["duplicate"]}):
+        assert ("duplicate", 1, None) in said(await preview(conn, "retry", search, {}))
+        assert (await operate(conn, runner, "retry", {}, search))["processed"] == 1
+
+
+async def test_plan_with_many_skipped_jobs_has_not_drifted(conn, runner):
+    await add_jobs(conn, 500)
+    await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)
+    token = (await preview(conn, "retry", WORK, {}))["plan_token"]
+    assert (await operate(conn, runner, "retry", {}, WORK, plan_token=token))["skipped"] == 499
+
+
+async def test_chunk_skips_a_job_that_got_its_tie_after_the_scan(conn, runner):
+    _, duplicate = await add_scheduled(conn, 2)
+    begun = await submit(conn, "dedupe", WORK, {"per": "kind"})
+    while not await value(conn, "SELECT count(*) FROM awa.batch_operation_items"):
+        await runner.step()
+    tie = "UPDATE awa.deferred_jobs SET metadata = '{\"_awa_callback\": 1}' WHERE job_id = %s"
+    await conn.execute(tie, [duplicate])
+    await run_to_end(runner)
+    done = await check_sums(conn, begun["id"])
+    assert done["totals"] == {"skipped": {"no_longer_duplicate": 1}}
+
+
+async def test_duplicate_is_shown_with_the_job_that_is_kept(conn):
+    kept, duplicate = await add_jobs(conn, 2, args={"n": 1, "password": "hunter2"})
+    (job,) = (await preview(conn, "dedupe", WORK, {"per": "arg:n"}))["sample"]
+    assert (job["id"], job["kept"]["id"], job["kept"]["args"]) == (duplicate, kept, job["args"])
+
+
+async def test_move_warns_only_about_the_jobs_that_leave_their_hold(world):
+    await add_jobs(world.conn, 2, queue="a")
+    await add_scheduled(world.conn, 1, queue="a")
+    await add_jobs(world.conn, 4, queue="a", tags=["stays"])
+    await rules.create(world, "hold", queue="a")
+    await rules.create(world, "hold", tag="stays")
+    assert said(await preview(world.conn, "move_queue", WORK, {"queue": "b"})) == [
+        ("held", 3, None)
+    ]
+    assert said(await preview(world.conn, "set_priority", WORK, {"priority": 1})) == []
+
+
+async def test_edit_warns_about_jobs_that_a_limit_has_parked(world):
+    await add_jobs(world.conn, 3, tags=["acme"])
+    await rules.create(world, "limit", {"max_running": 1}, tag="acme")
+    assert len(await rules.take(world)) == 1
+    seen = await preview(world.conn, "remove_tags", WORK, {"tags": ["acme"]})
+    assert said(seen) == [("held", 2, None)]
+
+
+async def test_move_into_a_cancel_rule_is_announced(world):
+    await add_jobs(world.conn, 2)
+    rule = await rules.create(world, "cancel", queue="b")
+    (warning,) = (await preview(world.conn, "move_queue", WORK, {"queue": "b"}))["consequences"]
+    assert (warning["jobs"], str(rule) in warning["text"], warning["without"]) == (2, True, None)
+
+
+async def test_count_from_a_sample_says_so(world, monkeypatch):
+    monkeypatch.setattr(count, "SAMPLE_MAX_JOBS", 100)
+    await add_jobs(world.conn, 1_000, queue="a")
+    await rules.create(world, "hold", queue="a")
+    seen = await preview(world.conn, "move_queue", WORK, {"queue": "b"})
+    (warning,) = seen["consequences"]
+    assert (warning["is_estimate"], "about" in warning["text"]) == (True, True)
+    assert 600 < warning["jobs"] <= 1_000
+    assert any("in a sample" in text for text in seen["warnings"])
+
+
+async def test_fleet_adds_up_the_jobs_of_a_warning(two):
+    async with awa.Fleet(two.urls) as fleet:
+        for name, jobs in (("eu", 1), ("us", 2)):
+            await fleet.insert_many([{}] * jobs, kind="work", queue="a", database=name)
+        await fleet.create_rule("hold", {}, {"queue": "a"})
+        seen = await fleet.preview_batch_operation("move_queue", {"queue": "b"}, WORK)
+    assert said(seen) == [("held", 3, None)]
+    assert sum("releases" in text for text in seen["warnings"]) == 1
+    assert said(seen["databases"]["us"]) == [("held", 2, None)]
+
+
+@pytest.mark.parametrize(
+    ("search", "is_spared"),
+    [
+        ({"tag": "shop"}, True),
+        ({"queue": "default"}, True),
+        (WORK, False),
+        ({"ties": ["compensation"]}, False),
+    ],
+)
+async def test_cancel_rule_spares_compensations_unless_it_names_them(world, search, is_spared):
+    refund = "SELECT awa.enqueue('work', tags => '{shop}', metadata => '{\"_awa_compensates\": 1}')"
+    (job,) = await world.fetch(refund)
+    seen = await rules.service.preview(rules.on(world.conn), "cancel", {}, search)
+    assert said(seen) == [("compensation", 1, "compensation" if is_spared else None)]
+    await rules.create(world, "cancel", **search)
+    await rules.serve(world)
+    assert await rules.take_ids(world) == [job] * is_spared
+
+
+async def test_rule_cannot_depend_on_holds(world):
+    with pytest.raises(awa.ValidationError, match="whether rules hold"):
+        await rules.service.preview(rules.on(world.conn), "hold", {}, {"ties_none": ["held"]})
+
+
+async def test_operation_that_holds_its_jobs_can_leave_out_a_tie(world, runner):
+    await add_jobs(world.conn, 2, tags=["held"])
+    await add_jobs(world.conn, 3)
+    await rules.create(world, "hold", tag="held")
+    await submit(world.conn, "cancel", WORK | {"ties_none": ["held"]}, {}, hold_jobs=True)
+    assert await rules.take(world) == []
+    await run_to_end(runner)
+    assert await world.fetch("SELECT count(*) FROM awa.jobs WHERE state = 'cancelled'") == [3]
+
+
+@pytest.mark.parametrize("add", [add_jobs, add_scheduled])
+@pytest.mark.parametrize(("action", "spec"), [("set_priority", {"priority": 1}), ("cancel", {})])
+async def test_undone_rule_does_not_block_an_earlier_undo(world, runner, add, action, spec):
+    await add(world.conn, 2)
+    move = await operate(world.conn, runner, "move_queue", {"queue": "wrong"}, WORK)
+    rule = await rules.create(world, action, spec, **WORK)
+    await rules.serve(world)
+    await rules.end(world, rule)
+    await rules.serve(world)
+    assert (await undone(world.conn, runner, {"id": rule}))["processed"] == 2
+    assert (await undone(world.conn, runner, move))["processed"] == 2
+
+
+async def test_change_of_a_single_job_logs_its_consequences(database_url, caplog):
+    async with awa.AsyncClient(database_url) as client:
+        held = await client.insert({}, kind="work", queue="a")
+        later = await client.insert({}, kind="k", run_at=datetime.now(UTC) + timedelta(days=30))
+        await client.create_rule("hold", {}, {"queue": "a"})
+        await client.cancel(later.id)
+        with caplog.at_level(logging.WARNING):
+            await client.move_job(held.id, "default")
+            await client.retry(later.id)
+    assert ("releases 1 job" in caplog.text, "runs 1 job early" in caplog.text) == (True, True)
