@@ -24,7 +24,7 @@ _REASONS: Final = {
     "finished": "already finished",
     "cancelled": "already cancelled",
     "not_found": "deleted",
-    "noop": "already had these values",
+    "noop": "needed no change",
     "filter_drift": "no longer matched the filter",
     "unique_conflict": "unique key held by another job",
     "was_running": "running when it was cancelled",
@@ -128,6 +128,15 @@ def effects(spec: Kind, jobs: int) -> list[str]:
             "operation at any time; jobs already changed stay changed."
         )
     return known
+
+
+def unchanged(spec: Row, jobs: int) -> str:
+    """Return why some jobs of a preview need no change."""
+    have, lack = ("has", "lacks") if jobs == 1 else ("have", "lack")
+    if not (steps := [step for step in ("rename", "remove") if spec.get(step)]):
+        return f"{number_of_jobs(jobs)} already {have} these values."
+    values = f", and {have} the values to set" if spec.get("set") else ""
+    return f"{number_of_jobs(jobs)} {lack} the arguments to {' or '.join(steps)}{values}."
 
 
 def phase(row: Row) -> str:

@@ -180,7 +180,7 @@ async def test_hidden_values_stay_hidden(conn: Conn, runner: Runner, spec: Any) 
         await preview(conn, "edit_args", WORK, spec)
     with masking(DEFAULT_MASK, searchable=True):
         seen = await preview(conn, "edit_args", WORK, spec)
-    assert bool(seen["warnings"]) == (spec == {"rename": {"auth.password": "note"}})
+    assert ("is hidden" in str(seen["warnings"])) == (spec == {"rename": {"auth.password": "note"}})
     done = await operate(conn, runner, "edit_args", spec, WORK)
     with masking(DEFAULT_MASK, searchable=False):
         shown = [

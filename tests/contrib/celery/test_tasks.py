@@ -355,3 +355,13 @@ def test_probes_of_a_breaker_do_not_fail_although_celery_would_not_retry_them(wo
     with pytest.raises(ZeroDivisionError):
         get(probes[0])
     assert working.notes(probes[0].id) == ["errback ZeroDivisionError", "failure ZeroDivisionError"]
+
+
+def test_preview_compares_an_edit_with_the_parameters_of_the_task(working):
+    with awa.Client(working.url) as client:
+        get(add.delay(1, 2))  # so the worker has started
+        later = add.apply_async((1, 2), countdown=3600)
+        selection = {"kind": add.name, "state": "scheduled"}
+        seen = client.preview_batch_operation("edit_args", {"set": {"other": 1}}, selection)
+        later.revoke()
+    assert any("argument other, so" in warning for warning in seen["warnings"])

@@ -32,7 +32,7 @@ _PRIORITY_CHOICES: Final = [
     {"const": 4, "title": "4 (last)"},
 ]
 
-Read = Callable[[str], Awaitable[list[dict[str, Any]]]]
+Read = Callable[..., Awaitable[list[dict[str, Any]]]]
 """Runs a statement about the jobs of a preview."""
 Sentences = Mapping[str, str]
 """Sentences of a preview, by the count of `batch/relatives` that has to be above zero."""

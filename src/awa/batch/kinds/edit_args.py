@@ -15,6 +15,7 @@ from pydantic_core import PydanticCustomError
 from awa.batch.changes import Changes
 from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register, split_list
+from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
 from awa.core.json import STRICT, loads_strictly
@@ -186,12 +187,12 @@ class EditArgs(EditingKind):
         ]
 
     async def findings(self, read: Read) -> list[str]:
-        (kept,) = await read("kinds/kept_keys")
-        return [
-            f"For {number_of_jobs(jobs)}, the {key} key stays as it is, because it can't be "
+        (row,) = await read("kinds/edit_findings", **SAMPLE)
+        return Comparison(row).of_edit(self.set or {}, self.remove or [], self.rename or {}) + [
+            f"For {number_of_jobs(row[key])}, the {key} key stays as it is, because it can't be "
             "computed from the new arguments."
-            for key, jobs in kept.items()
-            if jobs
+            for key in ("unique", "concurrency")
+            if row[key]
         ]
 
     def _refuse_hidden_fields(self) -> None:

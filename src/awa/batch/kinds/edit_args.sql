@@ -25,18 +25,33 @@ awa.edited_args(j.args, (SELECT paths FROM awa.edit_steps(%(edits)s)),
 ({new_args})::text = j.args::text
 
 
--- name: kept_keys
--- Counts the jobs whose keys can't be computed for their new arguments.
+-- name: edit_findings
+-- Counts the matching jobs, and those whose keys can't be computed for their new arguments. Also
+-- returns a random sample with its old and new arguments, and the parameters of its tasks.
 -- index: those of {jobs} and awa.keys_of_job
--- bound: the matching jobs
--- params: those of the filter and of {new_args}
+-- bound: the matching jobs; returns sample_jobs of them, and twice sample_bytes of arguments
+-- params: sample_jobs, sample_bytes, and those of the filter and of {new_args}
+WITH matching AS MATERIALIZED (
+    SELECT j.id, j.kind, j.args, j.metadata, j.lane_id, j.lane_seq, j.slot FROM {jobs} j
+     WHERE {filter}
+), sample AS MATERIALIZED (
+    SELECT s.kind, s.args, s.metadata -> 'celery' -> '_call' AS form,
+           sum(octet_length(s.args::text)) OVER (ORDER BY hashint8(s.id)) AS bytes
+      FROM (SELECT * FROM matching ORDER BY hashint8(id) LIMIT %(sample_jobs)s) s
+)
 SELECT count(*) FILTER (WHERE k.unique_key IS NOT NULL AND awa.changed_recipe(
            k.unique_key, k.kind, k.kind, k.args, k.new_args) IS NULL) AS unique,
        count(*) FILTER (WHERE k.concurrency_key IS NOT NULL AND awa.edited_key(
-           k.concurrency_key, k.kind, k.args, k.new_args) IS NULL) AS concurrency
+           k.concurrency_key, k.kind, k.args, k.new_args) IS NULL) AS concurrency,
+       (SELECT count(*) FROM matching) AS jobs,
+       (SELECT json_agg(json_build_array(j.kind, j.args::text, ({new_args})::text,
+                                         j.form -> 'positional', j.form -> 'rest',
+                                         j.form ? 'content'))
+          FROM sample j WHERE j.bytes <= %(sample_bytes)s) AS calls,
+       (SELECT json_object_agg(t.kind, t.parameters) FROM awa.task_keys t
+         WHERE t.parameters IS NOT NULL AND t.kind IN (SELECT kind FROM sample)) AS parameters
   FROM (SELECT j.kind, j.args, x.unique_key, x.concurrency_key, {new_args} AS new_args
-          FROM (SELECT j.id, j.kind, j.args, j.lane_id, j.lane_seq, j.slot FROM {jobs} j
-                 WHERE {filter} OFFSET 0) j
+          FROM matching j
          CROSS JOIN LATERAL awa.keys_of_job(j.id, j.lane_id, j.lane_seq, j.slot) x
          WHERE x.unique_key IS NOT NULL OR x.concurrency_key IS NOT NULL
         OFFSET 0) k

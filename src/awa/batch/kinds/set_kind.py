@@ -9,6 +9,7 @@ from pydantic import Field
 from awa.batch.changes import Changes
 from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
+from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.sources import EDITABLE
 from awa.core.checks import check_kind
 from awa.core.errors import nearest
@@ -56,7 +57,13 @@ class SetKind(EditingKind):
 
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/renamed_kinds")
-        return list(self._findings(counts)) if counts["kinds"] else []
+        if not counts["kinds"]:
+            return []
+        warnings = list(self._findings(counts))
+        if (await read("kinds/takes_other_arguments", old_kinds=counts["kinds"]))[0]["differs"]:
+            (row,) = await read("kinds/renamed_calls", **SAMPLE)
+            warnings += Comparison(row).of_kind(self.kind)
+        return warnings
 
     def _findings(self, counts: dict[str, Any]) -> Iterator[str]:
         if len(kinds := counts["kinds"]) > 1:

@@ -71,9 +71,16 @@ class Handlers:
         self._limits.clear()
         for kind in self._celery.app.tasks.keys() - self._kinds:
             queue = self._celery.queue_of(kind)
-            keep = getattr(self._celery.app.tasks[kind], "awa_keep", None)
+            task = self._celery.app.tasks[kind]
             self._client.tasks.add(
-                dict, self._handle, kind=kind, queue=queue, on_failed=_report_later, keep=keep
+                dict,
+                self._handle,
+                None,
+                task.run if task.typing else None,  # as Celery checks calls
+                kind=kind,
+                queue=queue,
+                on_failed=_report_later,
+                keep=getattr(task, "awa_keep", None),
             )
             self._kinds.add(kind)
 

@@ -1,5 +1,6 @@
 """Tell the database how tasks derive keys, for edits and for producers that lack the tasks."""
 
+import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -8,11 +9,12 @@ from psycopg.types.json import Jsonb
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.tasks.args_form import args_form
+from awa.core.tasks.parameters import parameters_of
 from awa.core.tasks.task import Task
 
 
 async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
-    """Store the unique options, the templates of concurrency keys and the defaults of tasks."""
+    """Store the unique options, the concurrency keys, the defaults and the parameters of tasks."""
     keys = {}
     is_utf8 = conn.info.parameter_status("server_encoding") == "UTF8"
     for task in tasks:
@@ -21,6 +23,7 @@ async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
             "unique_opts": task.defaults.get("unique_opts"),
             "concurrency_key": key if isinstance(key, str) else None,
             "args_form": args_form(task, is_utf8=is_utf8),
+            "parameters": json.dumps(parameters_of(task)),
         }
     if keys:
         await run.count(conn, "engine/publish_keys", {"keys": Jsonb(keys)})

@@ -156,6 +156,7 @@ class Task(Generic[A]):
     is_workflow: bool = False
     autoretry_for: tuple[type[BaseException], ...] | None = None
     keep_s: float | None = None
+    calls: Callable[..., Any] | None = None  # the function that the handler of a Celery task calls
     ends_plainly: bool = field(init=False)  # a completion without a result stores nothing else
 
     def __post_init__(self) -> None:
@@ -205,6 +206,8 @@ class Tasks:
         args_type: type[A],
         handler: Handler[A],
         signature: Signature | None = None,
+        calls: Callable[..., Any] | None = None,
+        /,
         **options: Unpack[TaskOptions[A]],
     ) -> Task[A]:
         """Register a handler. Raises ValidationError, and Conflict if the kind has one."""
@@ -241,6 +244,7 @@ class Tasks:
             is_workflow=is_workflow,
             autoretry_for=_exception_classes(options.get("autoretry_for")),
             keep_s=_keep_seconds(options.get("keep")),
+            calls=calls,
         )
         _check_execution(task, options.get("executor"))
         self.include([task, *(replace(task, kind=one) for one in task.aliases if one != kind)])

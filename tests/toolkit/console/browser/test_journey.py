@@ -204,7 +204,7 @@ async def test_each_skip_reason_links_to_its_jobs(site: Site, open_page: OpenPag
     page = (await open_page(site)).page
     await visit(page, f"operations/{row['id']}")
     await follow(page, page.locator('.op-accounts a[href*="reason=noop"]'))
-    await expect(page.locator("#items .chip")).to_contain_text("already had these values")
+    await expect(page.locator("#items .chip")).to_contain_text("needed no change")
     rows = page.locator("#items").get_by_role("row")
     await expect(rows).to_have_count(4)
     await expect(rows.nth(1)).to_contain_text("skipped")

@@ -1,0 +1,273 @@
+"""Compare the calls after an edit or a new kind with the jobs, and with the tasks' parameters.
+
+The comparison reads a random sample, which has all jobs of a small selection. Its warnings name
+arguments and types, but never a value.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from awa.batch.kinds.fitting import CallForm, Misfit, Path, misfits_of_call, names_at
+from awa.core.errors import nearest
+from awa.core.json import loads
+from awa.core.query import search_text
+from awa.core.query.masking import hidden_in_output
+from awa.core.tasks.parameters import Accepted
+from awa.core.units.formatting import quantity
+
+SAMPLE: Final = {"sample_jobs": 1_000, "sample_bytes": 1_000_000}
+"""The limits of the statements that read the sample."""
+WARNINGS_MAX_COUNT: Final = 8
+NAME_MAX_CHARS: Final = 100
+
+_ABSENT: Final = object()
+_JSON_TYPES: Final[dict[type, str]] = {
+    type(None): "null",
+    bool: "boolean",
+    int: "number",
+    float: "number",
+    str: "string",
+    list: "array",
+    dict: "object",
+}
+_TYPE_WORDS: Final = {"null": "null", "string": "a text", "array": "a list", "object": "an object"}
+_MISFITS: Final = {
+    "ignored": "The task {kind} doesn't take the argument {name}, and would ignore it in {jobs}.",
+    "refused": "The task {kind} doesn't take the argument {name}, so {jobs} would fail.",
+    "missing": "The task {kind} requires the argument {name}, so {jobs} would fail.",
+    "invalid": "The task {kind} expects {expected} for {name}, so {jobs} would fail.",
+}
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Call:
+    """A job of the sample. `new_args` is absent if the edit can't be applied."""
+
+    kind: str
+    args: Any
+    new_args: Any
+    form: CallForm
+
+
+class Comparison:
+    """The sample that `kinds/edit_findings` or `kinds/renamed_calls` has returned."""
+
+    def __init__(self, row: Mapping[str, Any]) -> None:
+        self._jobs: int = row["jobs"]
+        self._calls = list(_parsed(row["calls"] or ()))
+        described = (row["parameters"] or {}).items()
+        self._tasks: dict[str, Accepted] = {kind: json.loads(text) for kind, text in described}
+
+    def of_edit(
+        self, values: Mapping[str, Any], removed: Iterable[str], renames: Mapping[str, str]
+    ) -> list[str]:
+        """Return the warnings about an edit of arguments."""
+        written = [_path(name) for name in (*values, *renames.values())]
+        sources = [_path(name) for name in (*removed, *renames)]
+        targets = [_path(name) for name in renames.values()]
+        own_values = [name for name in values if not _is_written(_path(name), targets)]
+        warnings = [
+            *self._absent(removed, "there is nothing to remove"),
+            *self._absent(renames, "there is nothing to rename"),
+            *self._absent(own_values, "this adds it"),
+            *self._retyped(values),
+            *self._replaced(renames),
+            *self._unreached(written),
+            *self._misfits(None, written, sources),
+        ]
+        if warnings or sources:
+            warnings += self._undescribed()
+        return self._limited(warnings)
+
+    def of_kind(self, kind: str) -> list[str]:
+        """Return the warnings about giving the jobs another kind."""
+        return self._limited(list(self._misfits(kind, [], [])))
+
+    def _absent(self, names: Iterable[str], result: str) -> Iterator[str]:
+        for path in map(_path, names) if self._calls else ():
+            if all(_at(call.args, path) is _ABSENT for call in self._calls):
+                jobs = f"{len(self._calls):,} {'sampled ' if self._is_sample else ''}jobs"
+                subject = f"None of the {jobs} has" if self._jobs > 1 else "The job has no"
+                article = " the" if self._jobs > 1 else ""
+                hint = self._hint(path, self._tasks.values(), self._calls)
+                yield f"{subject}{article} argument {_shown(path)}, so {result}.{hint}"
+
+    def _retyped(self, values: Mapping[str, Any]) -> Iterator[str]:
+        for path in map(_path, values):
+            by_types = defaultdict(list)
+            for call in self._calls:
+                old, new = _type_at(call.args, path), _type_at(call.new_args, path)
+                if old not in (None, "null", new) and new is not None:
+                    by_types[old, new].append(call)
+            for (old, new), calls in by_types.items():
+                words = " to ".join(_TYPE_WORDS.get(str(name), f"a {name}") for name in (old, new))
+                fact = f"In {self._count(calls)}, the type of {_shown(path)} changes from {words}."
+                yield fact + self._without(calls, [path])
+
+    def _replaced(self, renames: Mapping[str, str]) -> Iterator[str]:
+        for paths in ([_path(new), _path(old)] for old, new in renames.items()):
+            if calls := [c for c in self._calls if all(_type_at(c.args, at) for at in paths)]:
+                lost = f"the rename replaces the value that {_shown(paths[0])} already has"
+                yield f"In {self._count(calls)}, {lost}.{self._without(calls, paths)}"
+
+    def _unreached(self, written: list[Path]) -> Iterator[str]:
+        if calls := [call for call in self._calls if call.new_args is _ABSENT]:
+            parents = [path[:end] for path in written for end in range(1, len(path))]
+            yield (
+                f"The edit can't be applied to {self._count(calls)}, because a path leads through "
+                f"a value that has no such field or item.{self._without(calls, parents)}"
+            )
+        if calls := [call for call in self._calls if call.form.is_opaque]:
+            yield (
+                f"For {self._count(calls)}, Celery has stored the call as a whole, so the task "
+                f"won't see the edit.{self._without(calls, [('secret_body',)])}"
+            )
+
+    def _misfits(self, to: str | None, written: list[Path], sources: list[Path]) -> Iterator[str]:
+        """Describe what doesn't fit the task, unless it didn't before and the edit leaves it."""
+        by_misfit: dict[tuple[str, Misfit], list[_Call]] = defaultdict(list)
+        for call in self._calls:
+            kind, before = to or call.kind, self._tasks.get(call.kind)
+            if kind not in self._tasks or call.new_args is _ABSENT:
+                continue
+            misfits = misfits_of_call(self._tasks[kind], call.new_args, call.form)
+            known = misfits_of_call(before, call.args, call.form) if misfits and before else []
+            new = {
+                misfit._replace(path=_visible(misfit.path)): None
+                for misfit in misfits
+                if misfit not in known
+                or (call.new_args != call.args and _is_written(misfit.path, written))
+            }
+            for misfit in new:
+                by_misfit[kind, misfit].append(call)
+        failures_first = sorted(by_misfit.items(), key=lambda pair: pair[0][1].how == "ignored")
+        for (kind, (how, path, expected)), calls in failures_first[: WARNINGS_MAX_COUNT + 1]:
+            words = {"kind": kind, "name": _shown(path), "jobs": self._count(calls)}
+            text, task = _MISFITS[how].format(expected=expected, **words), self._tasks[kind]
+            if how in ("ignored", "refused"):
+                text += self._hint(path, [task], []) or _keywords_hint(task, path)
+            yield text + self._without(calls, [path, *sources])
+
+    def _undescribed(self) -> list[str]:
+        calls = [call for call in self._calls if call.kind not in self._tasks]
+        if not (kinds := sorted({call.kind for call in calls})):
+            return []
+        named = ", ".join(kinds[:3]) + (", …" if kinds[3:] else "")
+        fact = f"No worker has reported the parameters of {named}"
+        return [f"{fact}, so the edit of {self._count(calls)} isn't compared with them."]
+
+    def _limited(self, warnings: list[str]) -> list[str]:
+        if len(warnings) > WARNINGS_MAX_COUNT:
+            warnings[WARNINGS_MAX_COUNT:] = ["There are more warnings about arguments."]
+        if self._jobs and not self._calls:
+            warnings.append("The arguments are too large to be compared with their task.")
+        elif warnings and self._is_sample:
+            sample = f"a sample of {len(self._calls):,} of the {quantity(self._jobs)}"
+            warnings.append(f"The warnings about arguments come from {sample}.")
+        return warnings
+
+    @property
+    def _is_sample(self) -> bool:
+        return len(self._calls) < self._jobs
+
+    def _count(self, calls: list[_Call]) -> str:
+        estimate = quantity(round(len(calls) * self._jobs / len(self._calls)))
+        return f"about {estimate}" if self._is_sample else estimate
+
+    def _hint(self, path: Path, tasks: Iterable[Accepted], calls: list[_Call]) -> str:
+        """Suggest a name that the tasks or the jobs have, for the first one that they lack."""
+        tasks = list(tasks)
+        for depth, name in enumerate(_visible(path)):
+            names = {known for task in tasks for known in names_at(task, path[:depth])}
+            for call in calls:
+                if isinstance(parent := _at(call.args, path[:depth]), dict):
+                    names.update(parent)
+            if name not in names and (close := nearest(name, sorted(names))):
+                return f" Did you mean {_shown((*path[:depth], close, *path[depth + 1 :]))}?"
+        return ""
+
+    def _without(self, calls: list[_Call], paths: list[Path]) -> str:
+        """Name a search that leaves out exactly these jobs of the sample, if others remain."""
+        affected = set(calls)
+        if not (others := [call for call in self._calls if call not in affected]):
+            return ""
+        for selection, keeps in self._searches(calls[0], others, paths):
+            if all(map(keeps, others)) and not any(map(keeps, calls)):
+                return f" To leave them out, search with {search_text.write(selection)}"
+        return ""
+
+    def _searches(
+        self, example: _Call, others: list[_Call], paths: list[Path]
+    ) -> Iterator[tuple[dict[str, Any], Callable[[_Call], bool]]]:
+        """Yield filters that leave out the example, each with the same test in Python."""
+        for path in paths:
+            if any(name.isdecimal() or hidden_in_output.get().hides(name) for name in path):
+                continue
+            place = ".".join(["$", *(n if n.isidentifier() else json.dumps(n) for n in path)])
+            own = _type_at(example.args, path)
+            conditions: dict[str, set[str | None]] = {f"exists({place})": {None}}
+            if own is not None:
+                conditions = {
+                    f"!exists({place})": {*_JSON_TYPES.values()},
+                    f'!({place}.type() == "{own}")': {own},
+                }
+            for condition, left_out in conditions.items():
+                yield {"args_match": condition}, _has_other_type(path, left_out)
+        if not self._is_sample:
+            kinds = sorted({call.kind for call in others})
+            yield {"kinds": kinds}, lambda call: call.kind in kinds
+
+
+def _has_other_type(path: Path, types: set[str | None]) -> Callable[[_Call], bool]:
+    return lambda call: _type_at(call.args, path) not in types
+
+
+def _parsed(rows: Iterable[list[Any]]) -> Iterator[_Call]:
+    for kind, args, new_args, *form in rows:
+        with suppress(ValueError):  # too deep for Python, so it is left out of the sample
+            new = _ABSENT if new_args is None else loads(new_args)
+            yield _Call(kind, loads(args), new, CallForm(*form))
+
+
+def _path(name: str) -> Path:
+    return tuple(name.split("."))
+
+
+def _at(value: Any, path: Path) -> Any:
+    for name in path:
+        if isinstance(value, dict):
+            value = value.get(name, _ABSENT)
+        elif isinstance(value, list) and name.isdecimal() and int(name) < len(value):
+            value = value[int(name)]
+        else:
+            return _ABSENT
+    return value
+
+
+def _type_at(value: Any, path: Path) -> str | None:
+    return _JSON_TYPES.get(type(_at(value, path)))
+
+
+def _is_written(path: Path, written: list[Path]) -> bool:
+    return any(path[: len(other)] == other[: len(path)] for other in written)
+
+
+def _visible(path: Path) -> Path:
+    """Return a path up to its first hidden name, because the names below are part of the value."""
+    hidden = [depth for depth, name in enumerate(path) if hidden_in_output.get().hides(name)]
+    return path[: hidden[0] + 1] if hidden else path
+
+
+def _shown(path: Path) -> str:
+    name = ".".join(path)[:NAME_MAX_CHARS] or "its arguments"
+    return name if name.isprintable() else ascii(name)
+
+
+def _keywords_hint(task: Accepted, path: Path) -> str:
+    if "keywords" not in task or len(path) > 1:
+        return ""
+    return f" For its **{task['keywords']}, write {_shown((task['keywords'], *path))}."

@@ -1,0 +1,32 @@
+-- name: renamed_calls
+-- Returns the number of jobs that get a new kind, a sample of them as kinds/edit_findings does, and
+-- the parameters of the old and the new tasks.
+-- index: that of {jobs}
+-- bound: the matching jobs; returns sample_jobs of them, and sample_bytes of arguments
+-- params: to_kind, sample_jobs, sample_bytes, and those of the filter
+WITH matching AS MATERIALIZED (
+    SELECT j.id, j.kind, j.args, j.metadata FROM {jobs} j
+     WHERE j.kind <> %(to_kind)s::text AND {filter}
+), sample AS MATERIALIZED (
+    SELECT s.kind, s.args, s.metadata -> 'celery' -> '_call' AS form,
+           sum(octet_length(s.args::text)) OVER (ORDER BY hashint8(s.id)) AS bytes
+      FROM (SELECT * FROM matching ORDER BY hashint8(id) LIMIT %(sample_jobs)s) s
+)
+SELECT (SELECT count(*) FROM matching) AS jobs,
+       (SELECT json_agg(json_build_array(j.kind, j.args::text, j.args::text,
+                                         j.form -> 'positional', j.form -> 'rest',
+                                         j.form ? 'content'))
+          FROM sample j WHERE j.bytes <= %(sample_bytes)s) AS calls,
+       (SELECT json_object_agg(t.kind, t.parameters) FROM awa.task_keys t
+         WHERE t.parameters IS NOT NULL
+           AND (t.kind = %(to_kind)s::text OR t.kind IN (SELECT kind FROM sample))) AS parameters
+
+
+-- name: takes_other_arguments
+-- Returns whether a worker has described the new task, and an old task may differ from it.
+-- index: task_keys primary key
+-- params: to_kind, old_kinds
+SELECT EXISTS (SELECT FROM awa.task_keys t, unnest(%(old_kinds)s::text[]) k(kind)
+                 LEFT JOIN awa.task_keys o ON o.kind = k.kind
+                WHERE t.kind = %(to_kind)s::text AND t.parameters IS NOT NULL
+                  AND t.parameters IS DISTINCT FROM o.parameters) AS differs

@@ -1,0 +1,196 @@
+"""Describe the arguments that a task accepts, so that previews can compare edits with them.
+
+A description may accept more than the task does, but never less: whatever has validators of its own
+is `any`. Workers describe all their tasks when they start, so this must not load pydantic.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from inspect import Parameter
+from types import NoneType, SimpleNamespace, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    NotRequired,
+    Required,
+    TypedDict,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+from uuid import UUID
+
+from awa.core.arguments.hints import is_job
+from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
+from awa.core.tasks.task import Task
+
+NESTED_MAX_CLASSES: Final = 4
+
+
+class Accepted(TypedDict, total=False):
+    """The values that a task accepts at one place of its arguments."""
+
+    type: str
+    """`any`, `object`, `list`, `dict`, `union`, `choice`, or the name of one of the `SCALARS`."""
+    fields: dict[str, Accepted]
+    required: list[str]
+    extra: str
+    """What an object does with other fields: `ignore`, `forbid` or `allow`."""
+    items: Accepted
+    """The items of a list, or the values of a dict."""
+    members: list[Accepted]
+    choices: list[str]
+    keywords: str
+    """The field that holds the `**kwargs` of a function task."""
+    positional: list[str]
+    """The parameters of a Celery task that take positional arguments."""
+    has_rest: bool
+    """True if a Celery task has `*args`."""
+
+
+ANY: Final[Accepted] = {"type": "any"}
+SCALARS: Final = (NoneType, bool, int, float, str, Decimal, UUID, datetime, date)
+_LISTS: Final = (list, set, frozenset, Sequence)
+
+
+def parameters_of(task: Task[Any]) -> Accepted:
+    """Return what a task accepts as its arguments."""
+    if task.calls is not None:
+        return _of_plain_call(task.calls)
+    if task.signature is None:
+        return _of_hint(task.args_type, ())
+    wrappers, fields = wrapping(task.function), {}
+    namespaces = getattr(layers(task.function)[-1], "__globals__", {}), task.signature.names
+    accepted: Accepted = {"type": "object", "required": [], "extra": "ignore"}
+    for name, parameter in wrappers.signature.parameters.items():
+        holder = SimpleNamespace(__annotations__={name: parameter.annotation})
+        if is_job(hint := _hints(holder, *namespaces).get(name, Any)):
+            continue
+        fields[name] = _of_hint(hint, ())
+        if parameter.kind is Parameter.VAR_KEYWORD:
+            fields[name], accepted["keywords"] = {"type": "dict", "items": fields[name]}, name
+        elif parameter.kind is Parameter.VAR_POSITIONAL:
+            fields[name] = {"type": "list", "items": fields[name]}
+        elif parameter.default is parameter.empty and name not in wrappers.supplied:
+            accepted["required"].append(name)
+    return accepted | {"fields": fields}
+
+
+def _of_plain_call(function: Callable[..., Any]) -> Accepted:
+    """Describe a function that is called without a check of types, as Celery does."""
+    try:
+        wrappers = wrapping(function)
+    except (TypeError, ValueError):  # it has no signature
+        return ANY
+    parameters = wrappers.signature.parameters.values()
+    kinds = {parameter.kind for parameter in parameters}
+    named = [parameter for parameter in parameters if parameter.kind not in VARIADIC]
+    needed = [parameter.name for parameter in named if parameter.default is parameter.empty]
+    return {
+        "type": "object",
+        "fields": {parameter.name: ANY for parameter in named},
+        "required": [name for name in needed if name not in wrappers.supplied],
+        "extra": "allow" if Parameter.VAR_KEYWORD in kinds else "forbid",
+        "positional": [parameter.name for parameter in named if parameter.kind in POSITIONAL],
+        "has_rest": Parameter.VAR_POSITIONAL in kinds,
+    }
+
+
+def _hints(holder: Any, *namespaces: dict[str, Any]) -> dict[str, Any]:
+    try:
+        return get_type_hints(holder, *namespaces, include_extras=True)
+    except (NameError, AttributeError, TypeError):  # such as an import under TYPE_CHECKING
+        return {}
+
+
+def _of_hint(hint: Any, outer: tuple[type, ...]) -> Accepted:
+    """Describe a type. `outer` are the classes that contain it."""
+    origin, inner = get_origin(hint), get_args(hint)
+    if origin in (Annotated, Required, NotRequired):
+        return ANY if _converts(inner[1:]) else _of_hint(inner[0], outer)
+    if origin in (Union, UnionType):
+        return {"type": "union", "members": [_of_hint(member, outer) for member in inner]}
+    if origin is Literal:
+        return _choice(inner)
+    if (origin or hint) in (*_LISTS, tuple, dict, Mapping):
+        items = _of_hint(inner[-1], outer) if inner and origin is not tuple else ANY
+        return {"type": "dict" if (origin or hint) in (dict, Mapping) else "list", "items": items}
+    if hint in SCALARS:
+        return {"type": hint.__name__}
+    is_described = isinstance(hint, type) and hint not in outer and len(outer) < NESTED_MAX_CLASSES
+    return _of_class(hint, (*outer, hint)) if is_described else ANY
+
+
+def _converts(metadata: Iterable[Any]) -> bool:
+    """Return whether annotations have a validator or an alias, which accept other values."""
+    return any(
+        hasattr(note, "__get_pydantic_core_schema__")
+        or getattr(note, "coerce_numbers_to_str", None)
+        or getattr(note, "validation_alias", None)
+        or _converts(getattr(note, "metadata", ()))
+        for note in metadata
+    )
+
+
+def _choice(values: Sequence[Any]) -> Accepted:
+    are_texts = all(type(value) is str for value in values)
+    return {"type": "choice", "choices": list(values)} if are_texts else ANY
+
+
+def _of_class(cls: Any, outer: tuple[type, ...]) -> Accepted:
+    if hasattr(cls, "__pydantic_root_model__"):
+        return _of_model(cls, outer)
+    if any(hasattr(cls, f"__{name}__") for name in ("get_pydantic_core_schema", "pydantic_config")):
+        return ANY
+    if issubclass(cls, Enum):
+        is_closed = all("_missing_" not in vars(base) for base in cls.__mro__ if base is not Enum)
+        return _choice([member.value for member in cls]) if is_closed else ANY
+    is_dataclass = dataclasses.is_dataclass(cls) and not hasattr(cls, "__pydantic_decorators__")
+    if not (is_dataclass or hasattr(cls, "__required_keys__")):
+        return ANY
+    hints = _hints(cls)
+    notes = [note for hint in hints.values() for note in getattr(hint, "__metadata__", ())]
+    if not is_dataclass:  # a TypedDict
+        names = list(cls.__annotations__)
+        # With deferred annotations, __required_keys__ doesn't know about NotRequired.
+        optional = [name for name in names if get_origin(hints.get(name)) is NotRequired]
+        required = sorted((cls.__required_keys__ & hints.keys()).difference(optional))
+    else:
+        parameters = signature_of(cls).parameters
+        names = [*parameters, *(field.name for field in dataclasses.fields(cls))]
+        required = [name for name in parameters if parameters[name].default is Parameter.empty]
+        required = [name for name in required if parameters[name].kind not in VARIADIC]
+        notes += [parameter.default for parameter in parameters.values()]
+    if any(getattr(note, "validation_alias", None) for note in notes):
+        return ANY
+    fields = {name: _of_hint(hints.get(name, Any), outer) for name in names}
+    return {"type": "object", "fields": fields, "required": required, "extra": "ignore"}
+
+
+def _of_model(model: Any, outer: tuple[type, ...]) -> Accepted:
+    config, decorators = model.model_config, model.__pydantic_decorators__
+    reshapes = any(known.info.mode != "after" for known in decorators.model_validators.values())
+    if reshapes or model.__pydantic_root_model__ or decorators.root_validators:
+        return ANY
+    validators = [*decorators.field_validators.values(), *decorators.validators.values()]
+    converted = {name for known in validators for name in known.info.fields}
+    by_name = config.get("populate_by_name") or config.get("validate_by_name")
+    fields, required, extra = {}, [], config.get("extra") or "ignore"
+    for name, info in model.model_fields.items():
+        stored = info.validation_alias or name
+        if not isinstance(stored, str) or (by_name and stored != name):  # it has several names
+            extra = "allow"
+            continue
+        is_converted = converted & {name, "*"} or config.get("coerce_numbers_to_str")
+        is_plain = not (is_converted or _converts(info.metadata))
+        fields[stored] = _of_hint(info.annotation, outer) if is_plain else ANY
+        required += [stored] if info.is_required() else []
+    return {"type": "object", "fields": fields, "required": required, "extra": extra}
