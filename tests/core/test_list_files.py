@@ -218,7 +218,6 @@ def test_a_spreadsheet_without_the_library_names_the_extra(monkeypatch: pytest.M
         ("order_id\n1\n4.00123E+11\n", "line 3 .* rounded"),
         ("order_id\n•••\n", "hidden"),
         ("[1, 2", "not valid JSON"),
-        ("-[ RECORD 1 ]\norder_id | 1\n", "expanded"),
         (b"PK\x03\x04\x14\x00", "spreadsheet"),
         pytest.param("\n".join(map(str, range(100_001))), "more than 100,000", id="long"),
     ],

@@ -7,14 +7,12 @@ from itertools import islice
 from typing import Any, Final
 
 from awa.core.errors import shortened
+from awa.core.lists.cells import Row
 from awa.core.units.formatting import plural, quantity
 
 SHOWN_MAX_LINES: Final = 5
 NAME_MAX_CHARS: Final = 40
 _NAME: Final = re.compile(r"[^@\d][^@]*$")  # errors list these, but never values
-
-Row = tuple[int, list[str]]
-"""The number of a line, and its cells."""
 
 
 @dataclass(slots=True)

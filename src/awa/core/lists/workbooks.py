@@ -5,64 +5,145 @@ import re
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime, time
 from functools import partial
-from typing import Any, Final
+from importlib import import_module
+from itertools import repeat
+from typing import IO, Any, Final
 from zipfile import ZipFile
 
 from awa.core.errors import ValidationError
 from awa.core.formats.files import File
-from awa.core.lists.list_reading import Row
+from awa.core.lists.cells import Doubtful, Row
 from awa.core.query.listed import key_of
 
 UNPACKED_MAX_BYTES: Final = 128 * 1024 * 1024
 SHEET_MAX_CELLS: Final = 10_000_000
+# The library holds a whole row in memory, and every part of the file that has no rows.
+ROW_MAX_TAGS: Final = 500_000
+BLOCK_BYTES: Final = 256 * 1024
 EXACT_MAX: Final = 10**15  # a spreadsheet keeps 15 digits
 
 _HIDDEN_ROW: Final = re.compile(rb"""<(?:\w+:)?row\s[^<>]*?hidden=["'](?:1|true)""")
+_ROW_OR_STRING: Final = re.compile(rb"<(?:\w+:)?(?:row|si)[\s>/]")
+_FORMULA: Final = re.compile(rb"<(?:\w+:)?f[\s>/]")
+_NEVER_CALCULATED: Final = re.compile(rb"""fullCalcOnLoad=["'](?:1|true)""")
+_STRUCK: Final = (
+    "it is struck through, so it may or may not be meant; delete the row, or clear its format"
+)
+_NO_RESULT: Final = (
+    "it has a formula without a stored result; open the file in a spreadsheet program, and save it"
+)
+
+
+class _Archive(ZipFile):
+    """A spreadsheet whose parts are measured before the library parses them."""
+
+    def __init__(self, file: File, data: bytes) -> None:
+        super().__init__(io.BytesIO(data))
+        self._file, self._measured = file, set[str]()
+        if sum(part.file_size for part in self.infolist()) > UNPACKED_MAX_BYTES:
+            limit = f"{UNPACKED_MAX_BYTES // 2**20} MiB"
+            raise file.error(f"it is larger than {limit} when unpacked", hint="save it as CSV")
+
+    def open(self, name: Any, *args: Any, **options: Any) -> IO[bytes]:
+        """Return a part. Raises ValidationError if it has too many cells."""
+        if name not in self._measured:
+            with super().open(name) as part:
+                self._measure(part)
+            self._measured.add(name)
+        return super().open(name, *args, **options)
+
+    def _measure(self, part: IO[bytes]) -> None:
+        cells = tags = 0
+        for block in iter(partial(part.read, BLOCK_BYTES), b""):
+            cells += sum(map(block.count, (b"<c ", b"<c>", b"<c/", b"<row", b"<si")))
+            tags = 0 if _ROW_OR_STRING.search(block) else tags + block.count(b"<")
+            if tags > ROW_MAX_TAGS:
+                problem = "a row, or the list of its formats, is too large"
+                raise self._file.error(problem, hint="save it as CSV")
+            _check_size(self._file, cells)
 
 
 def sheets(file: File, data: bytes) -> dict[str, Callable[[], Iterator[Row]]]:
     """Return a function for the rows of each visible sheet. Both raise ValidationError."""
     try:
-        import openpyxl
+        import_module("openpyxl")
     except ModuleNotFoundError:
         hint = "save it as CSV, or run: pip install 'awa-jobs[xlsx]'"
         raise file.error("reading a spreadsheet needs the extra xlsx", hint=hint) from None
-    with _as_errors_of(file), warnings.catch_warnings(action="ignore", category=UserWarning):
-        archive = ZipFile(io.BytesIO(data))
-        if sum(part.file_size for part in archive.infolist()) > UNPACKED_MAX_BYTES:
-            limit = f"{UNPACKED_MAX_BYTES // 2**20} MiB"
-            raise file.error(f"it is larger than {limit} when unpacked", hint="save it as CSV")
-        book = openpyxl.load_workbook(io.BytesIO(data), read_only=True, data_only=True)
-        visible = [sheet for sheet in book.worksheets if sheet.sheet_state == "visible"]
-    return {sheet.title: partial(_rows, file, archive, sheet) for sheet in visible}
-
-
-def _rows(file: File, archive: ZipFile, sheet: Any) -> Iterator[Row]:
     with _as_errors_of(file):
-        if _HIDDEN_ROW.search(archive.read(sheet._worksheet_path)):
+        archive = _Archive(file, data)
+        book = _book(data, archive, has_results=True)
+        visible = [sheet for sheet in book.worksheets if sheet.sheet_state == "visible"]
+    return {sheet.title: partial(_rows, file, data, archive, sheet) for sheet in visible}
+
+
+def _book(data: bytes, archive: ZipFile, *, has_results: bool) -> Any:
+    """Return the workbook, whose cells have either the results of formulas or their text."""
+    from openpyxl.reader.excel import ExcelReader
+
+    reader = ExcelReader(io.BytesIO(data), read_only=True, data_only=has_results)
+    reader.archive = archive
+    with warnings.catch_warnings(action="ignore", category=UserWarning):
+        reader.read()
+    return reader.wb
+
+
+def _rows(file: File, data: bytes, archive: ZipFile, sheet: Any) -> Iterator[Row]:
+    with _as_errors_of(file):
+        xml = archive.read(sheet._worksheet_path)
+        if _HIDDEN_ROW.search(xml):
             problem = f"the hidden rows of the sheet {sheet.title!r} may or may not be meant"
             raise file.error(problem, hint="show all rows, or copy the visible ones to a new file")
-        sheet.reset_dimensions()  # some programs write a wrong size, which would cut off rows
+        formulas: Iterator[Any] = repeat(())
+        no_results: tuple[object, ...] = (None,)
+        if _FORMULA.search(xml):
+            formulas = _cells(_book(data, archive, has_results=False)[sheet.title])
+            parts = filter(lambda name: name.endswith("workbook.xml"), archive.namelist())
+            if any(_NEVER_CALCULATED.search(archive.read(name)) for name in parts):
+                no_results = (None, 0)  # XlsxWriter stores 0 in place of a result
         cells = 0
-        for line, row in enumerate(sheet.iter_rows(), 1):
-            if (cells := cells + len(row) + 1) > SHEET_MAX_CELLS:
-                raise file.error(f"it has over {SHEET_MAX_CELLS:,} cells", hint="save it as CSV")
-            if any(cell.value is not None and cell.font.strike for cell in row):
-                problem = "it is struck through, so it may or may not be meant"
-                raise file.error(problem, line=line, hint="delete the row, or clear its format")
-            if row:
-                yield line, list(map(_text, row))
+        for line, (row, written) in enumerate(zip(_cells(sheet), formulas, strict=False), 1):
+            _check_size(file, cells := cells + len(row) + 1)
+            texts = list(map(_text, row))
+            for at, (cell, source) in enumerate(zip(row, written, strict=False)):
+                # A result that is an empty text has the type of a text.
+                if source.data_type == "f" and cell.data_type == "n" and cell.value in no_results:
+                    texts[at] = Doubtful.of("=", _NO_RESULT)
+            if texts:
+                yield line, texts
+
+
+def _cells(sheet: Any) -> Iterator[Any]:
+    sheet.reset_dimensions()  # some programs write a wrong size, which would cut off rows
+    return iter(sheet.iter_rows())
+
+
+def _check_size(file: File, cells: int) -> None:
+    if cells > SHEET_MAX_CELLS:
+        raise file.error(f"it has over {SHEET_MAX_CELLS:,} cells", hint="save it as CSV")
 
 
 def _text(cell: Any) -> str:
-    """Return a cell as text. Of a number's format, only leading zeros count, as in 007."""
-    value = cell.value
-    if type(value) not in (int, float):
-        return "" if value is None else str(value)
-    if abs(value) >= EXACT_MAX:
-        return f"{value:E}"  # which a list refuses as rounded
-    return key_of(value).zfill(0 if cell.number_format.strip("0") else len(cell.number_format))
+    """Return a cell as text. Of its format, only leading zeros and a time of day count."""
+    if (value := cell.value) is None:
+        return ""
+    if isinstance(value, bool):
+        text = str(value).lower()
+    elif (
+        isinstance(value, datetime)
+        and value.time() == time()
+        and "h" not in cell.number_format.lower()
+    ):
+        text = value.date().isoformat()
+    elif not isinstance(value, int | float):
+        text = str(value)
+    elif abs(value) >= EXACT_MAX:
+        text = f"{value:E}"  # which a list refuses as rounded
+    else:
+        text = key_of(value).zfill(0 if cell.number_format.strip("0") else len(cell.number_format))
+    return Doubtful.of(text, _STRUCK) if cell.font.strike else text
 
 
 @contextmanager

@@ -1,0 +1,152 @@
+"""Tell the values of a table from a total, and from the rows of a second table."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from awa.core.checks import JOB_ID_MAX
+from awa.core.errors import ValidationError
+from awa.core.formats.files import File
+from awa.core.lists.cells import Row, has_digit, name_of, number_of, text_at, width
+from awa.core.lists.list_reading import Reading
+
+NEAR: Final = 100  # a number so near to the others is no total: 1, 2, 3
+
+_TOTAL: Final = (
+    r"(?:sub|ins|gesamt|zwischen)?"
+    r"(?:totaa?l[es]?|s[uo]mm?[ae]?|count|anzahl|gesamt|ergebnis|average)"
+)
+_TOTAL_WORD: Final = re.compile(rf"(?i)\b{_TOTAL}\b")
+# `Grand total` or `Total orders:`, but no name such as `Total Oil`.
+_TOTAL_LABEL: Final = re.compile(rf"\W*(?i:(?:(?:grand|sub|row)[ -])?{_TOTAL})(?: [a-z]+)*+\W*")
+_WORD: Final = re.compile(r"[^\W\d]{2}")
+
+
+@dataclass(slots=True)
+class _Numbers:
+    """What a total of the rows so far could be."""
+
+    count: int = 0
+    sum: int = 0
+    low: int = JOB_ID_MAX
+    high: int = 0
+
+    def add(self, number: int) -> None:
+        self.count, self.sum = self.count + 1, self.sum + number
+        self.low, self.high = min(self.low, number or self.low), max(self.high, number)
+
+
+@dataclass(slots=True)
+class Body:
+    """The rows below a header. `column` and `totals` are the options."""
+
+    file: File
+    reading: Reading
+    at: int
+    column: str | None
+    totals: str | None
+    _all: _Numbers = field(default_factory=_Numbers)
+    _group: _Numbers = field(default_factory=_Numbers)
+    """The rows since the last total."""
+    _all_have_digits: bool = True
+    _any_has_spaces: bool = False
+
+    def cells(self, rows: Iterator[Row]) -> Iterator[tuple[int, str]]:
+        """Yield the column's cell of each row that is a value. Raises ValidationError."""
+        above_line, above = self.reading.header or (0, [])
+        heading, is_spaced = 0, True
+        title, names = name_of(self.reading.title), set(map(name_of, above))
+        for line, row in rows:
+            has_gap = line - sum(cell.count("\n") for cell in row) > above_line + 1
+            is_spaced &= has_gap or not self._all.count  # an empty line follows each row
+            text = text_at(row, self.at)
+            name = name_of(text) if text else None
+            if name and (name == title or (name in names and names == set(map(name_of, row)))):
+                if heading or has_gap or not self._continues(above, row):
+                    raise self._second_table(line)
+                self.reading.skip("a repeated header", line)
+            elif self._is_total(line, row, above):
+                self.reading.skip("a total", line)
+                self._group = _Numbers()
+            elif not heading and self._is_heading(row, has_gap):
+                heading, is_spaced = line, is_spaced and bool(text)
+                yield line, row[self.at] if text else ""
+            elif text:
+                heading = 0 if is_spaced else heading
+                self._check(row, above_line, above, heading)
+                yield line, row[self.at]
+            else:
+                yield line, ""
+            above_line, above = line, row
+
+    def _continues(self, above: list[str], row: list[str]) -> bool:
+        """Return whether a repeated header is all that divides two tables, as `cat` joins them."""
+        names = self.reading.header[1] if self.reading.header else []
+        is_value = (
+            width(above) > 1 if self.reading.width > 1 else has_digit(text_at(above, self.at))
+        )
+        is_same = list(map(name_of, row)) == list(map(name_of, names))
+        return is_same and (above == names or (is_value and " " not in text_at(above, self.at)))
+
+    def _is_heading(self, row: list[str], has_gap: bool) -> bool:
+        """Return whether a row is unlike the values above it, and set apart from them."""
+        if not self._all.count or self.column == "line" or self.reading.is_jobs:
+            return False
+        if not (text := text_at(row, self.at)):
+            is_alone = width(row) == 1 and not "".join(row[self.at : self.at + 1]).strip()
+            return is_alone and (has_gap or "".join(row).rstrip().endswith(":"))
+        is_word = self._all_have_digits and not has_digit(text)
+        is_phrase = not self._any_has_spaces and " " in text
+        if has_gap:
+            return is_word or is_phrase or text.endswith(":")
+        if width(row) == 1:
+            return text.endswith(":") or (is_word and is_phrase and self._all.count > 1)
+        return is_word and name_of(self.reading.title) in filter(None, map(name_of, row))
+
+    def _check(self, row: list[str], above_line: int, above: list[str], heading: int) -> None:
+        """Refuse a value if the row above it is a header, or if a heading came before it."""
+        text, before = text_at(row, self.at), text_at(above, self.at)
+        number = number_of(text)
+        if heading:
+            raise self._second_table(heading)
+        is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
+        is_word = before and not has_digit(before) and not _TOTAL_LABEL.fullmatch(before)
+        if is_narrow and is_word and number and name_of(before) != name_of(self.reading.title):
+            hint = "for a header, pass its name with --column; for a value, pass --column line"
+            raise self.file.error("it can be a header or a value", line=above_line, hint=hint)
+        self._all.add(number)
+        self._group.add(number)
+        self._all_have_digits &= has_digit(text)
+        self._any_has_spaces |= " " in text
+
+    def _is_total(self, line: int, row: list[str], above: list[str]) -> bool:
+        """Return whether to skip a row as a total. Without the option, such a row is refused."""
+        if self.reading.is_jobs or self.totals == "keep":
+            return False
+        if not (number := number_of(text := text_at(row, self.at))):
+            return self.totals == "skip" and _TOTAL_LABEL.fullmatch(text) is not None
+        if not self._looks_like_total(number, row, row if len(row) > 1 else above):
+            return False
+        if self.totals != "skip":
+            hint = "choose with --totals skip or --totals keep"
+            raise self.file.error("it can be a total or a value", line=line, hint=hint)
+        return True
+
+    def _looks_like_total(self, number: int, row: list[str], labels: list[str]) -> bool:
+        """A name such as `Count Basie` isn't enough: the number has to be a total too."""
+        seen, group = self._all, self._group
+        adds_up = number in (seen.count, seen.sum, group.count, group.sum)
+        if _TOTAL_WORD.search("\0".join(labels)):
+            first, *others = filter(str.strip, labels)
+            is_bare = _TOTAL_LABEL.fullmatch(first) and not any(map(_WORD.search, others))
+            return bool(is_bare) or adds_up or (seen.high > 0 and number < seen.low / 4)
+        is_far = not seen.low / 4 <= number <= seen.high + NEAR
+        has_column = bool(self.reading.header or self.column)
+        return adds_up and seen.count > 1 and ((has_column and is_far) or not row[0].strip())
+
+    def _second_table(self, line: int) -> ValidationError:
+        hint = "keep only the table that is meant, without headings or empty lines in it"
+        if self.reading.width < 2:
+            hint += "; if this line is a value, pass --column line"
+        return self.file.error("another table seems to begin here", line=line, hint=hint)
