@@ -99,13 +99,12 @@ def test_windows_1252_is_read_and_mentioned_if_it_matters(awa: Awa) -> None:
         assert ("1252" in ran.document["list_read"]) == (arg == "name")
 
 
-async def test_misspelt_argument_and_formatted_numbers_get_hints(conn: Conn) -> None:
+async def test_misspelt_argument_gets_a_hint(conn: Conn) -> None:
     await add_jobs(conn, 1, args={"order_id": 100_001})
     where = {"args_in": {"path": "orderid", "values": ["100,001", "#7"]}}
     text = " ".join((await preview(conn, "cancel", where, {}))["warnings"])
     assert "No job has the argument 'orderid'. Did you mean 'order_id'?" in text
     assert "“100,001”, #7." in text
-    assert "thousands separators" in text
 
 
 async def test_kind_of_older_jobs_is_suggested(conn: Conn, monkeypatch: pytest.MonkeyPatch) -> None:

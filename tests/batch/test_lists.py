@@ -14,7 +14,7 @@ from awa.batch.submit import submit
 from awa.core.db import run
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.errors import Conflict, TooSlow, ValidationError
-from awa.core.query import search, search_text
+from awa.core.query import listed_jobs, search, search_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import key_of, with_named_ids
 from awa.core.query.walk import list_jobs
@@ -98,7 +98,7 @@ async def test_a_slow_search_does_not_claim_that_there_is_no_job(
     def too_slow(*_: Any, **__: Any) -> None:
         raise TooSlow("too slow")
 
-    monkeypatch.setattr(lists, "bounded", too_slow)
+    monkeypatch.setattr(listed_jobs, "bounded", too_slow)
     report = (await preview(conn, "cancel", listing(1), {}))["unmatched"]
     assert (report["no_job"], report["unchecked"]) == ([], ["1"])
 

@@ -56,6 +56,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "is_workflow": "true",
         **dict.fromkeys(("ties", "ties_none"), '["later"]'),
         "large_args": '"include"',
+        "near_matches": '"ignore"',
         "args_match": '"$.a > 1"',
         "args_in": '{"path": "a", "values": [1]}',
         "ids_in": f'"1-{24 * "0"}"',

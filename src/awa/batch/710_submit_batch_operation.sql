@@ -84,7 +84,7 @@ BEGIN
         RAISE EXCEPTION 'unknown field % in the filter', quote_literal(unknown)
             USING ERRCODE = '22023',
                 HINT = 'Expected one of ' || array_to_string(fields, ', ') || '.';
-    ELSIF NOT p_allow_all AND p_filter - 'ids' - 'large_args' = '{}'
+    ELSIF NOT p_allow_all AND p_filter - '{ids,large_args,near_matches}'::text[] = '{}'
         AND coalesce(p_filter -> 'ids', '[]') = '[]' THEN
         RAISE EXCEPTION 'the filter is empty; without a filter, every job is changed'
             USING ERRCODE = '22023',

@@ -1,25 +1,25 @@
 """Report the values or ids of a filter's list that select no job."""
 
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, cast
 from uuid import UUID
 
 from psycopg import sql
-from psycopg.types.json import Jsonb
 
-from awa.batch.read import as_uuid, no_such_operation
-from awa.batch.rows import Unmatched
+from awa.batch.read import as_uuid, no_such_operation, submitted_with
+from awa.batch.rows import Preview, Unmatched
+from awa.core.checks import check_idempotency_key
 from awa.core.db import run
-from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Params, Row
-from awa.core.errors import Conflict, TooSlow
+from awa.core.errors import Conflict
+from awa.core.fleet.gather import gather
 from awa.core.formats.tables import CSV
-from awa.core.query import remarks
+from awa.core.query import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.secrets import refuse_hidden_fields
-from awa.core.query.sql import ARG_KEY, compile_filter
+from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
+from awa.toolkit.fleet import Target
 
 REASONS: Final = {
     "no_job": "No job",
@@ -32,40 +32,52 @@ PRESENT_MAX_MS: Final = 10_000
 BY_ID_MAX_JOBS: Final = 20_000
 SHOWN_MAX_VALUES: Final = 10
 SHOWN_MAX_CHARS: Final = 40
-_GROUPED: Final = re.compile(r"\d{1,3}([,.'\s])\d{3}(\1\d{3})*")
 
 
-def key_of(given: JobFilter) -> sql.SQL:
-    """Return the text of the job `j` that the filter's list is compared with."""
-    return sql.SQL("j.id::text" if given.args_in is None else ARG_KEY)
+async def previewed(
+    target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
+) -> Preview:
+    """Return the `preview` of a filter. Raises ValidationError if its list has near matches."""
+    if not _has_values(filter):
+        return await preview(filter)
+    given = JobFilter.parse(filter)
+    settled = await near_matches.settle(target, given)
+    seen = await preview(settled.filter)
+    if given.near_matches is None:
+        near_matches.refuse(given, seen["unmatched"].get("similar", {}))
+    return seen | {"warnings": settled.remarks + seen["warnings"]}
 
 
-def in_any_state(given: JobFilter) -> JobFilter:
-    """Return the filter for the jobs that keep a value from being reported as `no_job`."""
-    if given.args_in is None:
-        return JobFilter.model_construct(ids=given.ids, ids_in=given.ids_in)
-    return given.model_copy(update={"state": None, "states": None})
+async def to_submit(
+    target: Target, filter: Any, options: Mapping[str, Any]
+) -> tuple[Any, list[str]]:
+    """Return the filter to store, and remarks. Raises ValidationError as `previewed`."""
+    if not _has_values(filter):
+        return filter, []
+    key = options.get("idempotency_key")
+    is_checked = options.get("plan_token") is not None
+    if key is not None and not is_checked:  # the first request may have changed the values
+        key = check_idempotency_key(key)
+        earlier = await gather(target, lambda _, conn: submitted_with(conn, key))
+        is_checked = any(earlier.results.values())
+    check = near_matches.settle if is_checked else near_matches.for_change
+    settled = await check(target, JobFilter.parse(filter))
+    return settled.filter, settled.remarks
 
 
-async def values_of(conn: Connection, given: JobFilter) -> list[str]:
-    """Return the distinct values of a filter's list, or else its ids."""
-    if given.args_in is not None and "values" in given.args_in:
-        return list(given.args_in.listed)
-    if given.args_in is None and given.ids is not None:
-        return list(map(str, dict.fromkeys(given.ids)))
-    name = given.ids_in if given.args_in is None else given.args_in["list"]
-    values: list[str] = await run.value(conn, "batch/list_values", {"name": name})
-    return values
+def _has_values(filter: Any) -> bool:
+    fields = filter.given() if isinstance(filter, JobFilter) else filter
+    return isinstance(fields, Mapping) and ("args_in" in fields or "near_matches" in fields)
 
 
 async def with_values(conn: Connection, stored: Row) -> Row:
     """Return an operation's filter with the values of its lists, for another database."""
     whole = dict(stored)
     if "list" in whole.get("args_in", ()):
-        values = await run.value(conn, "batch/list_values", {"name": whole["args_in"]["list"]})
+        values = await run.value(conn, "query/listed_values", {"name": whole["args_in"]["list"]})
         whole["args_in"] = {"path": whole["args_in"]["path"], "values": values}
     if "ids_in" in whole:
-        ids = await run.value(conn, "batch/list_values", {"name": whole.pop("ids_in")})
+        ids = await run.value(conn, "query/listed_values", {"name": whole.pop("ids_in")})
         whole["ids"] = sorted(set(map(int, ids)).intersection(whole.get("ids") or map(int, ids)))
     return whole
 
@@ -77,14 +89,13 @@ async def look_up(
 
     Returns an equivalent filter, which has the ids of the jobs if they are few, and the report.
     """
-    if names := given.stored_lists():
-        await run.row(conn, "awa.check_lists", {"filter": Jsonb(names)})
+    await listed_jobs.check_list(conn, given)
     statement = run.statement("batch/list_eligible").format(
-        key=key_of(given), jobs=eligible, filter=compile_filter(given).sql
+        key=listed_jobs.key_of(given), jobs=eligible, filter=compile_filter(given).sql
     )
     rows = await run.rows_of(conn, statement, {**params, "ids_max": BY_ID_MAX_JOBS + 1})
     matched = {row["value"] for row in rows}
-    others = [value for value in await values_of(conn, given) if value not in matched]
+    others = [value for value in await listed_jobs.values_of(conn, given) if value not in matched]
     ids = [job_id for row in rows for job_id in row["ids"]]
     narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
     return narrowed, cast("Unmatched", await _explained(conn, given, others))
@@ -96,22 +107,12 @@ async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> R
     report: Row = {"path": path, **{reason: [] for reason in REASONS}}
     if not values:
         return report
-    if path is None:
-        jobs, others = "job_places", JobFilter.model_construct(ids=list(map(int, values)))
-    else:
-        jobs, others = "jobs", in_any_state(given)
-    predicate = compile_filter(others)
-    statement = run.statement("batch/list_present").format(
-        key=key_of(given), jobs=sql.Identifier("awa", jobs), filter=predicate.sql
-    )
-    try:
-        async with bounded(conn, "searching all jobs", "try again", max_ms=PRESENT_MAX_MS):
-            present = {row["value"] for row in await run.rows_of(conn, statement, predicate.params)}
-    except TooSlow:
-        return report | {"unchecked": values}
-    for value in values:
-        report["not_eligible" if value in present else "no_job"].append(value)
-    return report
+    others = listed_jobs.in_any_state(given)
+    compared = await listed_jobs.compare(conn, others, values, PRESENT_MAX_MS)
+    missing = set(compared.missing)
+    report["no_job" if compared.is_complete else "unchecked"] = compared.missing
+    report["not_eligible"] = [value for value in values if value not in missing]
+    return report | {"similar": compared.similar} if compared.similar else report
 
 
 def merged(parts: Sequence[Mapping[str, Any]], *, is_complete: bool) -> Unmatched:
@@ -126,18 +127,17 @@ def merged(parts: Sequence[Mapping[str, Any]], *, is_complete: bool) -> Unmatche
             report["unchecked"].append(value)
         else:
             report["not_eligible" if "not_eligible" in own_reasons else "no_job"].append(value)
+    missing = report["no_job"] + report["unchecked"]
+    alike = (listed_jobs.Comparison(missing, part.get("similar", {})) for part in parts)
+    if similar := listed_jobs.merged(alike).similar:
+        report["similar"] = similar
     erased = any("warnings" in part for part in parts)
     return remarks.added(cast("Unmatched", report), [ERASED] if erased else [])
 
 
 def warnings(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:
-    """Return the `summary` of a report, and a hint if its values look like formatted numbers."""
-    grouped = next(filter(_GROUPED.fullmatch, report["no_job"]), None) if report else None
-    hint = (
-        f"“{grouped}” is compared as text, with its separator. If it is a number, save the column "
-        "without thousands separators."
-    )
-    return summary(given, report) + ([hint] if grouped else [])
+    """Return the `summary` of a report, and the similar values that jobs have."""
+    return summary(given, report) + near_matches.remarks(given, (report or {}).get("similar", {}))
 
 
 def summary(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:

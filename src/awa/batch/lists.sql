@@ -7,22 +7,6 @@ SELECT {key} AS value, (array_agg(j.id))[:%(ids_max)s] AS ids
   FROM {jobs} j WHERE {filter} GROUP BY 1
 
 
--- name: list_present
--- Returns the keys of the matching jobs in any state.
--- index: that of {jobs}
--- bound: all jobs stored; the caller sets a statement timeout
--- params: those of the filter
-SELECT DISTINCT {key} AS value FROM {jobs} j WHERE {filter}
-
-
--- name: list_values
--- Returns the values of a stored list, with numbers in their order.
--- index: list_values primary key
--- params: name
-SELECT ARRAY(SELECT v.value FROM awa.list_values v WHERE v.list = %(name)s
-              ORDER BY length(v.value), v.value)
-
-
 -- name: unmatched
 -- Returns the list of an operation, whether its scan has ended, and the values without an item.
 -- index: primary keys

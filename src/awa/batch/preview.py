@@ -91,7 +91,8 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     changed; it is None if counting them takes longer than half a second. `plan_token` is None for a
     database role that may not submit. Raises `ValidationError` as `submit` does, and `TooSlow`.
     """
-    return await with_policy(target, await preview_jobs(target, op_kind, filter, spec, **limits))
+    of_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
+    return await with_policy(target, await lists.previewed(target, filter, of_filter))
 
 
 async def preview_jobs(

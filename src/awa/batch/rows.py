@@ -114,6 +114,9 @@ class Unmatched(Result):
     no_job: Annotated[list[str], "no job has the value and matches the rest of the filter"]
     not_eligible: Annotated[list[str], "the operation changes none of the value's jobs"]
     unchecked: Annotated[list[str], "no job to change; other jobs weren't all searched"]
+    similar: NotRequired[
+        Annotated[dict[str, list[str]], "in a preview: near matches that are left out, by value"]
+    ]
 
 
 class Estimate(TypedDict):

@@ -28,6 +28,7 @@ from awa.core.engine import runtimes
 from awa.core.errors import Conflict, DatabaseError, NotFound
 from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, only
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
+from awa.core.query import near_matches
 from awa.core.query.secrets import mask_filters
 from awa.core.units import formatting
 from awa.toolkit import merge
@@ -262,6 +263,7 @@ async def unsealed(target: Target, token: str, subject: PlanSubject) -> tuple[Pl
     """Return the plan of a token with the total counts, and the current time."""
     databases = as_databases(target)
     tokens = plan.tokens_in(token, databases)
+    subject = replace(subject, filter=(await near_matches.settle(target, subject.filter)).filter)
     gathered = await gather(
         {name: databases[name] for name in tokens},
         lambda name, conn: plan.unsealed(conn, tokens[name], subject),

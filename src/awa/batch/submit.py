@@ -16,7 +16,7 @@ from uuid import UUID, uuid4, uuid5
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import approval, read, wording
+from awa.batch import approval, lists, read, wording
 from awa.batch.parts import (
     get,
     has_nothing_to_undo,
@@ -58,18 +58,19 @@ async def submit(
     the jobs takes longer than `plan_max_ms`.
     """
     databases = as_databases(target)
+    filter, of_list = await lists.to_submit(target, filter, options)
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
     if SOLE not in databases:
         refuse_old_ids(databases, filter)
         row = await Rounds(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
-        return remarks.added(row, warnings + wording.left_out(row))
+        return remarks.added(row, of_list + warnings + wording.left_out(row))
     async with databases[SOLE]() as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        row = remarks.added(row, warnings + wording.left_out(row))
+        row = remarks.added(row, of_list + warnings + wording.left_out(row))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 

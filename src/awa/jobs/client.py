@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from awa.core.engine import change as engine
     from awa.core.engine.insert import insert_job, insert_jobs
     from awa.core.engine.task_keys import publish_keys
-    from awa.core.query import search, walk
+    from awa.core.query import near_matches, remarks, search, walk
     from awa.core.query.filter import JobFilter
     from awa.jobs import change, placeholders
     from awa.jobs.edit import edit_job_args
@@ -46,6 +46,8 @@ else:
     engine = lazy.module("awa.core.engine.change")
     insert_job = lazy.name("awa.core.engine.insert", "insert_job")
     insert_jobs = lazy.name("awa.core.engine.insert", "insert_jobs")
+    near_matches = lazy.module("awa.core.query.near_matches")
+    remarks = lazy.module("awa.core.query.remarks")
     walk = lazy.module("awa.core.query.walk")
     JobFilter = lazy.name("awa.core.query.filter", "JobFilter")
     change = lazy.module("awa.jobs.change")
@@ -181,7 +183,9 @@ class JobMethods(ClientBase):
         async with self.connection() as conn, reading.omitting_large(conn, reading.PYTHON_FACTOR):
             if filter is not None:
                 wanted = await _with_fields(conn, filter, fields)
-            jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
+            listed = await near_matches.for_listing(conn, wanted, is_first_page=before_id is None)
+            remarks.log(listed.remarks)
+            jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
             ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
             results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
         return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]

@@ -18,7 +18,6 @@ from typing import IO, Any, Final, Self
 import orjson
 from psycopg import sql
 from psycopg.rows import dict_row
-from psycopg.types.json import Jsonb
 
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
@@ -30,7 +29,7 @@ from awa.core.fleet.gather import Databases, gather, named_errors
 from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format, with_stored_digits
 from awa.core.json import with_long_integers
-from awa.core.query import search
+from awa.core.query import listed_jobs, near_matches, remarks, search
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import MASKED, Mask, hidden_in_output
 from awa.core.query.shown import KEYS, shown
@@ -63,6 +62,7 @@ async def export_to(
     if isinstance(filter, str):
         filter = search.parse(filter, now=datetime.now(UTC)).filter
     export = await Export.begin(databases, JobFilter.parse(filter), format_named(format))
+    remarks.log(export.warnings)
     with (
         written(fspath(file), "file")
         if isinstance(file, str | PathLike)
@@ -89,6 +89,9 @@ class Export:
     last_ids: dict[str, int]
     form: Format
     mask: Mask
+    warnings: list[str]
+    """Remarks about the filter's list, such as the values without a job."""
+    missing: list[str]
     jobs: int = field(default=0, init=False)
     _edited: frozenset[int] = field(default=frozenset(), init=False)
     """The jobs of the current page whose keys may be made of a secret that an edit has removed."""
@@ -100,15 +103,18 @@ class Export:
         """Check the filter, and that every database is there. Raises AwaError."""
 
         async def last_id(_: str, conn: Connection) -> int:
-            compile_filter(given)
-            await run.row(conn, "awa.check_lists", {"filter": Jsonb(given.stored_lists())})
+            await listed_jobs.check_list(conn, given)
             if given.args_match is not None:
                 await run.value(conn, "awa.json_predicate", {"text": given.args_match})
             return int(await run.value(conn, "jobs/export_last"))
 
         found = await gather(databases, last_id)
         found.check_all("nothing was exported; try again, or export each database by itself")
-        return cls(databases, given, found.results, form, mask or hidden_in_output.get())
+        settled = await near_matches.for_export(databases, given)
+        mask = mask or hidden_in_output.get()
+        return cls(
+            databases, settled.filter, found.results, form, mask, settled.remarks, settled.missing
+        )
 
     async def blocks(self) -> AsyncIterator[bytes]:
         """Yield the file in parts. Only the last one ends with a whole line."""

@@ -15,7 +15,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.nodes import node_of
 from awa.core.json import loads_strictly
-from awa.core.query import history, remarks, search, search_text, search_words
+from awa.core.query import history, near_matches, remarks, search, search_text, search_words
 from awa.core.query.count import too_few_to_estimate
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count, total
@@ -136,6 +136,8 @@ async def _find(
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
     async with reading_all(request, search=True) as target:
+        listed = await near_matches.for_listing(target, wanted.filter, is_first_page=cursor is None)
+        wanted = replace(wanted, filter=listed.filter)
         try:
             if sort.removeprefix("-") in table.COLUMNS and not isinstance(target, Mapping):
                 page = await table.sorted_page(target, wanted.filter, sort, **paging)
@@ -162,6 +164,7 @@ async def _find(
         is_short = cursor is None and (not page.rows or wanted.filter.ids)
         gaps = unreachable(request)
         warnings = await remarks.about(target, wanted.filter, without=gaps) if is_short else []
+        warnings += listed.remarks
         is_empty = cursor is None and not page.rows
         hints = await history.hints(target, wanted.filter, without=gaps) if is_empty else []
     return _Results(page.rows, page.next_cursor, by_state, slow, similar, error, warnings, hints)

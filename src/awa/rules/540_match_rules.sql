@@ -9,9 +9,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'attempt_lt', 'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'error_contains', 'error_fingerprint', 'failed_at_gte', 'failed_at_lt', 'finalized_at_gte',
         'finalized_at_lt', 'ids', 'ids_in', 'is_workflow', 'kind', 'kind_prefix', 'kinds',
-        'large_args', 'parent_id', 'priority', 'queue', 'queues', 'release', 'run_at_gte',
-        'run_at_lt', 'running_since_gte', 'running_since_lt', 'state', 'states', 'tag',
-        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties', 'ties_none',
+        'large_args', 'near_matches', 'parent_id', 'priority', 'queue', 'queues', 'release',
+        'run_at_gte', 'run_at_lt', 'running_since_gte', 'running_since_lt', 'state', 'states',
+        'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties', 'ties_none',
         'workflow_id']
     WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match',
         'error_contains', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
@@ -22,8 +22,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'finalized_at_lt', 'running_since_gte', 'running_since_lt']
     WHEN 'not_in_rules' THEN ARRAY['anywhere', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'failed_at_gte', 'failed_at_lt', 'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in',
-        'parent_id', 'release', 'running_since_gte', 'running_since_lt', 'state', 'states']
-    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'parent_id', 'release']
+        'near_matches', 'parent_id', 'release', 'running_since_gte', 'running_since_lt', 'state',
+        'states']
+    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'near_matches', 'parent_id', 'release']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'child', 'compensation', 'debounced',
         'duplicate', 'expiring', 'grouped', 'held', 'labelled', 'later', 'limited', 'ordered',
         'started', 'tick', 'unique']

@@ -44,6 +44,7 @@ EVERYTHING: dict[str, Any] = {
     "args_in": {"path": "order.id", "values": [17, "A-18"]},
     "ids_in": f"1-{24 * 'f'}",
     "large_args": "include",
+    "near_matches": "ignore",
     "dlq_reason": "terminal_error",
     "dlq_at_gte": "2026-06-01T00:00:00Z",
     "dlq_at_lt": "2026-06-02T00:00:00Z",

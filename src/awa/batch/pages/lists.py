@@ -48,7 +48,7 @@ async def use_list(request: Request) -> Response:
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     try:
-        given, listed = await asyncio.to_thread(_read, form)
+        given, listed = await asyncio.to_thread(_read, form, operation.filter)
         term = await _term(request, given)
     except ValidationError as error:
         hint = _OPTION.sub(_as_field, error.hint or "")
@@ -73,7 +73,7 @@ def _other_terms(operation: OperationForm) -> list[str]:
     return [chip.text for chip in operation.search.chips if chip.name not in _LIST_WORDS]
 
 
-def _read(form: Form) -> tuple[JobFilter, Reading]:
+def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
     pasted, uploaded = form.get("values"), form.files.get("file")
     if bool(pasted.strip()) == bool(uploaded):
         raise ValidationError("choose a file or paste a list" + (", not both" if uploaded else ""))
@@ -81,6 +81,7 @@ def _read(form: Form) -> tuple[JobFilter, Reading]:
     path, *choices = (form.get(key).strip() or None for key in ("arg", "column", "sheet", "totals"))
     if path is not None:
         path = JobFilter.parse({"args_in": {"path": path, "values": []}}).args_in["path"]
+    choices.append(searched.near_matches if searched else None)
     listed = ListReader(File("", "file", name=name, data=data), path, *choices).read()
     return JobFilter.parse(listed.filter(path)), listed
 

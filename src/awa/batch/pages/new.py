@@ -26,7 +26,7 @@ from awa.batch.submit import submit
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import count as query
-from awa.core.query import search_text, search_words
+from awa.core.query import near_matches, search_text, search_words
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.units.formatting import STATES, ZERO, Count, total, totals_by_key
@@ -264,9 +264,12 @@ async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
     counts, slow = None, None
     if operation.filter is not None:
         try:
-            counts = await _count(target, operation.filter, _states(operation))
+            given = (await near_matches.settle(target, operation.filter)).filter
+            counts = await _count(target, given, _states(operation))
         except TooSlow as error:
             slow = error
+        except ValidationError as error:
+            operation.problems["q"] = str(error)
     return {
         "form": operation,
         "which": counts,

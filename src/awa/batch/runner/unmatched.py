@@ -6,10 +6,10 @@ made here and not at the submission, so that a job that starts in between isn't 
 
 from typing import Any, Final
 
-from awa.batch import lists
 from awa.batch.operation import BatchOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.query import listed_jobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.query.walk import EVERYWHERE, next_range
@@ -23,7 +23,7 @@ async def begin(conn: Connection, operation: BatchOperation, given: JobFilter) -
     """Return the first cursor of the phase, or None if the filter doesn't need it."""
     if given.args_in is None and (given.ids_in is None or given.ids is not None):
         return None
-    params = {"id": operation.id, "values": await lists.values_of(conn, given)}
+    params = {"id": operation.id, "values": await listed_jobs.values_of(conn, given)}
     await run.count(conn, "runner/unmatched_begin", params)
     return {"phase": PHASE, "id": (operation.scan_bound or 0) + 1}
 
@@ -33,9 +33,9 @@ async def page(
 ) -> Cursor | None:
     """Examine about `rows` jobs, and return the next cursor."""
     _, least = await next_range(conn, EVERYWHERE, cursor["id"], rows)
-    predicate = compile_filter(lists.in_any_state(given))
+    predicate = compile_filter(listed_jobs.in_any_state(given))
     statement = run.statement("runner/unmatched_page").format(
-        key=lists.key_of(given), filter=predicate.sql
+        key=listed_jobs.key_of(given), filter=predicate.sql
     )
     params = {"id": operation.id, "from_id": least, "below_id": cursor["id"], **predicate.params}
     (row,) = await run.rows_of(conn, statement, params)

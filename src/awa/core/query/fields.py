@@ -12,7 +12,7 @@ from psycopg.types.json import Jsonb
 from awa.core.query.field import FilterField, Trait, Word
 from awa.core.query.ties import columns_of
 
-ARG_KEY: Final = "awa.arg_key(j.args, %(f_args_in_path)s)"
+ARG_KEY: Final = "awa.listed_key(j.args, %(f_args_in_path)s)"
 """The text of a job that `args_in` compares."""
 # A probe per job. For EXISTS, the planner may read the whole list for each chunk.
 IN_LIST: Final = (
@@ -220,6 +220,14 @@ FIELDS: Final[dict[str, FilterField]] = {
         rule_type="text",
         topic="arguments",
         scan="also parses large arguments, which is slow",
+    ),
+    "near_matches": FilterField(
+        "true",
+        "with near matches set to {}",
+        Word("near", "text", "near:accept", "also if in: differs in case or punctuation"),
+        Trait.SCOPE | Trait.RAW,
+        refusal="a rule compares its values exactly",
+        topic="a list of values",
     ),
     "workflow_id": FilterField(
         "j.id <@ (SELECT awa.descendants($value::bigint))",

@@ -153,6 +153,7 @@ class JobFilter(BaseModel):
     args_in: ArgsIn = None
     ids_in: Annotated[str, Field(pattern=listed.NAME_PATTERN)] | None = None
     large_args: Literal["include"] | None = None
+    near_matches: Literal["accept", "ignore"] | None = None
     states: list[State] | None = Names
     tag_prefix: Tag | None = None
     text: Needle | None = None
@@ -261,7 +262,7 @@ class JobFilter(BaseModel):
 
     def is_empty(self) -> bool:
         """Return whether the filter selects all jobs. `ids: []` counts as empty too."""
-        return not self.ids and self.given().keys() <= {"ids", "large_args"}
+        return not self.ids and self.given().keys() <= {"ids", "large_args", "near_matches"}
 
     def matches_nothing(self) -> bool:
         """Return whether the filter contains `ids: []`."""

@@ -142,7 +142,9 @@ def _value(value: object, at: int) -> str | float:
         if 0 < len(value) <= VALUE_MAX_CHARS and not _UNSTORABLE.search(value):
             return value
         raise refused(f"values[{at}]: expected 1 to {VALUE_MAX_CHARS} characters, without NUL")
-    if isinstance(value, bool) or not isinstance(value, int | float):
+    if isinstance(value, bool):
+        raise refused(f'values[{at}]: pass a boolean as the string "true" or "false"')
+    if not isinstance(value, int | float):
         raise refused(f"values[{at}]: expected a string or a number, got {type(value).__name__}")
     if abs(value) < FLOAT_EXACT_MAX:
         return value

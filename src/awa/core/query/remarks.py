@@ -41,6 +41,8 @@ class _Unknown:
     known: Sequence[str] = ()
     is_sure: bool = True
     """False if the search ran out of time."""
+    has_other_type: bool = False
+    """True for an argument that exists, but only as a list, an object or null."""
 
     def hint(self, name: str) -> str:
         close = nearest(name, self.known)
@@ -98,7 +100,7 @@ async def about(
         *_name_remarks("queue", _unknown_in_all([part.queues for part in parts])),
         *_name_remarks("kind", _unknown_in_all([part.kinds for part in parts])),
         *_id_remarks(_unknown_in_all([part.ids for part in parts]), len(set(given.ids or ()))),
-        *(f"No job has the argument {one!r}.{arguments.hint(one)}" for one in arguments.values),
+        *(_argument_remark(name, arguments) for name in arguments.values),
         *exclusions.remarks([part.idle for part in parts]),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
@@ -261,8 +263,12 @@ async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
 
 
 async def _unknown_argument(conn: Connection, path: str) -> _Unknown:
-    if not await _if_quick(conn, "query/unknown_argument", {"path": path}, NAMES_MAX_MS):
+    if not (
+        exists := await _if_quick(conn, "query/unknown_argument", {"path": path}, NAMES_MAX_MS)
+    ):
         return _Unknown()
+    if exists[0]:
+        return _Unknown([path], has_other_type=True)
     texts = await _if_quick(conn, "query/some_arguments", {}, NAMES_MAX_MS) or []
     mask = hidden_from_filters.get()
     known = {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
@@ -289,7 +295,14 @@ def _unknown_in_all(parts: Sequence[_Unknown]) -> _Unknown:
     """Return what none of the databases has."""
     values = set.intersection(*(set(part.values) for part in parts)) if parts else set()
     known = [name for part in parts for name in part.known]
-    return _Unknown(sorted(values), known, all(part.is_sure for part in parts))
+    is_sure = all(part.is_sure for part in parts)
+    return _Unknown(sorted(values), known, is_sure, any(part.has_other_type for part in parts))
+
+
+def _argument_remark(path: str, unknown: _Unknown) -> str:
+    if unknown.has_other_type:
+        return f"The argument {path!r} is a list, an object or null. Search for it with args:{{…}}."
+    return f"No job has the argument {path!r}.{unknown.hint(path)}"
 
 
 def _name_remarks(noun: Noun, unknown: _Unknown) -> list[str]:

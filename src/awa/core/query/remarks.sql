@@ -62,11 +62,12 @@ EXCEPT SELECT f.kind FROM awa.finished_jobs f WHERE f.kind = ANY (%(names)s::tex
 
 
 -- name: unknown_argument
--- Returns the path of an argument, if no job has a text or a number there.
+-- Returns whether any job has a path, or no row if one has a value there that a list can match.
 -- bound: the whole store; the caller sets a time limit
 -- params: path
-SELECT %(path)s::text
- WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE awa.arg_key(j.args, %(path)s) IS NOT NULL)
+SELECT EXISTS (SELECT FROM awa.jobs j
+                WHERE awa.readable_args(j.args) #> string_to_array(%(path)s, '.') IS NOT NULL)
+ WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE awa.listed_key(j.args, %(path)s) IS NOT NULL)
 
 
 -- name: some_arguments

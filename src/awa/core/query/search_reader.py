@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from awa.core.errors import nearest, shortened
@@ -17,6 +17,7 @@ _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _BLANK: Final = re.compile(r"\s+")
 _VALUE: Final = re.compile(r"\S+")
 _ITEM: Final = re.compile(r"[^\s,]+")
+_BEFORE_QUOTES: Final = re.compile(r'[^\s,"=!<>~]+=(?=")')
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
 _NEGATED_TAG: Final = re.compile(
@@ -119,10 +120,11 @@ def _word(text: str, start: int) -> SearchTerm:
     if word.takes == "json":
         found, end = _json(text, at)
         return SearchTerm(start, end, text[start:end], word, json=found)
-    if word.takes == "values" and (pair := re.fullmatch(r'([\w.]+=)"([^"]*")', text[at:end])):
-        meant = f'in:"{pair[1]}{pair[2]}'
-        raise Unreadable(end, f"in: the quotes begin before the argument: {meant[:100]}", meant)
-    values, end = _values(word, text, at)
+    if word.takes == "values" and (argument := _BEFORE_QUOTES.match(text, at)):
+        (first, *others), end = _values(word, text, argument.end())
+        values = (replace(first, text=argument[0] + first.text), *others)
+    else:
+        values, end = _values(word, text, at)
     if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):
         raise Unreadable(
             rest.end(),

@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 from psycopg import sql
 
+from awa.core.errors import invalid_field
 from awa.core.query.field import Cost, FilterField, Trait
 from awa.core.query.fields import ARG_KEY, FIELDS, IN_LIST, LAST_RUNTIME, OF_RELEASE, fields_with
 from awa.core.query.filter import JobFilter
@@ -78,6 +79,9 @@ def compile_filter(
     `awa.jobs`, which saves look-ups. `reads_all` is for statements that walk through all jobs.
     """
     refuse_hidden_fields(given)
+    if given.near_matches == "accept" and given.args_in is not None:  # see `near_matches.settle`
+        hint = "write the values as the jobs have them"
+        raise invalid_field("near_matches", "accept works in job lists and operations", hint=hint)
     if given.matches_nothing():
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})

@@ -1,5 +1,7 @@
 """The HTTP API that exports jobs."""
 
+import json
+
 from fastapi import Request, Response
 
 from awa.core.formats.tables import CSV, NDJSON
@@ -23,9 +25,15 @@ _EXAMPLES = {
 async def export(
     request: Request, q: SearchLine = None, filter_json: FilterJson = None, reveal: Reveal = False
 ) -> Response:
-    """Download the matching jobs, oldest first. `awa enqueue --file` loads the NDJSON."""
+    """Download the matching jobs, oldest first. `awa enqueue --file` loads the NDJSON.
+
+    The header `Awa-Warnings` has a JSON list of remarks if values of a list select no job.
+    """
     del q, filter_json  # `from_query` reads them
     mask, form = mask_unless(request, reveal, "export"), format_of(request)
     databases = reading_each(request, search=True)
     jobs = await Export.begin(databases, await from_query(request, databases), form, mask)
-    return download("jobs", form, jobs.blocks())
+    response = download("jobs", form, jobs.blocks())
+    if jobs.warnings:
+        response.headers["Awa-Warnings"] = json.dumps(jobs.warnings)
+    return response

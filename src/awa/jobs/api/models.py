@@ -29,6 +29,7 @@ from awa.core.db.reading import clock
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_fields
 from awa.core.json import loads_strictly
 from awa.core.options import JobOptions, UniqueOpts, options_of
+from awa.core.query import near_matches
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter, Moment
@@ -295,7 +296,9 @@ async def from_query(request: Request, target: Target) -> JobFilter:
             "filter",
             [FieldProblem(name, "is given twice with different values") for name in doubled],
         )
-    return JobFilter.parse(fields)
+    given = JobFilter.parse(fields)
+    is_settled = given.near_matches != "accept"
+    return given if is_settled else (await near_matches.settle(target, given)).filter
 
 
 def _simple(query: Mapping[str, str]) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from awa.core.engine import change as engine
 from awa.core.errors import invalid_field
 from awa.core.job import Job
 from awa.core.json import to_json
-from awa.core.query import history, remarks
+from awa.core.query import history, near_matches, remarks
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count
 from awa.jobs import change as jobs_change
@@ -86,10 +86,11 @@ async def list_jobs(
     """
     async with reading_all(request, search=True) as target:
         wanted = await from_query(request, target)
+        listed = await near_matches.for_listing(target, wanted, is_first_page=not cursor)
         page = await fleet.list_jobs(
             target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
         )
-        warnings = (
+        warnings = listed.remarks + (
             []
             if page.rows or cursor
             else await remarks.about(target, wanted, without=unreachable(request))

@@ -7,12 +7,13 @@ import typer
 
 from awa.core.fleet.gather import SOLE
 from awa.core.formats.files import STDIN, written
+from awa.core.formats.tables import CSV
 from awa.core.query import remarks
 from awa.core.units.formatting import quantity
 from awa.jobs.client import JobMethods
 from awa.jobs.export import Export, format_named
 from awa.toolkit.cli.flags import with_flags
-from awa.toolkit.cli.lists import ListFlags, list_read, with_list
+from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, with_list
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.raw_output import safe_to_print
 from awa.toolkit.cli.search import SearchWords, read_search
@@ -40,16 +41,23 @@ def export(
         ),
     ] = None,
     listed: ListFlags,
+    unmatched: UnmatchedFile = None,
 ) -> None:
     """Write the matching jobs, oldest first, with their arguments, options and keys."""
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
     given = with_list(context, read_search(search), listed, is_preview=False)
+    if unmatched is not None and not given.has_list:
+        raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
 
     async def work(session: Session[JobMethods]) -> None:
         databases = session.databases or {SOLE: session.client.connection}
         jobs = await Export.begin(databases, given, form)
+        if unmatched is not None:
+            name = given.args_in["path"] if given.args_in else "job_id"
+            with written(unmatched, "unmatched") as file:
+                file.write(CSV.head([name]) + CSV.rows([{name: v} for v in jobs.missing], [name]))
         if output == STDIN:
             session.if_interrupted = "Interrupted. The export is incomplete."
             async for block in jobs.blocks():
@@ -65,7 +73,7 @@ def export(
                     file.write(block)
                     bar.at(jobs.jobs)
         is_plain = jobs.jobs and not (given.reads_args or given.tags_none)
-        warnings = [] if is_plain else await remarks.about(databases, given)
+        warnings = jobs.warnings + ([] if is_plain else await remarks.about(databases, jobs.given))
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:
             result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)

@@ -18,7 +18,7 @@ from awa.core.engine import change as engine
 from awa.core.fleet.gather import SOLE, Databases
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
-from awa.core.query import history, remarks, walk
+from awa.core.query import history, near_matches, remarks, walk
 from awa.core.query.filter import JobFilter
 from awa.core.query.shown import shown
 from awa.core.states import WAITING_STATES, JobState
@@ -161,12 +161,15 @@ def list_jobs(
     searched = read_search(words).given()
     if twice := given.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
-    wanted = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
+    chosen = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
 
     async def work(session: Session[JobMethods]) -> None:
         async with session.client.connection() as conn, omitting_large(conn):
+            check = near_matches.settle if before_id else near_matches.for_export
+            wanted = (settled := await check(conn, chosen)).filter
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
             warnings = [] if jobs and not wanted.tags_none else await remarks.about(conn, wanted)
+            warnings += settled.remarks
             here: Databases = {session.out.database or SOLE: lambda: nullcontext(conn)}
             hints = [] if jobs or before_id else await history.hints(here, wanted)
             waits = await workflows.waits(conn, [job.id for job in jobs])

@@ -61,6 +61,14 @@ class ListFlags:
         Literal["skip", "keep"] | None,
         _option(help="What to do with rows of the file that look like totals."),
     ] = None
+    accept_near: Annotated[
+        bool | None,
+        _option(
+            "--accept-near/--ignore-near",
+            help="Select, or leave out, the jobs whose value differs from one without a job only "
+            "in case or punctuation.",
+        ),
+    ] = None
 
 
 def selection_again(
@@ -71,7 +79,10 @@ def selection_again(
     """
     fields, words = given.to_json(), []
     for name in ListFlags.__slots__:
-        if (value := context.params.get(name)) is not None:
+        if isinstance(value := context.params.get(name), bool):
+            words.append("--accept-near" if value else "--ignore-near")
+            fields.pop("near_matches", None)
+        elif value is not None:
             words += [f"--{name.replace('_', '-')}", value]
             fields.pop({"ids_from": "ids", "values_from": "args_in"}.get(name, ""), None)
     for name in _LIMITS:
@@ -90,10 +101,16 @@ def with_list(
     Says what was read: on standard error if the output is data rather than a preview.
     """
     refuse_repeated(context, *(f"--{name.replace('_', '-')}" for name in ListFlags.__slots__))
+    if flags.accept_near is not None:
+        if given.near_matches is not None:
+            raise wrong("--accept-near", "near matches are in the search and in an option")
+        near = "accept" if flags.accept_near else "ignore"
+        given = given.model_copy(update={"near_matches": near})
     if (source := _source(given, flags)) is None:
         return given
     file, path = source
-    found = ListReader(file, path, flags.column, flags.sheet, flags.totals).read()
+    choices = (flags.column, flags.sheet, flags.totals, given.near_matches)
+    found = ListReader(file, path, *choices).read()
     context.meta[_READ] = found.sentence
     if is_preview:
         Output(as_json=options_of(context).as_json).say(found.sentence)

@@ -23,6 +23,20 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported
     RETURN awa.list_key(awa.readable_args(p_args) #> string_to_array(p_path, '.'));
 END $$;
 
+-- Returns the key that a list is compared with: as awa.arg_key, or else true or false.
+CREATE OR REPLACE FUNCTION awa.listed_key(p_args json, p_path text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    part jsonb;
+BEGIN
+    BEGIN
+        part := p_args #> string_to_array(p_path, '.');
+    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+        part := awa.readable_args(p_args) #> string_to_array(p_path, '.');
+    END;
+    RETURN CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
+END $$;
+
 -- Returns the distinct keys of a JSON array, in order.
 CREATE OR REPLACE FUNCTION awa.list_keys(p_values jsonb) RETURNS text[]
 LANGUAGE sql IMMUTABLE
@@ -130,7 +144,7 @@ BEGIN
     ELSIF NOT (p_filter ? 'large_args' OR awa.args_are_small(p_args)) THEN
         RETURN NULL;
     END IF;
-    wanted := awa.arg_key(p_args, p_filter #>> '{args_in,path}');
+    wanted := awa.listed_key(p_args, p_filter #>> '{args_in,path}');
     IF jsonb_typeof(p_filter #> '{args_in,values}') = 'array' THEN
         RETURN (wanted = ANY (awa.list_keys(p_filter #> '{args_in,values}'))) IS TRUE;
     END IF;

@@ -1,0 +1,199 @@
+"""Keep a list from selecting only some of its jobs because values are spelt differently.
+
+A near match is a job's value that has the same letters and digits as a value without a job. The
+filter field `near_matches` decides about them. It is settled before a filter is used or stored:
+accepted values are replaced by those of the jobs, so every later comparison is exact.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import reduce
+from itertools import islice
+from typing import Any, Final
+
+from awa.core.db.run import Connection
+from awa.core.errors import FieldProblem, TooSlow, ValidationError, shortened
+from awa.core.fleet.gather import Databases, gather
+from awa.core.query import listed_jobs
+from awa.core.query.filter import JobFilter
+from awa.core.query.listed_jobs import Comparison, letters_and_digits
+from awa.core.query.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.walk import NARROW_HINT
+from awa.core.units.formatting import quantity
+
+ACCEPT_MAX_MS: Final = 60_000
+LISTING_MAX_MS: Final = 500
+SHOWN_MAX_VALUES: Final = 10
+SHOWN_MAX_MATCHES: Final = 3
+SHOWN_MAX_CHARS: Final = 60
+_ACCEPT: Final = 'add near:accept to the search (or --accept-near, or "near_matches": "accept")'
+_IGNORE: Final = "to leave them out, add near:ignore"
+
+Similar = Mapping[str, Sequence[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Settled:
+    """A filter without `near_matches`, remarks about its list, and the misses of an export."""
+
+    filter: JobFilter
+    remarks: list[str] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
+
+
+async def settle(target: Connection | Databases, given: JobFilter) -> Settled:
+    """Replace the values whose near matches the filter accepts. Otherwise no job is read.
+
+    Raises ValidationError as `refuse`, and TooSlow if some near matches may be unknown.
+    """
+    exact = given.model_copy(update={"near_matches": None})
+    if given.near_matches != "accept" or given.args_in is None:
+        return Settled(exact)
+    values, compared = await _compare(
+        target, listed_jobs.in_any_state(exact), ACCEPT_MAX_MS, needs_all=True
+    )
+    if not compared.is_complete:
+        slow = f"finding all near matches would take longer than {ACCEPT_MAX_MS / 1000:g} s"
+        raise TooSlow(slow, hint=f"correct the list, or {NARROW_HINT}")
+    near = _near(compared.similar)
+    refuse(exact, {value: keys for value, keys in compared.similar.items() if value not in near})
+    if not near:
+        return Settled(exact)
+    keys = [key for value in values for key in near.get(value, [value])]
+    args_in = {"path": given.args_in["path"], "values": list(dict.fromkeys(keys))}
+    remark = f"Accepted near matches for {quantity(len(near), 'value')}: {_pairs(given, near)}."
+    return Settled(JobFilter.parse(exact.given() | {"args_in": args_in}), [remark])
+
+
+async def for_change(target: Connection | Databases, given: JobFilter) -> Settled:
+    """As `settle`, but compare a list of values with the jobs unless the filter has decided."""
+    if given.near_matches or given.args_in is None:
+        return await settle(target, given)
+    _, compared = await _compare(target, listed_jobs.in_any_state(given))
+    refuse(given, compared.similar)
+    return Settled(given, [] if compared.is_complete else _misses(given, compared))
+
+
+async def for_export(target: Connection | Databases, given: JobFilter) -> Settled:
+    """As `for_change`, and name the values or ids that select no job."""
+    settled = await settle(target, given)
+    if not given.has_list:
+        return settled
+    _, compared = await _compare(target, settled.filter)
+    if given.near_matches is None:
+        refuse(given, compared.similar)
+    about = [*_misses(given, compared), *remarks(given, compared.similar)]
+    return Settled(settled.filter, settled.remarks + about, compared.missing)
+
+
+async def for_listing(
+    target: Connection | Databases, given: JobFilter, *, is_first_page: bool
+) -> Settled:
+    """As `settle`, and point out the near matches that a short search finds."""
+    if given.near_matches or given.args_in is None or not is_first_page:
+        return await settle(target, given)
+    _, compared = await _compare(target, listed_jobs.in_any_state(given), LISTING_MAX_MS)
+    advice = ["To select these jobs too, add near:accept."] if _near(compared.similar) else []
+    return Settled(given, [*remarks(given, compared.similar), *advice])
+
+
+def refuse(given: JobFilter, similar: Similar) -> None:
+    """Raise ValidationError if there are values in `similar`, and show what the jobs have."""
+    if not similar:
+        return
+    message = "; ".join(_sentences(given, similar))
+    hint = f"to select these jobs too, write one value in each cell; {_IGNORE} to the search"
+    if len(_near(similar)) == len(similar):
+        hint = f"to select these jobs too, {_ACCEPT}; {_IGNORE}"
+    shown = {value: list(keys) for value, keys in similar.items() if _shows(given, value, *keys)}
+    raise ValidationError(
+        message, hint=hint, fields=[FieldProblem("args_in", message)], details={"similar": shown}
+    )
+
+
+def remarks(given: JobFilter, similar: Similar) -> list[str]:
+    """Return sentences about the jobs with similar values, which the filter leaves out."""
+    return [f"{sentence}. These jobs are left out." for sentence in _sentences(given, similar)]
+
+
+async def _compare(
+    target: Connection | Databases,
+    given: JobFilter,
+    max_ms: int | None = None,
+    *,
+    needs_all: bool = False,
+) -> tuple[list[str], Comparison]:
+    """Return the values of the list, and their comparison with the jobs of all databases."""
+
+    async def compare_part(_: str, conn: Connection) -> tuple[list[str], Comparison]:
+        await listed_jobs.check_list(conn, given)
+        values = await listed_jobs.values_of(conn, given)
+        return values, await listed_jobs.compare(conn, given, values, max_ms)
+
+    gathered = (await gather(target, compare_part)).check()
+    if needs_all:
+        gathered.check_all("near matches can be accepted only when all databases are reachable")
+    parts = list(gathered.results.values())
+    comparisons = (compared for _, compared in parts)
+    return parts[0][0], listed_jobs.merged(comparisons, is_complete=not gathered.errors)
+
+
+def _near(similar: Similar) -> dict[str, list[str]]:
+    """Return the near matches, without the jobs that have only a word of a value."""
+    return {
+        value: near
+        for value, keys in similar.items()
+        if (near := [key for key in keys if letters_and_digits(key) == letters_and_digits(value)])
+    }
+
+
+def _sentences(given: JobFilter, similar: Similar) -> list[str]:
+    near = _near(similar)
+    by_word = {value: keys for value, keys in similar.items() if value not in near}
+    return [
+        f"{quantity(len(pairs), 'value')} of the list {'matches' if len(pairs) == 1 else 'match'} "
+        f"no job, but {condition}: {_pairs(given, pairs)}"
+        for pairs, condition in (
+            (near, "would if only letters and digits counted, in any case"),
+            (by_word, "a word in the value does"),
+        )
+        if pairs
+    ]
+
+
+def _misses(given: JobFilter, compared: Comparison) -> list[str]:
+    if not (missing := compared.missing):
+        return []
+    noun = "id" if given.args_in is None else "value"
+    shown = _some([_shown(given, value) for value in missing[:SHOWN_MAX_VALUES]], len(missing))
+    words = "No job" if compared.is_complete else "Not all jobs were searched, and none was found"
+    return [f"{words} for {quantity(len(missing), noun)} of the list: {shown}."]
+
+
+def _pairs(given: JobFilter, similar: Similar) -> str:
+    pairs = []
+    for value, keys in islice(similar.items(), SHOWN_MAX_VALUES):
+        of_jobs = _some([_shown(given, key) for key in keys[:SHOWN_MAX_MATCHES]], len(keys))
+        pairs.append(f"{_shown(given, value)} (jobs have {of_jobs})")
+    return _some(pairs, len(similar))
+
+
+def _some(shown: Sequence[str], count: int) -> str:
+    return ", ".join(shown) + (f" and {count - len(shown):,} more" if count > len(shown) else "")
+
+
+def _shown(given: JobFilter, value: str) -> str:
+    if not _shows(given, value):
+        return MASKED
+    text = shortened(value, SHOWN_MAX_CHARS)
+    return f"“{text if text.isprintable() else ascii(text)[1:-1]}”"
+
+
+def _shows(given: JobFilter, *values: str) -> bool:
+    """Return whether values may be shown. Errors and remarks end up in logs, even an admin's."""
+    if given.args_in is None:
+        return True
+    mask = hidden_in_output.get() if hidden_in_output.get().names else Mask.of(None)
+    names = reversed(given.args_in["path"].split("."))
+    args: Any = list(values)
+    return not mask.value(reduce(lambda inner, name: {name: inner}, names, args))[1]
