@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from collections import Counter, defaultdict
+from functools import partial
 
 import pytest
 
@@ -28,15 +29,15 @@ AWA = [
 ID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
 
 
-def observe(folder, url, command, settings, zone):
+def observe(folder, url, command, settings, zone, *, module=MODULE):
     """Count what the caller saw, and the streams of the journal without their task ids."""
     folder.mkdir()
-    settings = settings | {"broker_url": url, "result_backend": url}
+    settings = {"broker_url": url, "result_backend": url} | settings
     env = {"COMPARED": json.dumps(settings), "COMPARED_FOLDER": str(folder), "TZ": zone}
     env |= {"C_FORCE_ROOT": "1"}  # otherwise root can't accept pickle
     scenarios = ["tasks", "inspection", *([] if "worker_pool" in settings else ["limits"])]
-    with started(command, **env) as worker:
-        caller = [sys.executable, "-m", MODULE, *scenarios]
+    with started([word.replace(MODULE, module) for word in command], **env) as worker:
+        caller = [sys.executable, "-m", module, *scenarios]
         seen = json.loads(subprocess.check_output(caller, cwd=ROOT, env=os.environ | env))
         worker.terminate()
         assert worker.wait(WAIT_S) == 0
@@ -46,6 +47,10 @@ def observe(folder, url, command, settings, zone):
         streams[stream].append(ID.sub("<id>", json.dumps(facts)))
     facts = [f"{name}: {value!r}" for scenario in seen.values() for name, value in scenario.items()]
     return Counter([*facts, *map("\n".join, streams.values())])
+
+
+def differences(expected, seen):
+    return "\n\n".join(["Redis:", *(expected - seen), "Awa:", *(seen - expected)])
 
 
 @pytest.mark.parametrize(
@@ -63,4 +68,17 @@ def test_awa_behaves_as_redis_does(  # noqa: PLR0917
     settings |= {"accept_content": [serializer], "event_serializer": serializer}
     expected = observe(tmp_path / "redis", redis_url, CELERY, settings, zone)
     seen = observe(tmp_path / "awa", f"awa+{database_url}", command, settings, zone)
-    assert seen == expected, "\n\n".join(["Redis:", *(expected - seen), "Awa:", *(seen - expected)])
+    assert seen == expected, differences(expected, seen)
+
+
+@pytest.mark.parametrize(
+    ("pool", "backend"), [("prefork", "awa"), ("prefork", "redis"), ("threads", "awa")]
+)
+def test_hooks_behave_as_on_redis(database_url, redis_url, tmp_path, pool, backend):
+    settings = {"worker_pool": pool} if pool == "threads" else {}
+    hooks = partial(observe, command=CELERY, zone="UTC", module=f"{MODULE}_hooks")
+    expected = hooks(tmp_path / "redis", redis_url, settings=settings)
+    if backend == "redis":
+        settings |= {"result_backend": f"{redis_url}/1"}
+    seen = hooks(tmp_path / "awa", f"awa+{database_url}", settings=settings)
+    assert seen == expected, differences(expected, seen)

@@ -88,6 +88,7 @@ def test_doctor_reports_a_chord_that_waits_for_a_cancelled_job(working, bare):
 def test_hooks_of_a_base_class_see_the_result(working):
     result = divide.delay(6, 3)
     assert get(result) == 2
+    until(lambda: working.job(result) == "completed")
     assert working.notes(result.id) == ["success SUCCESS"]
     with awa.Client(working.url) as client:
         assert client.get_job(working.job(result, "id")).result == 2
@@ -114,8 +115,9 @@ def test_a_failed_job_can_be_edited_and_retried_and_its_chain_continues(working)
     last = (divide.s(6, 0).on_error(errback.s()) | add.s(1)).delay()
     with pytest.raises(ZeroDivisionError):
         get(last)
-    job_id, state, attempt, errors = working.job(last.parent, "id, state, attempt, errors")
-    assert (state, attempt, errors[0]["kind"]) == ("failed", 1, "ZeroDivisionError")
+    until(lambda: working.job(last.parent) == "failed")
+    job_id, attempt, errors = working.job(last.parent, "id, attempt, errors")
+    assert (attempt, errors[0]["kind"]) == (1, "ZeroDivisionError")
     assert "a / b" in errors[0]["traceback"]
     assert working.notes(last.parent.id) == [
         "errback ZeroDivisionError",
@@ -150,6 +152,7 @@ def test_a_chord_fails_with_a_part_and_continues_after_its_retry(working):
         get(result)
     with pytest.raises(ZeroDivisionError):
         result.get(timeout=WAIT_S)
+    until(lambda: working.job(result.parent[1]) == "failed")
     job_id = working.job(result.parent[1], "id")
     with awa.Client(working.url) as client:
         client.edit_job_args(job_id, set={"b": 2})
@@ -212,7 +215,7 @@ def test_a_terminated_task_gets_its_signal_and_can_clean_up(working, name, error
 
 def test_a_custom_request_hears_of_the_start_the_soft_limit_and_the_failure(working):
     result = shop.tidy.apply_async(soft_time_limit=0.2)
-    until(result.ready)
+    until(lambda: working.job(result) == "failed")
     assert {"accepted", "timeout True", "failed"} <= set(working.notes(result.id))
 
 
@@ -220,7 +223,8 @@ def test_an_expired_task_is_cancelled_and_can_be_retried(working):
     result = add.apply_async((1, 2), expires=datetime(2020, 1, 1, tzinfo=UTC))
     with pytest.raises(TaskRevokedError):
         get(result)
-    assert working.job(result, "state, errors -> -1 ->> 'kind'") == ("cancelled", "Expired")
+    until(lambda: working.job(result) == "cancelled")
+    assert working.job(result, "errors -> -1 ->> 'kind'") == "Expired"
     operate(working, "retry", working.job(result, "id"))
     assert get(result) == 3
 
@@ -230,7 +234,8 @@ def test_time_limits(working):
     result = shop.stuck.apply_async(time_limit=0.1)
     with pytest.raises(TimeLimitExceeded):
         get(result)
-    assert working.job(result, "state, attempt") == ("failed", 1)
+    until(lambda: working.job(result) == "failed")
+    assert working.job(result, "attempt") == 1
     if VERSION >= (5, 6):  # Celery 5.3 doesn't call on_failure for it
         assert working.notes(result.id) == ["failure TimeLimitExceeded"]
 
@@ -245,7 +250,8 @@ def test_a_task_whose_process_dies_runs_again_only_if_celery_would(working):
     early, late = shop.crash_early.delay(), shop.crash_late.delay()
     with pytest.raises(WorkerLostError):
         get(early)
-    assert working.job(early, "state, attempt") == ("failed", 1)
+    until(lambda: working.job(early) == "failed")
+    assert working.job(early, "attempt") == 1
     assert get(late) == "survived"
     assert get(shop.reject.delay()) == "accepted"
 
@@ -254,6 +260,7 @@ def test_a_task_that_always_kills_its_process_is_stopped(working):
     result = shop.crash_always.delay()
     with pytest.raises(WorkerLostError):
         get(result)
+    until(lambda: working.job(result) == "failed")
     assert working.job(result, "attempt, errors -> -1 ->> 'kind'") == (4, "WorkerKilled")
 
 
@@ -354,6 +361,7 @@ def test_probes_of_a_breaker_do_not_fail_although_celery_would_not_retry_them(wo
     )
     with pytest.raises(ZeroDivisionError):
         get(probes[0])
+    until(lambda: working.job(probes[0]) == "failed")
     assert working.notes(probes[0].id) == ["errback ZeroDivisionError", "failure ZeroDivisionError"]
 
 

@@ -80,9 +80,10 @@ BEGIN
 END $$;
 
 -- Returns the states of tasks that have one. A failure doesn't count while a job that caused it is
--- retried. If a job has ended without its task, the value is null and the error is that of the job.
--- index: celery_results, celery_parts and finished_jobs primary keys, celery_jobs (task_id),
---        celery_chords (error_job_id); awa.find_job
+-- retried, unless that job has just reported it to its hooks. If a job has ended without its task,
+-- the value is null and the error is that of the job.
+-- index: celery_results, celery_parts, celery_jobs and finished_jobs primary keys,
+--        celery_jobs (task_id), celery_chords (error_job_id); awa.find_job
 -- bound: the given rows, and the parts of their failed chords
 CREATE OR REPLACE FUNCTION awa.celery_read(p_task_ids text[])
 RETURNS TABLE (task_id text, state text, value bytea, error text)
@@ -100,7 +101,9 @@ DECLARE
                                       JOIN awa.celery_parts p ON p.group_id = c.group_id
                                      WHERE c.error_job_id = s.job_id AND p.state <> 'SUCCESS') k
                         CROSS JOIN LATERAL awa.find_job(k.job_id) j
-                        WHERE j.state IN ('scheduled', 'available', 'running', 'retryable')));
+                        WHERE j.state IN ('scheduled', 'available', 'running', 'retryable')
+                          AND NOT EXISTS (SELECT FROM awa.celery_jobs h
+                                           WHERE h.job_id = k.job_id AND h.reported IS NOT NULL)));
 BEGIN
     RETURN QUERY
     SELECT u.id, coalesce(e.state, r.state), CASE WHEN e.state IS NULL THEN r.value END, e.error
@@ -255,7 +258,7 @@ BEGIN
 END $$;
 
 -- Deletes what has expired, and returns the greatest number of rows of one table.
--- index: celery_results (expires_at), celery_jobs (check_at)
+-- index: celery_results (expires_at), celery_jobs (check_at), celery_cancellations (due_at)
 -- bound: p_limit rows of each table, and the parts of these chords; reads all of celery_chords and
 --        celery_revoked
 CREATE OR REPLACE FUNCTION awa.celery_expire(p_limit int, p_now timestamptz) RETURNS int
@@ -285,9 +288,14 @@ BEGIN
         DELETE FROM awa.celery_revoked r WHERE r.key = ANY (ARRAY(
                SELECT k.key FROM awa.celery_revoked k WHERE k.revoked_at < now_ - interval '3 hours'
                 LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING 1
+    ), cancellations AS (
+        DELETE FROM awa.celery_cancellations c WHERE c.job_id = ANY (ARRAY(
+               SELECT k.job_id FROM awa.celery_cancellations k
+                WHERE k.due_at < now_ - interval '7 days'
+                LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING 1
     )
     SELECT greatest(cardinality(due), (SELECT count(*) FROM results), (SELECT count(*) FROM chords),
-                    (SELECT count(*) FROM revoked)) INTO most;
+                    (SELECT count(*) FROM revoked), (SELECT count(*) FROM cancellations)) INTO most;
     RETURN most;
 END $$;
 

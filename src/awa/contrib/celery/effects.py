@@ -1,7 +1,8 @@
 """The effects of a task after its function has returned: results, parts of chords and next tasks.
 
 The transport and the backend record these effects instead of writing them. The worker writes them
-in the transaction that ends the attempt, so they happen once or not at all.
+in the transaction that ends the attempt, so they happen once or not at all. If the application has
+hooks, the task's process writes them before these, in a transaction of their own.
 """
 
 from __future__ import annotations
@@ -10,8 +11,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Final, NamedTuple
+
+import orjson
+from psycopg import Rollback
 
 from awa.contrib.celery.messages import BODY, KEY
 from awa.core import json
@@ -67,11 +72,13 @@ class Effects:
     retry: RetryChange | None = None
     task_id: str | None = None  # of the task that the job of a schedule continues as
     owner_id: int | None = None  # the job that the results belong to, if it is another one
+    continues: str | None = None  # the id of a task with hooks, if `jobs` are its next tasks
+    unreported: tuple[str, bool] | None = None  # a task id, and whether it has retried itself
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
         has_rows = self.results or self.jobs or self.parts or self.sizes
-        return not (has_rows or self.is_repeated or self.joined or self.retry)
+        return not (has_rows or self.is_repeated or self.joined or self.retry or self.unreported)
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
         """Write the effects of the attempts that this transaction has ended."""
@@ -90,9 +97,13 @@ class Effects:
             await run.count(conn, "celery/name_tasks", _columns("job_ids task_ids", named))
         if joined := [one.joined for one in by_job.values() if one.joined]:
             await run.count(conn, "celery/end_joins", {"group_ids": joined})
-        await size_chords(conn, {k: v for one in by_job.values() for k, v in one.sizes.items()})
+        publishing = await _not_continued(conn, by_job)
+        if ends := [(job_id, *one.unreported) for job_id, one in by_job.items() if one.unreported]:
+            columns = _columns("job_ids task_ids are_retried", ends)
+            await run.count(conn, "celery/end_hooks", columns)
+        await size_chords(conn, {k: v for one in publishing for k, v in one.sizes.items()})
         await _end_parts(conn, by_job)
-        await publish(conn, [job for one in by_job.values() for job in one.jobs])
+        await publish(conn, [job for one in publishing for job in one.jobs])
 
 
 @dataclass(slots=True)
@@ -102,11 +113,16 @@ class Running:
     database: Any  # the `Database` of its job
     effects: Effects
     job_id: int | None = None
+    position: int | None = None  # of the claim; None if the job has already ended
     task_id: str | None = None
     retries: int = 0
     group_id: str | None = None
     is_probe: bool = False  # of a circuit breaker
-    is_recording: bool = True  # false while the task's function runs
+    is_recording: bool = True  # false while the task's function or its hooks run
+    is_in_function: bool = False
+    has_hooks: bool = False
+    has_succeeded: bool = False  # only known with hooks, which can't change that
+    cause: BaseException | None = None  # what the function has raised, or has passed to `retry`
     publishes_elsewhere: bool = False  # the next tasks go to another broker, and can't wait
     retry: NewJob | None = None  # the message that `self.retry` has published
     has_retried: bool = False  # also true if that message went to another broker
@@ -118,6 +134,33 @@ class Running:
         if self.retry is None and own["id"] == self.task_id:
             self.retry = job if own.get("retries", 0) > self.retries else None
         return self.retry is job
+
+    def end_hooks(self, *, has_retried_quietly: bool = False) -> None:
+        """Let the end of the attempt replace what `write_effects` has reported."""
+        if (self.has_hooks or has_retried_quietly) and self.task_id and self.position is not None:
+            self.effects.unreported = self.task_id, has_retried_quietly
+
+    async def write_effects(self, conn: Connection, state: str) -> bool:
+        """Write the effects before the attempt ends. Returns False if it has lost its job."""
+        assert self.job_id is not None
+        report = {
+            "job_id": self.job_id,
+            "position": self.position,
+            "task_id": self.task_id,
+            "state": "SUCCESS" if self.has_succeeded else state,
+            "retry": None if self.retry is None or self.is_probe else _job_as_text(self.retry),
+        }
+        is_owned = True
+        async with conn.transaction():
+            if self.effects.is_repeated:  # first, because it also forgets earlier reports
+                await run.count(conn, "celery/drop_failures", {"job_ids": [self.job_id]})
+            if self.position is not None:
+                is_owned = bool(await run.tuples(conn, "celery/begin_hooks", report))
+            if not is_owned:
+                raise Rollback
+            effects = replace(self.effects, is_repeated=False)
+            await effects.write_all(conn, {self.job_id: effects})
+        return is_owned
 
 
 RUNNING: Final[ContextVar[Running | None]] = ContextVar("awa_celery_running", default=None)
@@ -170,6 +213,28 @@ async def end_part(conn: Connection, group_id: str, task_id: str, part: Part) ->
     """Record the part of a task that had no job. Returns a row if that completes its chord."""
     columns = _columns(_PART_COLUMNS, [(group_id, task_id, 0, *part)])
     return await run.tuples(conn, "awa.celery_end_parts", columns)
+
+
+def job_from_text(text: str) -> NewJob:
+    """Return the retry that `Running.write_effects` has stored."""
+    args_json, options = orjson.loads(text)
+    if "run_at" in options:
+        options["run_at"] = datetime.fromisoformat(options["run_at"])
+    return NewJob(args_json.encode(), options)
+
+
+def _job_as_text(job: NewJob) -> str:
+    return json.dumps([job.args_json.decode(), job.options]).decode()
+
+
+async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> list[Effects]:
+    """Leave out tasks that have published their next ones before a hook, and have run again."""
+    asking = {job_id: one.continues for job_id, one in by_job.items() if one.continues and one.jobs}
+    if asking:
+        columns = _columns("job_ids task_ids", list(asking.items()))
+        for (job_id,) in await run.tuples(conn, "celery/continue", columns):
+            del asking[job_id]
+    return [one for job_id, one in by_job.items() if job_id not in asking]
 
 
 async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:

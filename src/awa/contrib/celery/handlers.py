@@ -100,7 +100,9 @@ class Handlers:
         attempt = _attempt_of(job)
         row, celery = attempt.row, self._celery
         own = own_of(row)
-        call = Call(row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, own)
+        call = Call(
+            row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, own, row.lane_seq
+        )
         if TICK in own:
             return await self._tick(attempt, call)
         limits, rate = self._limits_of(row.kind)
@@ -152,8 +154,10 @@ class Handlers:
             if not has_begun:
                 raise
             return await _ending_of(attempt, celery.timed_out, call, limit_s)
-        except (ProcessDied, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as problem:
-            is_stopped = attempt.why is not None or isinstance(problem, asyncio.CancelledError)
+        except GeneratorExit:
+            raise
+        except BaseException as problem:  # whatever has escaped, it isn't a reason to run again
+            is_stopped = attempt.why is not None or _is_cancelling()
             if is_stopped and not (
                 attempt.why is StopReason.SHUTDOWN and has_begun and not limits.acks_late
             ):
@@ -226,6 +230,12 @@ class Handlers:
 
 def _attempt_of(job: Job[Any]) -> Attempt:
     return cast("RunningJob[Any]", job)._attempt
+
+
+def _is_cancelling() -> bool:
+    """Return whether the worker has cancelled the handler. A task can raise that error too."""
+    runner = asyncio.current_task()
+    return runner is not None and runner.cancelling() > 0
 
 
 def _report_later(job: Job[Any]) -> Draft[Any] | None:

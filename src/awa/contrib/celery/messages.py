@@ -151,6 +151,7 @@ def _readable_args(message: Message, parameters: Parameters, form: dict[str, Any
     if canvas := {name: part for name, part in (canvas or {}).items() if part}:
         # As text, because jsonb would reorder the keys of the arguments in it.
         text = json.dumps(canvas, separators=(",", ":"))
+        form[CANVAS] = ""  # so that operations recognise a chain without reading the arguments
         (form if len(text) < METADATA_MAX_BYTES // 2 else named)[CANVAS] = text
     try:
         text = _encode(named)

@@ -50,6 +50,48 @@ SELECT b.lane_seq FROM awa.breakers_of(%(lanes)b::int[], %(seqs)b::bigint[]) b
 SELECT started_by::text, started_attempt FROM awa.celery_jobs WHERE job_id = %(job_id)s
 
 
+-- name: begin_hooks
+-- Records what a task reports before its hooks. Returns no row if its attempt has ended.
+-- index: those of awa.running_attempts, celery_jobs primary key
+-- params: job_id, position, task_id, state, retry
+INSERT INTO awa.celery_jobs (job_id, task_id, reported, retry)
+SELECT a.job_id, %(task_id)s, %(state)s, %(retry)s::text::json
+  FROM awa.running_attempts(ARRAY[%(job_id)s::bigint]) a WHERE a.lane_seq = %(position)s
+ON CONFLICT (job_id) DO UPDATE SET reported = excluded.reported, retry = excluded.retry
+RETURNING job_id
+
+
+-- name: reported
+-- Returns what the task of a job has reported before its hooks.
+-- index: celery_jobs primary key
+-- params: job_id
+SELECT reported, retry::text FROM awa.celery_jobs WHERE job_id = %(job_id)s
+
+
+-- name: end_hooks
+-- Forgets what tasks have reported. The state of one that has retried itself counts until its next
+-- attempt ends, and it may publish its next tasks again.
+-- index: celery_jobs primary key
+-- params: job_ids, task_ids, are_retried
+INSERT INTO awa.celery_jobs AS j (job_id, task_id, reported)
+SELECT u.job_id, u.task_id, CASE WHEN u.is_retried THEN 'RETRY' END
+  FROM unnest(%(job_ids)b::bigint[], %(task_ids)b::text[], %(are_retried)b::boolean[])
+       u(job_id, task_id, is_retried)
+ON CONFLICT (job_id) DO UPDATE
+   SET reported = excluded.reported, retry = NULL,
+       has_continued = j.has_continued AND excluded.reported IS NULL
+
+
+-- name: continue
+-- Returns those of the jobs that haven't published their next tasks yet, and records that they do.
+-- index: celery_jobs primary key
+-- params: job_ids, task_ids
+INSERT INTO awa.celery_jobs AS j (job_id, task_id, has_continued)
+SELECT *, true FROM unnest(%(job_ids)b::bigint[], %(task_ids)b::text[])
+ON CONFLICT (job_id) DO UPDATE SET has_continued = true WHERE NOT j.has_continued
+RETURNING job_id
+
+
 -- name: parts
 -- Returns the parts of a chord in the order of its header.
 -- index: celery_parts primary key
@@ -76,8 +118,12 @@ UPDATE awa.celery_chords c SET error_job_id = u.job_id
 
 -- name: drop_failures
 -- Deletes the failures that earlier attempts of these jobs have stored for their chains.
--- index: celery_results (job_id)
+-- index: celery_results (job_id), celery_jobs primary key
 -- params: job_ids
+WITH outdated AS (
+    UPDATE awa.celery_jobs SET reported = NULL, retry = NULL
+     WHERE job_id = ANY (%(job_ids)b::bigint[]) AND reported <> 'SUCCESS'
+)
 DELETE FROM awa.celery_results
  WHERE job_id = ANY (%(job_ids)b::bigint[]) AND is_final AND state IN ('FAILURE', 'REVOKED')
 
@@ -103,11 +149,42 @@ SELECT * FROM unnest(%(job_ids)b::bigint[], %(task_ids)b::text[])
 ON CONFLICT (job_id) DO UPDATE SET task_id = excluded.task_id
 
 
+-- name: take_cancellations
+-- Returns jobs whose cancellation has changed, as they are now, and leases them. The state of a
+-- deleted job is null.
+-- index: celery_cancellations (due_at); awa.find_job
+-- bound: the due rows, until the limit is reached
+-- params: kinds, limit, lease_s
+WITH taken AS (
+    UPDATE awa.celery_cancellations c SET due_at = now() + make_interval(secs => %(lease_s)s)
+     WHERE c.job_id = ANY (ARRAY(
+           SELECT k.job_id FROM awa.celery_cancellations k
+            WHERE k.due_at <= now() AND k.kind = ANY (%(kinds)b::text[])
+            ORDER BY k.due_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED))
+    RETURNING c.*
+)
+SELECT t.job_id, t.due_at, t.kind, j.state::text, j.metadata::text,
+       extract(epoch FROM j.created_at)::float8, j.errors -> -1 ->> 'error'
+  FROM taken t LEFT JOIN LATERAL awa.find_job(t.job_id) j ON true
+
+
+-- name: end_cancellations
+-- Deletes the rows of a lease, unless their jobs have changed again.
+-- index: celery_cancellations primary key
+-- params: job_ids, due_at
+DELETE FROM awa.celery_cancellations c WHERE c.job_id = ANY (ARRAY(
+       SELECT k.job_id FROM awa.celery_cancellations k
+        WHERE k.job_id = ANY (%(job_ids)b::bigint[]) AND k.due_at = %(due_at)s
+          FOR UPDATE SKIP LOCKED))
+RETURNING c.job_id
+
+
 -- name: save_notes
--- Stores the settings of an application that have no effect.
--- params: app, notes
-INSERT INTO awa.celery_notes VALUES (%(app)s, %(notes)s::text[])
-ON CONFLICT (app) DO UPDATE SET notes = excluded.notes
+-- Stores the settings of an application that have no effect, and where it keeps results.
+-- params: app, notes, has_other_backend
+INSERT INTO awa.celery_notes VALUES (%(app)s, %(notes)s::text[], %(has_other_backend)s)
+ON CONFLICT (app) DO UPDATE
+   SET notes = excluded.notes, has_other_backend = excluded.has_other_backend
 
 
 -- name: notes
@@ -204,17 +281,43 @@ SELECT j.runtime_id, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.at
  ORDER BY j.attempted_at, j.priority, j.id LIMIT %(limit)s
 
 
--- name: waiting_tasks
--- Returns tasks of some queues that are due, or those that aren't.
+-- name: scheduled_tasks
+-- Returns tasks that aren't due.
 -- bound: the jobs of these queues and states, until the limit is reached
--- params: queues, is_due, limit
+-- params: queues, or null for all; limit
 SELECT NULL::uuid, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.attempt,
        extract(epoch FROM j.created_at)::float8, extract(epoch FROM j.run_at)::float8
   FROM awa.jobs j
- WHERE j.queue = ANY (%(queues)b::text[]) AND j.metadata ? 'celery'
-   AND (%(is_due)s AND j.state = 'available'
-        OR NOT %(is_due)s AND j.state IN ('scheduled', 'retryable'))
+ WHERE (j.queue = ANY (%(queues)b::text[])) IS NOT FALSE AND j.metadata ? 'celery'
+   AND j.state IN ('scheduled', 'retryable')
  LIMIT %(limit)s
+
+
+-- name: due_tasks
+-- Returns the due tasks at some places of a queue. The newest is at 0, and the oldest at -1.
+-- index: those of awa.find_job
+-- bound: the due jobs of the queue
+-- params: queue, start, end, limit
+WITH due AS (
+    SELECT j.id, row_number() OVER (ORDER BY j.id DESC) - 1 AS place, count(*) OVER () AS length
+      FROM awa.jobs j
+     WHERE j.queue = %(queue)s::text AND j.state = 'available' AND j.metadata ? 'celery'
+), wanted AS (
+    SELECT d.id FROM due d
+     WHERE d.place BETWEEN %(start)s::bigint + CASE WHEN %(start)s < 0 THEN d.length ELSE 0 END
+                       AND %(end)s::bigint + CASE WHEN %(end)s < 0 THEN d.length ELSE 0 END
+     ORDER BY d.place LIMIT %(limit)s
+)
+SELECT NULL::uuid, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.attempt,
+       extract(epoch FROM j.created_at)::float8, extract(epoch FROM j.run_at)::float8
+  FROM wanted w CROSS JOIN LATERAL awa.find_job(w.id) j ORDER BY j.id DESC
+
+
+-- name: queue_names
+-- Returns the queues that have had a due job.
+-- bound: the lanes
+-- params: limit
+SELECT DISTINCT l.queue FROM awa.lanes l ORDER BY 1 LIMIT %(limit)s
 
 
 -- name: queue_length
@@ -235,6 +338,6 @@ SELECT r.key FROM awa.celery_revoked r WHERE NOT starts_with(r.key, '[') LIMIT %
 
 
 -- name: expire
--- Deletes expired results, chords and revocations. Returns a row for each.
+-- Deletes expired results, chords, revocations and cancellations. Returns a row for each.
 -- params: limit, now
 SELECT FROM generate_series(1, awa.celery_expire(%(limit)s, %(now)s::timestamptz))

@@ -23,6 +23,10 @@ from awa.contrib.celery.database import database_url
 from awa.contrib.celery.forks import Template
 from awa.contrib.celery.handlers import Handlers
 from awa.contrib.celery.internals.application import Application
+from awa.contrib.celery.internals.other_backend import (
+    kinds_with_other_backend,
+    store_cancellations,
+)
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.checks import APP_DEFAULT
 from awa.core.db import run
@@ -40,6 +44,8 @@ SHUTDOWN_MAX_S: Final = 86_400.0
 INTERRUPT_GRACE_S: Final = 2.0
 PROCESSES_MAX: Final = 1000
 TOTALS_INTERVAL_S: Final = 1.0
+CANCELLATIONS_INTERVAL_S: Final = 0.5
+CANCELLATIONS_RETRY_S: Final = 10.0
 
 log = Log("awa.celery")
 
@@ -63,7 +69,7 @@ class CeleryClient(AsyncClient):
             self.declared_rules.update(native.declared_rules)
         self._handlers = Handlers(self, celery)
         self._template: Template | None = None
-        self._reporting: asyncio.Task[None] | None = None
+        self._reporting: list[asyncio.Task[None]] = []
         self._has_booted = not celery.is_hosted
         self._tick_queue = self._add_schedules() if celery.is_hosted else None
         if not celery.is_hosted:  # there, -B or `celery beat` runs the schedules
@@ -156,11 +162,17 @@ class CeleryClient(AsyncClient):
             )
             max_workers = max_workers and min(max_workers + 1, MAX_WORKERS_MAX)
         notes = await asyncio.to_thread(self._celery.notes)
+        has_other_backend = bool(
+            await asyncio.to_thread(kinds_with_other_backend, self._celery.app)
+        )
         await super().start(options, max_workers=max_workers, roles=roles)
         about = json.dumps(self._celery.about(slots), default=str)
-        self._reporting = asyncio.create_task(self._report(await self._register(about), about))
+        self._reporting = [asyncio.create_task(self._report(await self._register(about), about))]
+        if has_other_backend:
+            self._reporting.append(asyncio.create_task(self._report_cancellations()))
         async with self.connection() as conn:
-            await run.count(conn, "celery/save_notes", {"app": self.app, "notes": notes})
+            params = {"app": self.app, "notes": notes, "has_other_backend": has_other_backend}
+            await run.count(conn, "celery/save_notes", params)
         log.info("%s %s", DIFFERENCES, SMALL_DIFFERENCES)
         for note in notes:
             log.warning("Celery: %s", note)
@@ -174,8 +186,8 @@ class CeleryClient(AsyncClient):
         if is_hosted and self._node is not None:
             await asyncio.to_thread(self._controller.will_stop)
         handed_back = await super().shutdown(timeout)
-        if self._reporting is not None:
-            self._reporting.cancel()
+        for reporting in self._reporting:
+            reporting.cancel()
         template, self._template = self._template, None
         threads, self._handlers.threads = self._handlers.threads, None
         if (pool := template or threads) is not None:
@@ -196,6 +208,18 @@ class CeleryClient(AsyncClient):
         async with self.connection() as conn:
             await run.count(conn, "celery/save_worker", params)
         return runtime_id
+
+    async def _report_cancellations(self) -> None:
+        """Keep the states of cancelled jobs up to date in a result backend that isn't Awa's."""
+        while True:
+            try:
+                has_more = await asyncio.to_thread(store_cancellations, self._celery.app)
+            except Exception as problem:  # each backend has its own, and they may contain its URL
+                name = type(problem).__name__
+                log.warning("storing cancelled tasks in Celery's result backend failed: %s", name)
+                await asyncio.sleep(CANCELLATIONS_RETRY_S)
+            else:
+                await asyncio.sleep(0 if has_more else CANCELLATIONS_INTERVAL_S)
 
     async def _report(self, runtime_id: UUID, about: str) -> None:
         """Keep the answers to `inspect` up to date, also after the worker was declared dead."""

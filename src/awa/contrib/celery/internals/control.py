@@ -6,24 +6,24 @@ import json
 import signal
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from celery import platforms, signals, states
 from kombu import Queue, serialization
 from kombu.exceptions import KombuError, OperationalError
+from psycopg.errors import InsufficientPrivilege
 
 from awa.contrib.celery import effects
-from awa.contrib.celery.database import Database, database_of
+from awa.contrib.celery.database import Database
 from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.messages import (
     TICK,
     body_of,
     delivery_of,
-    headers_of,
     own_metadata,
     stamp_keys,
 )
@@ -55,7 +55,9 @@ class _Worker(NamedTuple):
     totals: dict[str, int]
 
 
-class _Task(NamedTuple):
+class ListedTask(NamedTuple):
+    """The job of a task, as the statements that list tasks return it."""
+
     runtime_id: UUID | None
     job_id: int
     kind: str
@@ -68,6 +70,7 @@ class _Task(NamedTuple):
 
     @property
     def own(self) -> dict[str, Any]:
+        """Celery's part of the metadata."""
         return own_metadata(json.loads(self.metadata_json), self.job_id, self.created_s)
 
 
@@ -79,6 +82,17 @@ def as_kombu_errors() -> Iterator[None]:
     except DatabaseError as problem:
         notes = getattr(problem, "__notes__", ())
         raise OperationalError("\n".join([str(problem), *notes])) from problem
+
+
+@contextmanager
+def unless_producer(consequence: str) -> Iterator[None]:
+    """Warn and leave the block if it reads what the role of a producer may not."""
+    try:
+        yield
+    except DatabaseError as problem:
+        if not isinstance(problem.__cause__, InsufficientPrivilege):
+            raise
+        log.warning("Celery: %s, because this database role isn't a viewer", consequence)
 
 
 def answer(app: Any, database: Database, command: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -100,7 +114,10 @@ def answer(app: Any, database: Database, command: Mapping[str, Any]) -> list[dic
     if "ticket" not in command:
         return []
     asked = command["destination"]
-    return [{n: reply(same)} for n, same in inspection.nodes.items() if not asked or n in asked]
+    nodes: dict[str, list[_Worker]] = {}
+    with nullcontext() if method in _Inspection.METHODS else unless_producer("no worker replies"):
+        nodes = inspection.nodes
+    return [{name: reply(same)} for name, same in nodes.items() if not asked or name in asked]
 
 
 def measure(database: Database, queue: str) -> tuple[int, int]:
@@ -128,7 +145,10 @@ def _revoke(app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
     terminate, report = bool(arguments.get("terminate")), bool(signals.task_revoked.receivers)
     if "headers" in arguments:
         keys = stamp_keys(arguments["headers"])
-        task_ids = _claimed_with(database, set(keys)) if terminate else []
+        task_ids = []
+        if terminate:
+            with unless_producer("tasks that already run aren't terminated by their stamps"):
+                task_ids = _claimed_with(database, set(keys))
         keys += task_ids
     else:
         given = arguments["task_id"]
@@ -149,7 +169,7 @@ def _revoke(app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
 
 def _claimed_with(database: Database, stamps: set[str]) -> list[str]:
     """Return the ids of the claimed tasks that have one of these stamps."""
-    owns = (task.own for task in _tasks(database, "celery/claimed_tasks"))
+    owns = (task.own for task in list_tasks(database, "celery/claimed_tasks"))
     return [own["id"] for own in owns if stamps.intersection(stamp_keys(own.get("stamps") or {}))]
 
 
@@ -226,8 +246,8 @@ class _Inspection:
         return [key for (key,) in _listed(self._database, "celery/revoked_ids")]
 
     @cached_property
-    def _claimed(self) -> list[_Task]:
-        return _tasks(self._database, "celery/claimed_tasks")
+    def _claimed(self) -> list[ListedTask]:
+        return list_tasks(self._database, "celery/claimed_tasks")
 
     @cached_property
     def _first_workers(self) -> dict[str, _Worker]:
@@ -236,15 +256,15 @@ class _Inspection:
         return {queue["name"]: one for one in reversed(workers) for queue in _queues(one)}
 
     @cached_property
-    def _scheduled(self) -> list[_Task]:
+    def _scheduled(self) -> list[ListedTask]:
         queues = list(self._first_workers)
-        found = _tasks(self._database, "celery/waiting_tasks", queues=queues, is_due=False)
+        found = list_tasks(self._database, "celery/scheduled_tasks", queues=queues)
         return sorted(found, key=lambda task: task.at_s)
 
-    def _split(self, worker: _Worker) -> tuple[list[_Task], list[_Task]]:
+    def _split(self, worker: _Worker) -> tuple[list[ListedTask], list[ListedTask]]:
         """Return the running and the waiting tasks of a worker, which starts them in order."""
-        running: list[_Task] = []
-        waiting: list[_Task] = []
+        running: list[ListedTask] = []
+        waiting: list[ListedTask] = []
         free, most = Counter(worker.slots), _concurrency(worker)
         for task in self._claimed:
             if task.runtime_id == worker.runtime_id:
@@ -252,7 +272,7 @@ class _Inspection:
                 free[task.queue] -= 1
         return running, waiting
 
-    def _info(self, task: _Task, worker: _Worker, is_running: bool) -> dict[str, Any]:
+    def _info(self, task: ListedTask, worker: _Worker, is_running: bool) -> dict[str, Any]:
         own = task.own
         args, kwargs = self._arguments_of(task, own)
         acks_late = worker.about.get("tasks", {}).get(task.kind, {}).get("acks_late") == "True"
@@ -269,7 +289,7 @@ class _Inspection:
             "worker_pid": None,
         }
 
-    def _arguments_of(self, task: _Task, own: Mapping[str, Any]) -> tuple[Any, Any]:
+    def _arguments_of(self, task: ListedTask, own: Mapping[str, Any]) -> tuple[Any, Any]:
         """Return the arguments, or None for those that this application can't decode."""
         accept = serialization.prepare_accept_content(self._app.conf.accept_content)
         try:
@@ -284,37 +304,6 @@ class _Inspection:
         return args, kwargs
 
 
-class RedisClient:
-    """The methods of Redis's client that read a queue."""
-
-    def __init__(self, url: str) -> None:
-        self._url = url
-
-    def ping(self) -> bool:
-        """Return True if the database responds."""
-        with as_kombu_errors():
-            return bool(database_of(self._url).rows("celery/identity"))
-
-    def llen(self, name: str) -> int:
-        """Return the number of due jobs of a queue."""
-        with as_kombu_errors():
-            return measure(database_of(self._url), name)[0]
-
-    def lrange(self, name: str, start: int, end: int) -> list[bytes]:
-        """Return the due tasks of a queue, newest first, as messages with headers only."""
-        with as_kombu_errors():
-            due = _tasks(database_of(self._url), "celery/waiting_tasks", queues=[name], is_due=True)
-        due.sort(key=lambda task: -task.job_id)
-        headers = (headers_of(task.kind, task.own) for task in due[start : end + 1 or None])
-        return [json.dumps({"headers": one}).encode() for one in headers]
-
-    def __getattr__(self, name: str) -> NoReturn:
-        raise AttributeError(
-            f"the broker awa:// has no Redis command {name!r}, only llen, lrange and ping; "
-            "connect to Redis with a client of your own"
-        )
-
-
 def _listed(database: Database, statement: str, **params: Any) -> Sequence[tuple[Any, ...]]:
     rows = database.rows(statement, limit=LISTED_MAX_TASKS + 1, **params)
     if len(rows) > LISTED_MAX_TASKS:
@@ -322,8 +311,9 @@ def _listed(database: Database, statement: str, **params: Any) -> Sequence[tuple
     return rows[:LISTED_MAX_TASKS]
 
 
-def _tasks(database: Database, statement: str, **params: Any) -> list[_Task]:
-    tasks = map(_Task._make, _listed(database, statement, **params))
+def list_tasks(database: Database, statement: str, **params: Any) -> list[ListedTask]:
+    """Return the tasks of a statement, without the ticks of schedules."""
+    tasks = map(ListedTask._make, _listed(database, statement, **params))
     return [task for task in tasks if TICK not in task.own]
 
 
@@ -337,5 +327,5 @@ def _concurrency(worker: _Worker) -> int:
     return int(worker.about.get("concurrency") or sum(worker.slots.values()))
 
 
-def _eta(task: _Task) -> str:
+def _eta(task: ListedTask) -> str:
     return datetime.fromtimestamp(task.at_s, UTC).isoformat()

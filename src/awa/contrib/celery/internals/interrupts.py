@@ -23,7 +23,7 @@ class _Task:
 
 
 def interrupt(problem: type[BaseException]) -> None:
-    """Raise an exception in the task's function, if it is still running."""
+    """Raise an exception in the task or its hook, if that is still running."""
     _due.append(problem)
     signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
 
@@ -33,6 +33,16 @@ def handle_signal(*_: object) -> None:
     if _Task.is_running:
         raise _due.pop() if _due else SoftTimeLimitExceeded  # which that signal means in Celery
     _due.clear()
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Delay interruptions until the end of the block."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 @contextmanager

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from celery import states
-from celery.exceptions import MaxRetriesExceededError
+from celery.exceptions import MaxRetriesExceededError, Retry
 
 from awa.apps.worker.exceptions import stored_error
 from awa.contrib.celery.effects import Effects, RetryChange, Running
@@ -28,6 +28,7 @@ class Call(NamedTuple):
     attempt: int
     args_json: str
     own: dict[str, Any]
+    position: int | None = None  # of the claim; None if the job has already ended
     is_probe: bool = False  # of a circuit breaker
 
 
@@ -44,10 +45,11 @@ class Report(NamedTuple):
 
 def report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
     """Return the end of an attempt from what Celery's tracer has returned."""
-    if info is not None and info.state == states.RETRY and attempt.retry is not None:
-        return retried(call, attempt, info.retval.exc or info.retval)
-    if attempt.retry is not None:  # retry(throw=False), or the task has caught Retry
-        attempt.effects.jobs.append(attempt.retry)
+    if attempt.retry is not None:
+        if info is not None and info.state == states.RETRY:
+            return retried(call, attempt, error_of(info.retval.exc or info.retval))
+        # retry(throw=False), a Retry that the task has caught, or the retry of a hook
+        return retried(call, attempt, error_of(attempt.cause or Retry()), is_quiet=True)
     if info is None:
         return Report("completed", attempt.effects, value=_shown(value))
     if info.state == states.RETRY and attempt.has_retried:
@@ -56,11 +58,30 @@ def report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
         return Report("retried", attempt.effects, error_of(info.retval.exc or info.retval))
     if info.state == states.IGNORED:
         return Report("completed", attempt.effects)
-    return Report("failed", attempt.effects, error_of(info.retval))
+    return failed(call, attempt, error_of(attempt.cause or info.retval))
 
 
-def retried(call: Call, attempt: Running, cause: BaseException | None) -> Report:
-    """Return the end of an attempt whose job continues as the message of `self.retry`."""
+def failed(call: Call, attempt: Running, error: dict[str, Any], *, again: bool = False) -> Report:
+    """Return the end of an attempt with an error. `again` means that Celery would redeliver it."""
+    if attempt.retry is not None:
+        return retried(call, attempt, error, is_quiet=True)
+    if attempt.has_retried:
+        return retried_elsewhere(attempt)
+    if attempt.has_succeeded and not again:  # the error is that of a hook
+        return Report("completed", attempt.effects)
+    attempt.end_hooks()
+    if again:
+        return Report("retried", attempt.effects, error, delay_s=0.0)
+    return Report("failed", attempt.effects, error)
+
+
+def retried(
+    call: Call, attempt: Running, error: dict[str, Any], *, is_quiet: bool = False
+) -> Report:
+    """Return the end of an attempt whose job continues as the message of `self.retry`.
+
+    `is_quiet` means that Celery's tracer hasn't seen it, and has stored another state than RETRY.
+    """
     assert attempt.retry is not None
     args_json, options = attempt.retry
     own = options["metadata"][KEY]
@@ -73,7 +94,7 @@ def retried(call: Call, attempt: Running, cause: BaseException | None) -> Report
         None if len(set(priorities)) == 1 else options["priority"],
     )
     attempt.effects.retry = change if any(change) else None
-    error = None if cause is None else error_of(cause)
+    attempt.end_hooks(has_retried_quietly=is_quiet)
     return Report("retried", attempt.effects, error, delay_of(attempt.retry), own)
 
 

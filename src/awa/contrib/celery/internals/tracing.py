@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from functools import cached_property
 from time import monotonic
 from types import SimpleNamespace
-from typing import Any, Final
-from unittest.mock import patch
+from typing import Any
 
 import orjson
 from billiard.einfo import ExceptionInfo
@@ -30,23 +30,16 @@ from kombu.utils.imports import symbol_by_name
 from awa.contrib.celery import effects
 from awa.contrib.celery.database import database_of, is_ours, outside_transactions
 from awa.contrib.celery.effects import Effects, Running
+from awa.contrib.celery.internals import hooks
 from awa.contrib.celery.internals.control import requested_signal
 from awa.contrib.celery.internals.differences import NO_BATCHES, is_batched
+from awa.contrib.celery.internals.hooks import call_hook
 from awa.contrib.celery.internals.interrupts import interruptible
-from awa.contrib.celery.internals.reports import (
-    Call,
-    Report,
-    error_of,
-    report_of,
-    retried,
-    retried_elsewhere,
-)
+from awa.contrib.celery.internals.reports import Call, Report, error_of, failed, report_of
 from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.internals.steps import HostedWorker
 from awa.contrib.celery.messages import DEFAULT_HEADERS, body_of, delivery_of, headers_of
 from awa.core.logs import Log
-
-_USUAL_REQUEST: Final = "celery.worker.request:Request"
 
 log = Log("awa.celery")
 
@@ -66,6 +59,7 @@ class Tracer:
         self.broker_url = app.conf.broker_read_url
         self.is_in_process = False  # of the pool
         self._tracers: dict[str, Any] = {}
+        self._has_methods: dict[str, bool] = {}
         self._building = threading.Lock()
 
     @property
@@ -94,8 +88,16 @@ class Tracer:
         attempt = self.running(call.job_id, call.queue)
         attempt.task_id, attempt.retries = call.own["id"], call.own.get("retries", 0)
         attempt.group_id, attempt.is_probe = call.own.get("group"), call.is_probe
-        attempt.effects.is_repeated = call.attempt > 1
+        attempt.position, attempt.effects.is_repeated = call.position, call.attempt > 1
         return attempt
+
+    def _note_hooks(self, attempt: Running, task: Any, errbacks: object, *more: Any) -> None:
+        """Keep Celery's order if the application could observe it. `more` are further signals."""
+        if task.name not in self._has_methods:
+            self._has_methods[task.name] = hooks.has_methods(task)
+        sent = (*hooks.RUN_SIGNALS, *more)
+        if errbacks or self._has_methods[task.name] or hooks.has_receivers(task, sent):
+            hooks.store_before_hooks(attempt, task.backend)
 
     @cached_property
     def _accept(self) -> Any:
@@ -115,26 +117,30 @@ class Tracer:
             request = self._headers(call, args, kwargs) | canvas | self._delivery(call)
             request["args"], request["kwargs"] = args, kwargs
             attempt.is_recording = False
-            own = self._accepted(call) if task.Request != _USUAL_REQUEST else None
-            if self.is_in_process:  # Celery's other pools have no time limits
-                attempt.limits = self._limits(task, request, own)
+            self._note_hooks(attempt, task, canvas["errbacks"])
+            own = self._accepted(call) if task.Request != hooks.USUAL_REQUEST else None
             tracer = self._tracers.get(call.kind) or self._build(task)
+            # Celery's other pools have no time limits.
+            limits = self._limits(task, request, own) if self.is_in_process else nullcontext()
+            if not attempt.has_hooks:  # then the function is all that they have to interrupt
+                attempt.limits, limits = limits, nullcontext()
             try:
-                value, info, runtime, shown = tracer(request["id"], args, kwargs, request)
-            except Reject as reject:  # of `on_success` or `after_return`
-                return self._rejected(call, attempt, ExceptionInfo(internal=True), reject)
+                with limits:
+                    value, info, runtime, shown = tracer(request["id"], args, kwargs, request)
+            except Exception as problem:
+                return self._escaped(call, attempt, problem)
             if info is not None and info.state == states.REJECTED:
                 return self._rejected(call, attempt, value, info.retval)
             if own is not None:
                 ended = (1, value, runtime) if info else (0, shown, runtime)
-                _call_hook(Request.on_success, own, ended)  # Celery ignores an override of it
+                call_hook(Request.on_success, own, ended)  # Celery ignores an override of it
         is_kept = not (task.ignore_result or request["ignore_result"])
         return report_of(call, attempt, info, value if is_kept else None)
 
     def _accepted(self, call: Call) -> Any:
         """Return the task's own `Request`, which Celery tells about each start and end."""
         request = self._request(call, [])
-        _call_hook(request.on_accepted, os.getpid(), monotonic())
+        call_hook(request.on_accepted, os.getpid(), monotonic())
         return request
 
     def _limits(self, task: Any, request: dict[str, Any], own: Any) -> Any:
@@ -144,7 +150,7 @@ class Tracer:
 
         def on_soft() -> None:
             if own is not None:
-                _call_hook(own.on_timeout, True, soft_s)
+                call_hook(own.on_timeout, True, soft_s)
 
         return interruptible(soft_s, hard_s, on_soft)
 
@@ -159,9 +165,16 @@ class Tracer:
     def revoked(self, call: Call, reason: str) -> Report:
         """Report that a task is revoked, terminated or expired."""
         is_terminated, is_expired = reason == "terminated", reason == "expired"
-        with effects.running(self._running(call)) as attempt:
-            signum = requested_signal(attempt.database, call.own["id"]) if is_terminated else None
-            self._request(call, [])._announce_revoked(reason, is_terminated, signum, is_expired)
+        attempt = self._running(call)
+        signum = requested_signal(attempt.database, call.own["id"]) if is_terminated else None
+
+        def report() -> None:
+            request = self._request(call, [])
+            self._note_hooks(attempt, request.task, None, signals.task_revoked)
+            request._announce_revoked(reason, is_terminated, signum, is_expired)
+
+        hooks.report_outside(attempt, report)
+        attempt.end_hooks()
         error = {"error": reason, "kind": "Expired" if is_expired else "Revoked"}
         # Without its limit, so that an operator can retry the job.
         own = {k: v for k, v in call.own.items() if not k.startswith("expires")}
@@ -171,22 +184,22 @@ class Tracer:
         """Report that a task's process was killed at its time limit."""
         error = {"error": f"killed at its time limit of {limit_s:g} s", "kind": "TimeLimitExceeded"}
         if call.is_probe:
-            return Report("retried", Effects(call.queue), error)
+            hooks.recall(probe := self._running(call))
+            if not probe.has_succeeded:  # otherwise a hook has reached the limit
+                return Report("retried", Effects(call.queue), error)
 
         def report(request: Any) -> None:
-            request.on_timeout(False, limit_s)
-            if VERSION < (5, 6):  # their pool causes this signal, and not `on_timeout`
-                try:
-                    raise TimeLimitExceeded(limit_s)
-                except TimeLimitExceeded as problem:
-                    info = ExceptionInfo()
-                    call_of = {
-                        "task_id": request.id,
-                        "args": request.args,
-                        "kwargs": request.kwargs,
-                    }
+            has_returned = call_hook(request.on_timeout, False, limit_s)
+            try:
+                raise TimeLimitExceeded(limit_s)
+            except TimeLimitExceeded as problem:
+                info = ExceptionInfo()
+                if not has_returned:  # so it hasn't decided whether the task runs again
+                    request.on_failure(info, return_ok=True)
+                if not has_returned or VERSION < (5, 6):  # Celery's pool causes this signal
+                    call_of = {"args": request.args, "kwargs": request.kwargs}
                     cause = {"exception": problem, "traceback": info.traceback, "einfo": info}
-                    signals.task_failure.send(sender=request.task, **call_of, **cause)
+                    signals.task_failure.send(request.task, task_id=request.id, **call_of, **cause)
 
         return self._report(call, error, report)
 
@@ -205,6 +218,17 @@ class Tracer:
 
         return self._report(call, {"error": cause, "kind": "WorkerLostError"}, report)
 
+    def _escaped(self, call: Call, attempt: Running, problem: Exception) -> Report:
+        """Report the error of a hook that Celery's tracer has passed on to the pool."""
+        info = ExceptionInfo(internal=True)
+        if isinstance(problem, Reject):
+            return self._rejected(call, attempt, info, problem)
+        log.error("a hook of the Celery task %s failed", call.kind, exc_info=problem)
+        error = error_of(attempt.cause or problem)
+        if not self.is_in_process:  # Celery's other pools don't tell the request
+            return failed(call, attempt, error)
+        return self._report(call, error, lambda request: request.on_failure(info), attempt)
+
     def _rejected(self, call: Call, attempt: Running, info: Any, reject: Any) -> Report:
         cause = reject.reason if isinstance(reject.reason, BaseException) else reject
         return self._report(
@@ -220,16 +244,18 @@ class Tracer:
     ) -> Report:
         """Let Celery's `Request` decide whether a failed task is delivered again."""
         requeued: list[bool] = []
+        is_gone = attempt is None
         attempt = attempt or self._running(call)
-        with effects.running(attempt):
-            report(self._request(call, requeued))
-        if attempt.retry is not None:
-            return retried(call, attempt, None)._replace(error=error)
-        if attempt.has_retried:
-            return retried_elsewhere(attempt)
-        if any(requeued):
-            return Report("retried", attempt.effects, error, delay_s=0.0)
-        return Report("failed", attempt.effects, error)
+
+        def tell_request() -> None:
+            request = self._request(call, requeued)
+            self._note_hooks(attempt, request.task, request.errbacks)
+            if is_gone and attempt.has_hooks and call.position is not None:
+                hooks.recall(attempt)
+            report(request)
+
+        hooks.report_outside(attempt, tell_request)
+        return failed(call, attempt, error, again=any(requeued))
 
     def _request(self, call: Call, requeued: list[bool]) -> Any:
         task, delivery = self.app.tasks[call.kind], self._delivery(call)
@@ -277,41 +303,56 @@ class Tracer:
 
     def forget_tracers(self) -> None:
         """Build the tracers again, because tasks may have been replaced."""
-        self._tracers = {}
+        self._tracers, self._has_methods = {}, {}
 
     def _new_tracer(self, task: Any) -> Any:
         """Build Celery's tracer around a function that marks where the task's own code ends."""
         # `replace` raises Ignore, so an `atomic` around it would roll back the replacement.
         task.replace = outside_transactions()(task.replace)
         task.add_to_chord = outside_transactions()(task.add_to_chord)
+        task.retry = hooks.noting_cause(task.retry)
         has_custom = trace.task_has_custom
         function = task if has_custom(task, "__call__") else task.run
 
         def run(*args: Any, **kwargs: Any) -> Any:
             attempt = effects.RUNNING.get()
             assert attempt is not None
+            attempt.is_in_function = True
             try:
                 with attempt.limits:
-                    return function(*args, **kwargs)
+                    value = function(*args, **kwargs)
+            except TaskPredicate:
+                raise
             except Exception as problem:
-                if not attempt.is_probe or isinstance(problem, TaskPredicate):
+                attempt.cause = problem
+                if not attempt.is_probe:
                     raise
                 raise Retry(exc=problem) from problem  # so that no hook or errback sees a failure
             finally:
-                attempt.is_recording = True
+                attempt.is_recording, attempt.is_in_function = True, False
+            if attempt.is_probe and attempt.retry is not None:  # so that its chain doesn't go on
+                raise Retry(exc=attempt.cause)
+            return value
 
         def has_other(task: Any, name: str) -> Any:
             return name != "__call__" and has_custom(task, name)
 
-        with patch.object(trace, "task_has_custom", has_other), patch.object(task, "run", run):
+        with _replaced(trace, "task_has_custom", has_other), _replaced(task, "run", run):
             return trace.build_tracer(task.name, task, self.app.loader, self.hostname, app=self.app)
 
 
-def _call_hook(method: Callable[..., object], *args: object) -> None:
+@contextmanager
+def _replaced(owner: Any, name: str, value: object) -> Iterator[None]:
+    """Give an object another attribute during the block."""
+    own = vars(owner).get(name)
+    setattr(owner, name, value)
     try:
-        method(*args)
-    except Exception:  # in Celery, it can't change the task's outcome either
-        log.exception("%s failed", method.__qualname__)
+        yield
+    finally:
+        if own is None:  # it was that of the class
+            delattr(owner, name)
+        else:
+            setattr(owner, name, own)
 
 
 def _decoded(value: Any) -> Any:

@@ -7,7 +7,7 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple, NoReturn
@@ -23,8 +23,9 @@ from kombu.utils.imports import symbol_by_name
 
 from awa.contrib.celery.database import database_of, in_atomic, is_ours, plain_url
 from awa.contrib.celery.internals import control
-from awa.contrib.celery.internals.control import RedisClient, as_kombu_errors
+from awa.contrib.celery.internals.control import as_kombu_errors
 from awa.contrib.celery.internals.locks import lock_library, lock_warning
+from awa.contrib.celery.internals.redis_client import RedisClient
 from awa.contrib.celery.internals.reprs import shown_of
 from awa.contrib.celery.messages import Message, Parameters, job_priority, to_job
 from awa.core.context import refuse_in_workflow
@@ -103,7 +104,7 @@ class Channel(base.StdChannel):
 
     @property
     def client(self) -> RedisClient:
-        """The few methods of Redis's client with which applications look at their queues."""
+        """The methods of Redis's client with which applications look at their queues."""
         return RedisClient(self._url)
 
     def prepare_message(  # noqa: PLR0917 - kombu's signature
@@ -191,11 +192,13 @@ class Channel(base.StdChannel):
     def queue_purge(self, queue: str, **_: Any) -> int:
         return control.purge(database_of(self._url), queue)
 
-    def queue_declare(self, queue: str = "", **_: Any) -> Any:
-        if not queue or _is_control(queue) or queue.startswith("celeryev"):
-            return queue_declare_ok_t(queue, 0, 0)
-        with as_kombu_errors():
-            return queue_declare_ok_t(queue, *control.measure(database_of(self._url), queue))
+    def queue_declare(self, queue: str = "", passive: bool = False, **_: Any) -> Any:
+        if queue and not (_is_control(queue) or queue.startswith("celeryev")):
+            # Only a passive declaration is a question about the queue's length.
+            uncounted = control.unless_producer(f"the queue {queue!r} is declared with length 0")
+            with as_kombu_errors(), nullcontext() if passive else uncounted:
+                return queue_declare_ok_t(queue, *control.measure(database_of(self._url), queue))
+        return queue_declare_ok_t(queue, 0, 0)
 
     def _size(self, queue: str) -> int:
         """Return the length of a queue, like the channels of Redis and SQS."""
