@@ -17,9 +17,9 @@ from awa.toolkit.fleet import for_database
 from tests.fixtures.commands import Awa
 
 
-def test_only_a_number_by_itself_means_seconds() -> None:
-    texts = ["90", "-1h30m", "1h30", "1h 30", "2m5"]
-    assert [typed_seconds(text) for text in texts] == [90, -5_400, None, None, None]
+def test_a_number_means_seconds_only_by_itself_and_after_minutes() -> None:
+    texts = ["90", "-1h30m", "1h30", "1h 30", "2m5", "1h 2 min 5"]
+    assert [typed_seconds(text) for text in texts] == [90, -5_400, None, None, 125, 3_725]
 
 
 @pytest.mark.parametrize("value", ["crop?w=100,h=200", "a\nb=1", " a, b ", "1,2", "a=b", ""])

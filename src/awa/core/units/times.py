@@ -179,15 +179,16 @@ _PART: Final = re.compile(
     + r")(?![a-z])\s*",
     re.ASCII | re.IGNORECASE,
 )
+_BARE_SECONDS: Final = re.compile(rf"(?:.*[\d\s](?:{_UNITS['min']}))?\s*[\d.]+", re.IGNORECASE)
 
 
 def typed_seconds(text: str) -> float | None:
     """Read a duration or a number of seconds, which may be negative. None if it is neither.
 
-    Only a number by itself means seconds: `1h30` would be meant as minutes.
+    A number means seconds by itself and after minutes: `1h30` would be meant as minutes.
     """
     size = text.strip().removeprefix("-")
-    length = duration(f"{size}s" if re.fullmatch(r"[\d.]+", size) else size)
+    length = duration(f"{size}s" if _BARE_SECONDS.fullmatch(size) else size)
     if length is None:
         return None
     return -length.total_seconds() if size != text.strip() else length.total_seconds()
