@@ -22,7 +22,16 @@ awa.edited_args(j.args, (SELECT paths FROM awa.edit_steps(%(edits)s)),
 -- name: unchanged_edit_args
 -- Selects jobs whose arguments the edit doesn't change. Their items become noop.
 -- params: those of {new_args}
-({new_args})::text = j.args::text
+-- Looking at one value that is set is much quicker than editing. The job changes if that value is
+-- missing (here a lone quote), or differs and has only one notation. Escapes could raise an error.
+CASE WHEN CASE WHEN %(edits)s -> 'set' <> jsonb_build_object()
+                    AND octet_length(j.args::text) <= 2000 AND strpos(j.args::text, chr(92)) = 0
+               THEN nullif(coalesce((j.args #> (SELECT string_to_array(min(k), '.')
+                                                  FROM jsonb_object_keys(%(edits)s -> 'set') k)
+                                    )::text, '"'),
+                           (SELECT v.value::text FROM jsonb_each(%(edits)s -> 'set') v
+                             ORDER BY v.key LIMIT 1)) ~ '^(["tfn]|[0-9]+$)' END THEN false
+     ELSE ({new_args})::text = j.args::text END
 
 
 -- name: edit_findings
