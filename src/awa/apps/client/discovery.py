@@ -32,13 +32,15 @@ class SharedTasks(Tasks):
         args_type: type[A],
         handler: Handler[A],
         signature: Signature | None = None,
+        calls: Callable[..., Any] | None = None,
+        /,
         **options: Unpack[TaskOptions[A]],
     ) -> Task[A]:
         """Register a handler here and with the clients. A function's kind includes its module."""
         if signature is not None and options.get("kind") is None:
             module = signature.function.__module__.replace("__mp_main__", "__main__")
             options["kind"] = f"{module}.{signature.name}"
-        task = super().add(args_type, handler, signature, **options)
+        task = super().add(args_type, handler, signature, calls, **options)
         self._own_defaults.append((task, dict(task.defaults)))
         self._apply_defaults(self._own_defaults[-1:])
         for client in self._clients:

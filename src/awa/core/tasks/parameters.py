@@ -104,9 +104,9 @@ def _of_plain_call(function: Callable[..., Any]) -> Accepted:
     }
 
 
-def _hints(holder: Any, *namespaces: dict[str, Any]) -> dict[str, Any]:
+def _hints(holder: Any, module: Any = None, local: Any = None) -> dict[str, Any]:
     try:
-        return get_type_hints(holder, *namespaces, include_extras=True)
+        return get_type_hints(holder, module, local, include_extras=True)
     except (NameError, AttributeError, TypeError):  # such as an import under TYPE_CHECKING
         return {}
 
