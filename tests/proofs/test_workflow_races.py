@@ -23,7 +23,7 @@ async def record(worker: Actor, flow: ClaimedJob, children: int = 1) -> bool:
     """Record a fan-out, and return whether the attempt was still owned."""
     owner = Owner(worker.runtime_id, flow.job_id, flow.lane_id, flow.claim_no, flow.lane_seq)
     entry = Entry("k#1", "children", child_count=children, jobs=[new_job()] * children)
-    return not await record_steps(worker.conn, [(owner, [entry])])
+    return not (await record_steps(worker.conn, [(owner, [entry])])).lost
 
 
 async def wait(worker: Actor, flow: ClaimedJob) -> None:

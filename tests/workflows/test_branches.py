@@ -235,7 +235,7 @@ async def test_many_branches_start_in_few_statements(client, conn, monkeypatch):
     assert await (await conn.execute(query)).fetchone() == (30, 1)
 
 
-async def test_no_way_to_enqueue_works_in_the_body(client, conn):
+async def test_no_way_to_enqueue_in_the_body_is_repeated(client, conn):
     @client.task(queue="elsewhere")
     async def mail() -> None: ...
 
@@ -247,16 +247,21 @@ async def test_no_way_to_enqueue_works_in_the_body(client, conn):
         lambda: client.insert(mail.draft()),
         lambda: client.insert_many([mail.draft()]),
         lambda: awa.bridge.insert_job(conn, mail.draft()),
-        lambda: asyncio.to_thread(mail.enqueue_sync),
         in_transaction,
+        lambda: asyncio.to_thread(mail.enqueue_sync),
     ]
 
     @client.workflow
-    async def flow(way: int):
+    async def flow(way: int, goes_on: bool):
+        await awa.step(abs, way)
         with suppress(Exception):
             await ways[way]()
+        if goes_on:
+            await awa.step(abs, way)
 
-    await flow.enqueue_many([(way,) for way in range(len(ways))])
+    await flow.enqueue_many([(way, True) for way in range(len(ways))])
     errors = [str(one.exception) for one in await drain(client, "default")]
     assert ["again in each replay" in error for error in errors] == [True] * len(ways)
-    assert await client.list_jobs(kind="mail") == []
+    await flow.enqueue_many([(way, False) for way in range(4)])
+    assert [one.outcome for one in await drain(client, "default")] == ["completed"] * 4
+    assert len(await client.list_jobs(kind="mail")) == 8

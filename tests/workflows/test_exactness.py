@@ -82,7 +82,7 @@ async def test_added_step_does_not_take_the_result_of_its_namesake(offline, old,
         (datetime, datetime(2030, 1, 1, tzinfo=ZoneInfo("Europe/Berlin")), True),
         (list[Paid | Declined], [Declined("r")], False),
         (Paid, PaidLate("r"), False),
-        (list[int], (1, 2), False),
+        (list[str | Decimal], [Decimal(1)], False),
     ],
 )
 async def test_value_comes_back_with_its_class_or_fails(offline, hint, value, comes_back):

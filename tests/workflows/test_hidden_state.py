@@ -1,6 +1,5 @@
 """Code fails with a remedy if a replay wouldn't see what its first run saw."""
 
-from collections import defaultdict
 from dataclasses import dataclass
 
 import pydantic
@@ -40,18 +39,6 @@ class Price(pydantic.BaseModel):
         return euros * 100
 
 
-async def test_step_that_changes_its_argument_is_refused(offline):
-    def price(order):
-        order.total = 50
-
-    @offline.workflow
-    async def flow():
-        await awa.step(price, Order())
-
-    with pytest.raises(awa.WorkflowError, match="price#1 has changed its arguments"):
-        await run_job(offline, flow.draft())
-
-
 async def test_branch_may_change_what_the_step_of_another_has_got(client):
     async def size(seen) -> int:
         return len(seen)
@@ -71,18 +58,14 @@ async def test_branch_may_change_what_the_step_of_another_has_got(client):
     assert await client.result(await flow.enqueue(), timeout=60) == [0, 1, 2]
 
 
-@pytest.mark.parametrize("is_in_step", [True, False])
-async def test_follow_up_that_would_be_lost_is_refused(offline, is_in_step):
+async def test_follow_up_that_would_be_lost_is_refused(offline):
     @offline.task
     async def mail() -> None: ...
 
     @offline.workflow
     async def flow(job: awa.Job):
-        if is_in_step:
-            await awa.step(lambda: job.follow_up(mail.draft()))
-        else:
-            job.follow_up(mail.draft())
-            await awa.continue_as_new()
+        job.follow_up(mail.draft())
+        await awa.continue_as_new()
 
     with pytest.raises(awa.WorkflowError, match="follow-up"):
         await run_job(offline, flow.draft())
@@ -101,8 +84,8 @@ async def test_signal_that_would_change_is_refused(client, payload):
 @pytest.mark.filterwarnings("ignore::awa.ArgumentWarning")
 @pytest.mark.parametrize(
     "state",
-    [{"order": GiftOrder()}, {"price": Price(cents=1)}, {"any": {1: 2}}, {"any": defaultdict(int)}],
-    ids=["subclass", "validator", "keys", "defaultdict"],
+    [{"order": GiftOrder()}, {"price": Price(cents=1)}, {"any": {1: 2}}],
+    ids=["subclass", "validator", "keys"],
 )
 async def test_state_that_would_change_does_not_continue_as_new(offline, state):
     @offline.workflow

@@ -1,208 +1,20 @@
-"""A random program that replays after every event does what it does without interruption."""
+"""Random programs keep their promises through replays, racing signals and rollbacks."""
 
-import asyncio
 import random
 from contextlib import suppress
-from copy import copy
-from dataclasses import replace
-from itertools import count
-from types import SimpleNamespace
 
 import pytest
 
 import awa
-from awa.workflows.journal import Journal, Signal
-from awa.workflows.replay import Replay
-from awa.workflows.runner import run_replay
+from awa.workflows.journal import PATCHED, Signal
+from tests.workflows.programs import Program, World, client, generate, next_message, work
 
-EVENTS_MAX = 500
-client = awa.AsyncClient()
-
-
-@client.task
-async def work(label: str) -> int: ...
-
-
-def generate(rng, depth=0):
-    """Return a list of statements."""
-    kinds = ["child", "child", "fan_out", "step", "sleep", "receive", "flag", "set", "decline"]
-    kinds += ["gather", "gather", "first", "lock", "once", "try", "finally"] * (depth < 3)
-    block = []
-    for _ in range(rng.randint(1, 3)):
-        kind = rng.choice(kinds) if depth else rng.choice(["gather", "first"])
-        width = {"gather": 3, "first": 2, "lock": 1, "once": 1, "try": 2, "finally": 2}.get(kind, 0)
-        block.append((kind, rng.randint(1, 3), [generate(rng, depth + 1) for _ in range(width)]))
-    return block
-
-
-class Program:
-    """Each effect is labelled with the state that all branches share."""
-
-    def __init__(self, effects):
-        self.effects, self.seen, self.taken = effects, [], set()
-        self.locks = {1: asyncio.Lock(), 2: asyncio.Semaphore(2), 3: asyncio.Semaphore(1)}
-        self.flag = asyncio.Event()
-
-    def label(self, what):
-        self.seen.append(what)
-        return f"{len(self.seen)}:{self.seen[-3:]}"
-
-    async def effect(self, label: str, declines: bool) -> int:
-        self.effects.append(label)
-        if declines:
-            raise awa.TerminalError(label)
-        return len(label)
-
-    async def block(self, statements, held=0):
-        for kind, n, inner in statements:
-            self.label(await getattr(self, f"do_{kind}")(n, inner, held))
-
-    async def do_child(self, n, inner, held):
-        return await work.run(self.label("child"))
-
-    async def do_fan_out(self, n, inner, held):
-        return await awa.gather([work.run(self.label("fan")) for _ in range(n)])
-
-    async def do_step(self, n, inner, held):
-        return await awa.step(self.effect, self.label("step"), False)
-
-    async def do_decline(self, n, inner, held):
-        await awa.step(self.effect, self.label("decline"), n == 1)
-
-    async def do_sleep(self, n, inner, held):
-        await awa.sleep(n)
-
-    async def do_receive(self, n, inner, held):
-        return await awa.receive(f"s{n % 2}", int, timeout=n if n > 1 else None)
-
-    async def do_flag(self, n, inner, held):
-        return await awa.first(self.flag.wait(), awa.sleep(n))
-
-    async def do_set(self, n, inner, held):
-        self.flag.set()
-
-    async def do_gather(self, n, inner, held):
-        calls = [*(self.block(part, held) for part in inner), work.run(self.label("beside"))]
-        return [type(end).__name__ for end in await awa.gather(calls, return_exceptions=n > 1)]
-
-    async def do_first(self, n, inner, held):
-        calls = [*(self.block(part, held) for part in inner), work.run(self.label("racing"))]
-        return await awa.first(calls[: n + 1])
-
-    async def do_lock(self, n, inner, held):
-        if n > held:  # in ascending order, so that there is no deadlock
-            async with self.locks[n]:
-                await self.block(inner[0], n)
-
-    async def do_once(self, n, inner, held):
-        if n not in self.taken:
-            self.taken.add(n)
-            await self.block(inner[0], held)
-
-    async def do_try(self, n, inner, held):
-        try:
-            await self.block(inner[0], held)
-        except awa.TerminalError as error:
-            self.label(type(error).__name__)
-            await self.block(inner[1], held)
-
-    async def do_finally(self, n, inner, held):
-        try:
-            await self.block(inner[0], held)
-        finally:
-            await self.block(inner[1], held)
-
-
-class World:
-    """The host of the replays: a journal in memory, a clock, and random events."""
-
-    verifies = holds_timers = False
-
-    def __init__(self, seed, *, is_interrupted):
-        self.statements = generate(random.Random(seed))
-        self.rng, self.is_interrupted = random.Random(-seed), is_interrupted
-        self.journal, self.ids, self.now_s = Journal(), count(1), 1.0
-        self.effects, self.open, self.events, self.replays = [], {}, 0, 0
-
-    async def run(self):
-        job = SimpleNamespace(id=1, kind="flow", tags=(), args={"world": self})
-        while True:
-            self.replays += 1
-            self.replay = Replay(
-                flow._task.handler, job, client.tasks, self.loaded(), lambda: self.now_s, host=self
-            )
-            await run_replay(self.replay)
-            assert self.replay.error is None
-            await self.record(list(self.replay.new.values()))
-            if self.replay.outcome == "returned":
-                return self.replay.result, self.effects
-            self.happen()
-
-    def loaded(self):
-        journal = Journal(**{name: copy(getattr(self.journal, name)) for name in Journal.__slots__})
-        journal.open_steps = {step for step, _ in self.open.values()}
-        return journal
-
-    def happen(self):
-        self.events += 1
-        assert self.events < EVENTS_MAX
-        event = self.rng.choice([*sorted(self.open), "tick", "s0", "s1"])
-        self.now_s += 1 if event == "tick" else 0.001
-        if event in ("s0", "s1"):
-            self.journal.signals.append(Signal(next(self.ids), event, str(self.events), self.now_s))
-        elif event != "tick":
-            step, job_id = self.open.pop(event)
-            if self.rng.random() < 0.15:
-                self.journal.failures.setdefault(step, {})[job_id] = {"state": "failed"}
-            else:
-                self.journal.results[job_id] = str(self.events)
-
-    async def load(self):
-        """Let something happen to a replay that is kept from suspending, if it has come to rest."""
-        replay = self.replay
-        due_s = replay.events.next_due_s
-        if len(replay.running) == 1 and not replay.steps and (due_s is None or due_s > self.now_s):
-            self.happen()
-        return self.loaded()
-
-    async def record(self, entries):
-        for entry in entries:
-            step, ids = next(self.ids), [next(self.ids) for _ in entry.jobs]
-            children = f"{{[{ids[0]},{ids[-1] + 1})}}" if ids else None
-            self.journal.add(replace(entry, id=step, jobs=(), children=children))
-            signals = self.journal.signals
-            signals[:] = [signal for signal in signals if signal.id != entry.signal_id]
-            for job_id, job in zip(ids, entry.jobs, strict=True):
-                self.effects.append(job.args_json.decode())
-                self.open[job.args_json.decode()] = step, job_id
-
-    async def ended_at(self, job_ids):
-        return {}
-
-    async def run_step(self, entry, step, call):
-        await call()
-
-
-async def forever() -> None:
-    await asyncio.Event().wait()
-
-
-@client.workflow
-async def flow(world):
-    async def whole():
-        program = Program(world.effects)
-        with suppress(awa.TerminalError):
-            await program.block(world.statements)
-        return program.seen
-
-    if world.is_interrupted:
-        return await whole()
-    return (await awa.first(whole(), awa.step(forever)))[1]
-
-
-@pytest.mark.parametrize(
+SEEDS = pytest.mark.parametrize(
     "seeds", [range(1, 26), pytest.param(range(26, 400), marks=pytest.mark.long)]
 )
+
+
+@SEEDS
 async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeypatch):
     monkeypatch.setattr("awa.workflows.runner.RELOAD_FIRST_S", 0)
     replays = 0
@@ -212,3 +24,118 @@ async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeyp
         assert (once.replays, often.replays) == (1, once.events + 1), seed
         replays += often.replays
     assert replays > 5 * len(seeds)
+
+
+class Senders(World):
+    """Transactions send messages, and commit between any two calls of the host.
+
+    `look` does what `tests/proofs/test_signal_races.py` proves of the database.
+    """
+
+    def __init__(self, seed):
+        super().__init__(seed, is_interrupted=True)
+        self.way, self.is_closed, self.is_listening = seed % 3, False, False
+        self.uncommitted, self.accepted, self.handled, self.restarts = [], [], [], 0
+
+    def send_and_commit(self):
+        if self.is_listening and not self.is_closed and self.rng.random() < 0.2:
+            self.accepted.append(number := next(self.ids))
+            self.uncommitted.append(Signal(number, "message", str(number), self.now_s))
+        if self.uncommitted and self.rng.random() < 0.5:
+            self.journal.signals.append(self.uncommitted.pop())
+
+    async def look(self, names, known, ends_after_s):
+        self.send_and_commit()
+        if self.uncommitted and "message" in names:
+            return None
+        signals = [one for one in self.journal.signals if one.name in names and one.id not in known]
+        self.is_closed = ends_after_s is not None and not signals
+        return signals
+
+    async def record(self, entries):
+        self.send_and_commit()
+        await super().record(entries)
+
+    async def run(self):
+        while True:
+            replay = await self.replay_once(inbox)
+            if replay.outcome == "returned":
+                await replay.listening.close(replay)
+                self.restarts += replay.outcome == "waiting"
+            assert replay.error is None
+            await self.record(list(replay.new.values()))
+            if replay.outcome == "returned":
+                return
+            self.happen()
+
+
+@client.workflow
+async def inbox(world):
+    async def handle(number: int) -> None:
+        world.handled.append(number)
+
+    with suppress(awa.TerminalError):
+        await Program(world.effects).block(world.statements)
+    world.is_listening = True
+    while (number := await next_message(world.way)) is not None:
+        await awa.step(handle, number)
+
+
+@SEEDS
+async def test_each_signal_that_is_accepted_before_the_end_is_handled_once(seeds):
+    accepted = restarts = 0
+    for seed in seeds:
+        world = Senders(seed)
+        await world.run()
+        assert sorted(world.handled) == world.accepted, seed
+        accepted, restarts = accepted + len(world.accepted), restarts + world.restarts
+    assert (accepted > len(seeds) / 2, restarts > 0) == (True, True)
+
+
+class Patched(Program):
+    """Only the new code has patches. The old path of each begins with an effect."""
+
+    def __init__(self, world):
+        super().__init__(world.effects)
+        self.is_new = world.is_new
+
+    async def do_patch(self, n, inner, held):
+        name = f"p{id(inner)}"
+        if not (self.is_new and await awa.patched(name)):
+            call = work.run(name) if n == 1 else awa.step(self.effect, name, False)
+            return await call == 0
+        return n == 2 and await work.run("new path") == 0
+
+
+@client.workflow
+async def deployed(world):
+    with suppress(awa.TerminalError):
+        await Patched(world).block(world.statements)
+
+
+async def run_with_rollbacks(world):
+    """Return how many replays have stopped."""
+    stops, world.is_new = 0, True
+    while (replay := await world.replay_once(deployed)).outcome != "returned":
+        await world.record(list(replay.new.values()))
+        if replay.error is None:
+            world.happen()
+        else:
+            assert (type(replay.error), world.is_new) == (awa.WorkflowChanged, False), replay.error
+            stops += 1
+        world.is_new = world.rng.random() < 0.6
+    return stops
+
+
+@SEEDS
+async def test_rollback_never_takes_the_old_path_after_the_new_one(seeds):
+    stops = 0
+    for seed in seeds:
+        world = World(seed, is_interrupted=True)
+        world.statements = generate(random.Random(seed), more=["patch"] * 3)
+        stops += await run_with_rollbacks(world)
+        entries = world.journal.entries.values()
+        for entry in (one for one in entries if one.function == PATCHED and one.value == "true"):
+            name = entry.key.removeprefix("patched:").removesuffix("#1")
+            assert not any(name in effect for effect in world.effects), seed
+    assert stops > len(seeds)

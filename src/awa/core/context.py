@@ -66,6 +66,6 @@ def call_from_here(function: Callable[..., T], /, *args: Any) -> T:
 
 
 def refuse_in_workflow(action: str = "enqueue jobs", instead: str = "await task.run(…)") -> None:
-    """Stop a workflow whose body does something that each replay would repeat."""
+    """Stop a workflow whose body is about to repeat what it has done in an earlier replay."""
     if (replay := CURRENT_REPLAY.get()) is not None:
-        replay.refuse_repeated(action, instead)
+        replay.allow_once(action, instead)

@@ -10,18 +10,17 @@ from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any, Final, TypeAlias
 
-from pydantic_core import from_json, to_json
-
 from awa.core.engine.results import encode_result
 from awa.core.errors import text_of
 from awa.core.outcome import DELAY_MAX_S, Cancel, Snooze
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Tasks
 from awa.workflows.continuation import ResultClasses
-from awa.workflows.exact import classes_of, has_classes
-from awa.workflows.journal import ON_CANCEL, OUTCOME, Entry, Journal, Signal
-from awa.workflows.steps import Step
+from awa.workflows.exact import has_classes
+from awa.workflows.inline import Step
+from awa.workflows.journal import ON_CANCEL, OUTCOME, Entry, Journal, Signal, read_job
 from awa.workflows.store import Owner
+from awa.workflows.values import payload_classes
 
 CONTINUED_MAX_TIMES: Final = 1_000
 
@@ -42,7 +41,7 @@ class MemoryStore:
         self._journal = Journal()
         for name, payload in signals.items() if isinstance(signals, Mapping) else signals:
             text = encode_result(payload)
-            classes = classes_of(payload) if has_classes(payload) else None
+            classes = payload_classes(payload)
             self._journal.signals.append(Signal(next(self._ids), name, text, 0, classes))
         self._continued = 0
 
@@ -59,11 +58,7 @@ class MemoryStore:
         entries = self._journal.entries
         for key, entry in entries.items():
             if entry.function == ON_CANCEL and key + OUTCOME not in entries:
-                stored = from_json(entry.value or "")
-                options = stored["options"]
-                if options.get("run_at"):
-                    options["run_at"] = datetime.fromisoformat(options["run_at"])
-                yield NewJob(to_json(stored["args"]), options)
+                yield read_job(entry.value or "")
 
     async def load(self, job_id: int, max_bytes: int) -> Journal:
         """Return a copy of the journal."""
@@ -89,6 +84,16 @@ class MemoryStore:
             for job_id, job in zip(ids, entry.jobs, strict=True):
                 self.started.append(job)
                 self._end(step_id, job_id, job, await self._outcome_of(entry, job))
+
+    async def remove(self, owner: Owner, key: str) -> None:
+        """Remove an entry."""
+        self._journal.entries.pop(key, None)
+
+    async def look(
+        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+    ) -> list[Signal]:
+        """Return no signals, because all were sent before the start."""
+        return []
 
     async def _outcome_of(self, entry: Entry, job: NewJob) -> object:
         kind = job.options["kind"]
@@ -124,7 +129,9 @@ class MemoryStore:
                 and has_classes(outcome)
                 and (of := ResultClasses.of(signature, outcome, text))
             ):
-                self._journal.classes[job_id] = of.classes
+                if of.classes is not None:
+                    self._journal.classes[job_id] = of.classes
+                self._journal.details[job_id] = of.details
 
     def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]

@@ -33,9 +33,10 @@ DROP FUNCTION IF EXISTS awa.signal(bigint, text, json, text),
                         awa.send_signal(bigint, text, json, text);
 
 -- Stores a signal in the caller's transaction. Returns its id, or null and the reason: missing, the
--- state of an ended job, or full. It takes no lock, so the caller can't hold up the workflow. For a
--- known name and idempotency key, it returns the id of the first signal, even after the job's end.
--- index: those of awa.find_job; workflow_signals primary key
+-- state of an ended job, ending, or full. Until the caller commits, the workflow doesn't give up
+-- waiting for this name. For a known name and idempotency key, it returns the id of the first
+-- signal, even after the job's end.
+-- index: those of awa.find_job and awa.pass_signal_gate; workflow_signals primary key
 -- bound: 10,000 signals of the job
 CREATE OR REPLACE FUNCTION awa.send_signal(
     p_job_id bigint, p_name text, p_payload json, p_by text, p_idempotency_key text DEFAULT NULL,
@@ -63,6 +64,7 @@ BEGIN
                     WHEN state IN ('completed', 'failed', 'cancelled') THEN state
                     WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals g
                            WHERE g.workflow_id = p_job_id) THEN 'full' END;
+    refused := coalesce(refused, awa.pass_signal_gate(p_job_id, p_name));
     IF p_idempotency_key IS NOT NULL THEN
         INSERT INTO awa.workflow_signal_keys AS k (workflow_id, name, key)
         SELECT p_job_id, p_name, p_idempotency_key WHERE refused IS NULL
@@ -77,7 +79,7 @@ BEGIN
     INSERT INTO awa.workflow_signals AS g (workflow_id, id, sent_by, name, payload, classes)
     VALUES (p_job_id, coalesce(signal_id, nextval('awa.workflow_step_ids')),
             coalesce(p_by, session_user), p_name, coalesce(p_payload, 'null'),
-            left(p_classes, 2000))
+            left(p_classes, 1048576))
     RETURNING g.id INTO signal_id;
     INSERT INTO awa.workflow_inbox (workflow_id) VALUES (p_job_id);
 END $$;

@@ -33,8 +33,10 @@ BEGIN
     SELECT array_agg(j.workflow_id ORDER BY j.id) AS workflows,
            array_agg(j.key ORDER BY j.id) AS keys,
            array_agg(j.value -> 'args' ORDER BY j.id) AS args,
-           jsonb_agg((j.value -> 'options')::jsonb ORDER BY j.id) AS options
-      INTO due FROM awa.cancel_jobs_of(ended) j;
+           jsonb_agg(jsonb_set(o.options, '{metadata}', coalesce(o.options -> 'metadata', '{}')
+                               || jsonb_build_object('_awa_compensates', j.workflow_id))
+                     ORDER BY j.id) AS options
+      INTO due FROM awa.cancel_jobs_of(ended) j, CAST(j.value -> 'options' AS jsonb) o(options);
     IF due.workflows IS NOT NULL THEN
         INSERT INTO awa.workflow_steps (workflow_id, key, type, function, value, children)
         SELECT u.workflow_id, u.key || '!', 'handled', 'awa.on_cancel', '[]',

@@ -57,7 +57,8 @@ DECLARE
     total int := 0;
 BEGIN
     FOREACH name IN ARRAY '{workflow_steps,workflow_values,workflow_signals,workflow_signal_keys,'
-                          'workflow_inbox,cancelled_children,revived_children}'::text[] LOOP
+                          'workflow_signal_gates,workflow_inbox,cancelled_children,'
+                          'revived_children}'::text[] LOOP
         EXECUTE format('DELETE FROM awa.%1$I WHERE ctid = ANY (ARRAY(SELECT ctid FROM awa.%1$I '
                        'WHERE workflow_id = ANY ($1) LIMIT $2))', name) USING p_workflows, p_limit;
         GET DIAGNOSTICS deleted = ROW_COUNT;
@@ -145,7 +146,8 @@ BEGIN
     END IF;
     IF (SELECT min(v.job_id) FROM awa.workflow_values v) IS NULL THEN RETURN; END IF;
     WITH erased AS (
-        UPDATE awa.workflow_values v SET value = NULL, bytes = 0, error = v.error || no_error
+        UPDATE awa.workflow_values v
+           SET value = NULL, notes = NULL, bytes = 0, error = v.error || no_error
          WHERE v.job_id = ANY (p_ids) RETURNING v.step_id, v.error
     )
     SELECT array_agg(DISTINCT e.step_id) INTO failed_steps FROM erased e WHERE e.error IS NOT NULL;

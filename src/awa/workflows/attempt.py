@@ -3,38 +3,51 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from copy import deepcopy
 from datetime import UTC, datetime
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 
 from awa.core.errors import AwaError
 from awa.core.job import Job
 from awa.core.logs import Log
-from awa.core.outcome import DELAY_MAX_S, Snooze
-from awa.core.tasks.prepare import WORKFLOW_KEY
+from awa.core.outcome import DELAY_MAX_S, Cancel, RetryAfter, Snooze, TerminalError, decision_in
+from awa.core.tasks.prepare import WORKFLOW_KEY, NewJob
 from awa.core.telemetry import tracing
+from awa.core.units.formatting import quantity
 from awa.workflows.children import NOT_DETERMINISTIC
 from awa.workflows.continuation import Continued
+from awa.workflows.defaults import keep_arguments
 from awa.workflows.definition import AWAITS_KEY, Workflow
 from awa.workflows.errors import WorkflowChanged
-from awa.workflows.journal import Entry, Journal
+from awa.workflows.inline import Step
+from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
+from awa.workflows.look_ahead import missed_calls
 from awa.workflows.replay import Replay
 from awa.workflows.runner import run_replay
-from awa.workflows.steps import Step
 from awa.workflows.store import Owner, Store
+from awa.workflows.threads import watched
 
 # A workflow that awaits children or signals replays after this time, even if nothing wakes it.
 WAIT_MAX_S: Final = 24 * 3600.0
+LOGGED_MAX_SIGNALS: Final = 5
 
 log = Log("awa.worker")
 
 
 async def run_workflow(workflow: Workflow, job: Job[Any]) -> object:
     """Return the result of the workflow, or the Snooze with which it waits."""
-    return await _Attempt(workflow, job).run()
+    attempt = _Attempt(workflow, job)
+    try:
+        return await attempt.run()
+    finally:
+        # It can't wait while the garbage collector closes it.
+        if attempt.announcement is not None and not isinstance(sys.exception(), GeneratorExit):
+            await attempt.withdraw(attempt.announcement)
 
 
 class _Attempt:
@@ -50,6 +63,8 @@ class _Attempt:
         )
         self._due_s = 0.0 if self._store.now is None else self._store.now.timestamp()
         self._recorded: set[str] = set()
+        self._latest_signal: int | None = None
+        self.announcement: Entry | None = None
         self.verifies, self.holds_timers = self._store.verifies, False
 
     def _clock(self) -> float:
@@ -70,8 +85,9 @@ class _Attempt:
             if replay.outcome == "probed":
                 is_probed, (attempt.changes, attempt.progress) = True, reports
             elif replay.outcome in ("returned", "continued"):
-                if not self.verifies or self._recorded == before:
+                if not self.verifies or self._recorded == before or replay.has_enqueued:
                     if replay.outcome == "returned":
+                        await self._log_unreceived(replay)
                         return self._result(replay)
                     if not self._store.continues_at_once():
                         return Continued(replay.result)
@@ -80,27 +96,25 @@ class _Attempt:
             elif replay.outcome == "waiting" and self._recorded == before:
                 return self._wait(replay)
             # The next replay must find what a new attempt would.
-            fresh = deepcopy(args) or attempt.read_args(attempt.tasks.need(self._job.kind))
-            self._job.args.update(fresh)
+            self._job.args.update(deepcopy(args) or self._read_args())
             attempt.followers = followers
 
     async def _replay(self, *, is_probed: bool) -> Replay:
         """Replay, and record the new entries. Raises the error of the replay."""
-        replay = Replay(
-            self._workflow,
-            self._job,
-            self._attempt.tasks,
-            await self.load(),
-            self._clock,
-            host=self,
-            due_s=self._due_s,
-            is_probed=is_probed,
-        )
+        replay = self._new_replay(await self.load(), host=self, is_probed=is_probed)
         await run_replay(replay)
+        if replay.is_doubtful:
+            missed_keys = await missed_calls(partial(self._trial, await self.load()))
+            if set(missed_keys).isdisjoint(replay.unreached.suspects()):
+                replay.outcome, replay.error = "probed", None
+        if replay.listening.given_up and replay.outcome in ("returned", "raised"):
+            await replay.listening.close(replay)
         self._log_unreached(replay)
         if replay.error is not None:
             with suppress(AwaError):  # the first error is the one to report
                 await self.record(list(replay.new.values()))
+                if replay.outcome == "raised" and self._is_last(replay.error):
+                    await self._log_unreceived(replay)
             raise replay.error
         # After a stop, later branches haven't had their turn.
         missed = self._recorded & replay.unreached.entries.keys()
@@ -110,6 +124,47 @@ class _Attempt:
         if replay.new:
             await self.record(list(replay.new.values()))
         return replay
+
+    def _new_replay(self, journal: Journal, **options: Any) -> Replay:
+        job, tasks = self._job, self._attempt.tasks
+        replay = Replay(
+            self._workflow, job, tasks, journal, self._clock, due_s=self._due_s, **options
+        )
+        keep_arguments(replay, self._attempt.row.args)
+        return replay
+
+    def _trial(self, journal: Journal) -> Replay:
+        """Return a replay that runs no step and records nothing."""
+        self._job.args.update(self._read_args())
+        return self._new_replay(journal.copy())
+
+    def _read_args(self) -> Any:
+        return self._attempt.read_args(self._attempt.tasks.need(self._job.kind))
+
+    def _is_last(self, error: BaseException) -> bool:
+        """Return whether this error ends the workflow."""
+        row = self._attempt.row
+        if (decision := decision_in(error)) is not None:
+            return isinstance(decision, Cancel)
+        return isinstance(error, TerminalError) or row.attempt >= row.max_attempts
+
+    async def _log_unreceived(self, replay: Replay) -> None:
+        """Warn of the signals that are left at the end."""
+        journal = replay.journal
+        if self._latest_signal is not None:
+            # Signals and entries draw their ids from one sequence.
+            entries = journal.entries.values()
+            ids = [max(entry.id, entry.signal_id or 0) for entry in entries]
+            if self._latest_signal > max([0, *ids, *(signal.id for signal in journal.signals)]):
+                journal = await self.load()
+        if journal.signals and not isinstance(replay.result, Snooze | RetryAfter):
+            log.warning(
+                "job %d (%s) ends with %s that it hasn't received: %s",
+                self._job.id,
+                self._job.kind,
+                quantity(len(journal.signals), "signal"),
+                ", ".join(sorted({signal.name for signal in journal.signals})[:LOGGED_MAX_SIGNALS]),
+            )
 
     def _log_unreached(self, replay: Replay) -> None:
         """Warn of changed code or conditions, unless the workflow only goes on waiting."""
@@ -126,9 +181,8 @@ class _Attempt:
                 keys[0],
                 f" and {len(keys) - 1} more" if keys[1:] else "",
             )
-        for key in replay.unreached.taken_over:
-            message = "job %d (%s) uses its recorded step %s for a named call with other arguments"
-            log.warning(message, job.id, job.kind, key)
+        for key, call in replay.unreached.taken_over.items():
+            log.warning("job %d (%s) uses its recorded step %s for %s", job.id, job.kind, key, call)
 
     def _note(self, changes: dict[str, Any]) -> None:
         self._attempt.changes = (self._attempt.changes or {}) | changes
@@ -153,8 +207,35 @@ class _Attempt:
 
     async def record(self, entries: Sequence[Entry]) -> None:
         if entries:
-            await self._store.record(self._owner, entries)
+            self._latest_signal = await self._store.record(self._owner, entries)
             self._note_recorded(entries)
+
+    async def look(
+        self, names: list[str], known: list[int], ends_after_s: float | None
+    ) -> list[Signal] | None:
+        return await self._store.look(self._owner, names, known, ends_after_s)
+
+    def add_followers(self, jobs: list[NewJob]) -> None:
+        self._attempt.followers = [*(self._attempt.followers or ()), *jobs]
+
+    def announce_steps(self) -> Entry | None:
+        """Return the entry that keeps the jobs of `on_cancel` waiting until this attempt's steps
+        have ended, unless it is recorded. A cancellation ends the attempt, but not its code.
+        """
+        if self.announcement is not None:
+            return None
+        key, runtime = f"#running{self._owner.lane_seq}{OUTCOME}", f'"{self._owner.runtime_id}"'
+        self.announcement = Entry(key, "handled", value=runtime, function=RUNS_STEPS)
+        return self.announcement
+
+    async def withdraw(self, announcement: Entry) -> None:
+        """Release the jobs of `on_cancel`."""
+        try:
+            # The cancellation of the attempt may arrive only now.
+            await asyncio.shield(self._store.remove(self._owner, announcement.key))
+        except AwaError as problem:
+            message = "if job %d is cancelled, its on_cancel waits until this worker stops: %s"
+            log.warning(message, self._job.id, problem)
 
     def _note_recorded(self, entries: Sequence[Entry]) -> None:
         if self._attempt.row.attempt > 1 and any(entry.is_progress for entry in entries):
@@ -166,12 +247,12 @@ class _Attempt:
 
     def run_step(
         self, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
-    ) -> Awaitable[None]:
+    ) -> Awaitable[object]:
         work = self._store.run(self._owner, entry, step, call)
         return self._run_recorded(entry, work) if step.takes_transaction else work
 
-    async def _run_recorded(self, entry: Entry, work: Awaitable[None]) -> None:
-        await work
+    async def _run_recorded(self, entry: Entry, work: Awaitable[int | None]) -> None:
+        self._latest_signal = await work
         self._note_recorded([entry])
 
     async def call_in_thread(self, function: Callable[[], Any]) -> Any:
@@ -183,7 +264,7 @@ class _Attempt:
                     stack.enter_context(context())
                 return function()
 
-        return await asyncio.to_thread(call)
+        return await asyncio.to_thread(watched(call))
 
     def _result(self, replay: Replay) -> object:
         if (key := next(iter(replay.unawaited), None)) is not None:
@@ -207,4 +288,5 @@ class _Attempt:
         if replay.is_racing:
             awaits["race"] = True
         self._note({AWAITS_KEY: awaits})
-        return Snooze(min(max(min(until_s, replay.replay_at_s) - now_s, 0.0), DELAY_MAX_S))
+        until_s = max(min(until_s, replay.replay_at_s), replay.listening.held_until_s)
+        return Snooze(min(max(until_s - now_s, 0.0), DELAY_MAX_S))

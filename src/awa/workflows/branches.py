@@ -21,7 +21,10 @@ from awa.workflows.journal import Entry
 
 # After this many turns, the branches let the event loop run.
 CHUNK_TURNS: Final = 1_000
+# `asyncio.wait_for` needs this many turns of the event loop for a call that doesn't have to wait.
+WAIT_FOR_TURNS: Final = 3
 _PARKED: Final = object()
+_SHOWN: Final = object()
 
 
 @dataclass(slots=True, eq=False)
@@ -71,7 +74,7 @@ class Branches:
     """The open branches of a replay.
 
     `on_park` and `on_unpark` are called when a branch begins to wait, and when it is taken away
-    from its waits.
+    from its waits. `on_suspend` is called once the frames of a branch can be read.
     """
 
     def __init__(
@@ -82,6 +85,8 @@ class Branches:
         self.ready: deque[Branch] = deque([self.root])
         self.lines: dict[Hashable, deque[Branch]] = {}  # see `primitive_of`
         self.expired: deque[tuple[Branch, asyncio.Timeout]] = deque()
+        self.cancelled_steps: list[asyncio.Task[None]] = []  # nothing goes on until they have ended
+        self.on_suspend: Callable[[Branch], None] | None = None
         self.is_stopped = False
         self.refusal: WorkflowError | None = None
         self.cancellation: asyncio.CancelledError | None = None  # that a branch has caught
@@ -98,6 +103,12 @@ class Branches:
         self.current.parked_at, self.current.awaited = key, awaited
         self._on_park(self.current)
         return _yield(_PARKED)
+
+    async def show_frames(self, key: str) -> None:
+        """Suspend the current branch for `on_suspend`, without giving up its turn."""
+        self.current.parked_at = key
+        await _yield(_SHOWN)
+        self.current.parked_at = None
 
     def resume(self, branch: Branch) -> None:
         """Give a parked branch a turn."""
@@ -116,6 +127,9 @@ class Branches:
     async def run(self) -> None:
         """Give turns until all branches are parked."""
         while (self.ready or self.wake_lines()) and not self.is_stopped:
+            while self.cancelled_steps:
+                if await self.guarded(asyncio.wait(self.cancelled_steps)):
+                    self.cancelled_steps.clear()
             await self._turn(self.ready.popleft())
             self.turns += 1
             if self.turns % CHUNK_TURNS == 0:
@@ -143,9 +157,12 @@ class Branches:
             except BaseException as error:
                 self._end(branch, None, error)
                 return
-            if yielded is _PARKED:
-                return
-            if len(self.open) == 1:
+            if yielded is _PARKED or yielded is _SHOWN:
+                if self.on_suspend is not None:
+                    self.on_suspend(branch)
+                if yielded is _PARKED:
+                    return
+            elif len(self.open) == 1:
                 try:
                     await _yield(yielded)
                 except (Exception, asyncio.CancelledError) as error:
@@ -153,18 +170,27 @@ class Branches:
             elif self.is_stopped or (primitive := primitive_of(branch.body, yielded)) is None:
                 await self._wait_outside(branch, yielded)
             elif primitive is IN_OTHER_TASK:
-                yielded._asyncio_future_blocking = False
-                branch.throw = asyncio.CancelledError()
-                self.refusal = WorkflowError(
-                    "asyncio.wait_for would keep the other branches from ending its wait",
-                    hint="write `async with asyncio.timeout(…)`; then retry the workflow",
-                )
-                self.is_stopped = True
+                await self._refuse_wait_for(branch, yielded)
             else:
                 yielded._asyncio_future_blocking = False  # as a task does with it
                 self.lines.setdefault(primitive, deque()).append(branch)
                 self.park(f"lock#{branch.next_number('#lock')}", yielded)
+                if self.on_suspend is not None:
+                    self.on_suspend(branch)
                 return
+
+    async def _refuse_wait_for(self, branch: Branch, future: asyncio.Future[Any]) -> None:
+        """Stop, unless the lock or the like is free."""
+        future._asyncio_future_blocking = False
+        for _ in range(WAIT_FOR_TURNS):
+            await self.guarded(asyncio.sleep(0))
+        if not future.done():
+            branch.throw = asyncio.CancelledError()
+            self.refusal = WorkflowError(
+                "asyncio.wait_for would keep the other branches from ending its wait",
+                hint="write `async with asyncio.timeout(…)`; then retry the workflow",
+            )
+            self.is_stopped = True
 
     async def _wait_outside(self, branch: Branch, future: Any) -> None:
         """Wait for time or I/O. The branch keeps its turn, because the end isn't recorded."""
@@ -251,11 +277,11 @@ class Branches:
 
     def release(self) -> None:
         """Forget the callbacks."""
-        del self._on_park, self._on_unpark
+        del self._on_park, self._on_unpark, self.on_suspend
 
     async def close(self, error: type[BaseException]) -> None:
         """Unwind all branches, the inner ones first."""
-        self.is_stopped = True
+        self.is_stopped, self.on_suspend = True, None
         in_line = [branch for line in self.lines.values() for branch in line]
         for branch in in_line:  # so that no lock is passed on
             branch.awaited.cancel()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Generator, Mapping
+from collections.abc import Coroutine, Generator, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
+from math import inf
 from typing import Any, Final, Generic, NoReturn, TypeVar, cast, overload
 
 from pydantic_core import to_json
@@ -12,11 +14,12 @@ from awa.core.checks import check_kind
 from awa.core.errors import ValidationError
 from awa.core.logs import Log
 from awa.core.outcome import DELAY_MAX_S
+from awa.workflows.defaults import with_defaults
 from awa.workflows.errors import SignalTimedOut
-from awa.workflows.events import RECORDED_S, Wait
 from awa.workflows.journal import OUTCOME, RECEIVE, Entry, Signal
 from awa.workflows.replay import UNHANDLED, Replay, current_replay
 from awa.workflows.values import Reader, reader_of
+from awa.workflows.wait import RECORDED_S, Wait
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -74,7 +77,7 @@ class Call(Wait, Generic[T_co]):
 class _Sleep(Call[None]):
     """The digest of its entry is its duration in milliseconds."""
 
-    __slots__ = ("_seconds", "_until_s")
+    __slots__ = ("_seconds", "_until_s", "rivals")
 
     def __init__(self, duration: float | timedelta, step: str | None) -> None:
         replay = current_replay("awa.sleep")
@@ -84,6 +87,7 @@ class _Sleep(Call[None]):
         except ValidationError as problem:
             replay.refuse(f"a sleep has an invalid name: {problem}", "correct the call")
         self._seconds = seconds_of(replay, self.key, duration)
+        self.rivals: Sequence[Wait] = ()  # the receives in a race that it is the timeout of
         self._until_s: float | None = None
 
     async def _result(self, replay: Replay) -> None:
@@ -101,6 +105,23 @@ class _Sleep(Call[None]):
 
     def due_s(self, replay: Replay) -> float | None:
         return self._until_s
+
+    def ends_receives(self, replay: Replay) -> bool:
+        return bool(replay.open_races and replay.listening.names)
+
+    def preceded_by(self, replay: Replay) -> Wait | None:
+        ready = [rival for rival in self.rivals if rival.waiters and rival.has_signal(replay)]
+        return min(ready, key=lambda rival: rival.due_s(replay) or 0, default=None)
+
+
+def set_timeouts(calls: Sequence[object]) -> None:
+    """Make the sleeps in a race the timeout of its receives, so that a late signal wins."""
+    receives = [call for call in calls if isinstance(call, _Receive)]
+    for call in calls if receives else ():
+        if isinstance(call, _Sleep):
+            call.rivals = receives
+            for rival in receives:
+                rival.has_timer = True
 
 
 def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[None, None, None]:
@@ -123,7 +144,16 @@ def seconds_of(replay: Replay, key: str, duration: object) -> float:
 class _Receive(Call[T_co]):
     """It takes its signal only when it ends, so one that loses a race takes none."""
 
-    __slots__ = ("_end", "_is_timed_out", "_name", "_reader", "_timeout_s", "_unread", "_until_s")
+    __slots__ = (
+        "_end",
+        "_is_timed_out",
+        "_name",
+        "_reader",
+        "_timeout_s",
+        "_unread",
+        "_until_s",
+        "has_timer",
+    )
 
     def __init__(self, name: str, payload_type: Any, timeout: float | timedelta | None) -> None:
         replay = current_replay("awa.receive")
@@ -133,6 +163,7 @@ class _Receive(Call[T_co]):
         self._until_s: float | None = None
         self._end: Entry | None = None
         self._is_timed_out = False  # in the recorded order
+        self.has_timer = False  # it races against a sleep
         self._unread: dict[int, Signal] = {}
         try:
             check_kind(name, field="name")
@@ -159,8 +190,9 @@ class _Receive(Call[T_co]):
         try:
             # An older release has passed on whatever the type made of a payload.
             classes = self._end.classes if self._end.function else None
-            payload: T_co = self._reader.read_payload(
-                self._end.value or "null", classes, is_new=False
+            read = partial(self._reader.read_payload, classes=classes, is_new=False)
+            payload: T_co = with_defaults(
+                replay, self.key, self._reader, self._end.value or "null", read
             )
         except ValueError as problem:
             hint = "deploy code that accepts the payload"
@@ -177,10 +209,11 @@ class _Receive(Call[T_co]):
             replay.check_room(self.key)
 
     def _signal(self, replay: Replay) -> Signal | None:
-        """Return the oldest valid signal that was sent in time."""
+        """Return the oldest valid signal. One that has come after the timeout counts too, because
+        its sender was told that it is accepted.
+        """
         for signal in replay.journal.signals:
-            is_late = self._until_s is not None and signal.sent_at_s > self._until_s
-            if signal.name != self._name or is_late or signal.id in self._unread:
+            if signal.name != self._name or signal.id in self._unread:
                 continue
             try:
                 self._reader.read_payload(signal.payload, signal.classes, is_new=True)
@@ -205,7 +238,30 @@ class _Receive(Call[T_co]):
         if self._end is not None:
             return RECORDED_S
         signal = self._signal(replay)
-        return self._until_s if signal is None else min(signal.sent_at_s, replay.clock())
+        if signal is None:
+            return self._until_s
+        return min(signal.sent_at_s, replay.clock(), self._until_s or inf)
+
+    def has_signal(self, replay: Replay) -> bool:
+        return self._end is None and self._signal(replay) is not None
+
+    def ends_receives(self, replay: Replay) -> bool:
+        if self._end is not None or self._until_s is None or not replay.may_look:
+            return False
+        has_looked = replay.listening.has_looked(self._name, self._until_s)
+        return not has_looked and self._signal(replay) is None
+
+    def note_parked(self, replay: Replay) -> None:
+        replay.listening.add(self._name)
+
+    def note_left(self, replay: Replay) -> None:
+        super().note_left(replay)
+        replay.listening.remove(self._name)
+        if not replay.events.is_replaying:
+            replay.listening.give_up(self._name, inf if self.has_timer else replay.events.cause_s)
+
+    def note_ended(self, replay: Replay) -> None:
+        replay.listening.remove(self._name)
 
     def entry_id(self, replay: Replay) -> int:
         return super().entry_id(replay) if self._end is None else self._end.id
@@ -220,6 +276,8 @@ class _Receive(Call[T_co]):
         key = self.key + OUTCOME
         if self._end is None and (self._is_timed_out or (signal := self._signal(replay)) is None):
             self._end = Entry(key, "timeout")
+            if not self._is_timed_out:
+                replay.listening.give_up(self._name)
         elif self._end is None:
             assert signal is not None
             replay.journal.signals.remove(signal)

@@ -15,8 +15,10 @@ from awa.core.fleet.gather import Borrow
 from awa.core.job import job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.tasks.task import Task, Tasks
+from awa.workflows.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, Journal, load_journals
+from awa.workflows.look_ahead import missed_calls
 from awa.workflows.replay import Replay
 from awa.workflows.runner import run_replay
 
@@ -105,20 +107,31 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
 async def _replay(
     tasks: Tasks, task: Task[Any], workflow: Workflow, row: Row, journal: Journal
 ) -> list[Remark]:
-    try:
+    def new_replay(loaded: Journal) -> Replay:
         job = job_from_row(row | {"args": task.decode(row["args"])})
+        replay = Replay(workflow, job, tasks, loaded, lambda: row["now_s"])
+        keep_arguments(replay, row["args"])
+        return replay
+
+    try:
+        replay = new_replay(journal.copy())
     except Exception as problem:  # validators may raise anything
         return [Remark("mismatch", detail=f"the arguments don't fit: {text_of(problem)}")]
-    has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
     try:
         async with asyncio.timeout(REPLAY_MAX_S):
-            replay = await run_replay(Replay(workflow, job, tasks, journal, lambda: row["now_s"]))
+            await run_replay(replay)
+            missed = replay.before_probe[0] if replay.before_probe else replay.unreached.missed()
+            if missed and (replay.outcome != "stopped" or replay.is_doubtful):
+                missed = await missed_calls(lambda: new_replay(journal.copy()))
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
-    return list(_remarks(replay, has_begun=has_begun))
+    if replay.is_doubtful and set(missed).isdisjoint(replay.unreached.suspects()):
+        replay.error = None
+    has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
+    return list(_remarks(replay, missed, has_begun=has_begun))
 
 
-def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
+def _remarks(replay: Replay, missed: list[str], *, has_begun: bool) -> Iterator[Remark]:
     if (error := replay.error) is not None and decision_in(error) is None:
         detail, hint = f"{type(error).__name__}: {text_of(error)}", getattr(error, "hint", None)
         if replay.outcome == "stopped":
@@ -132,11 +145,10 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
             return
         yield Remark("would_fail", detail=detail)
     steps = [step.new_entry() for step in replay.steps]
-    new = [*replay.new.values(), *steps]
-    unreached, new = replay.before_probe or (replay.unreached.remaining(), new)
-    yield from (Remark("not_reached", key) for key in unreached)
-    for key in replay.unreached.taken_over:
-        yield Remark("not_reached", key, "a named call with other arguments takes its place")
+    new = replay.before_probe[1] if replay.before_probe else [*replay.new.values(), *steps]
+    yield from (Remark("not_reached", key) for key in missed)
+    for key, call in replay.unreached.taken_over.items():
+        yield Remark("not_reached", key, f"its result goes to {call}")
     if has_begun:  # every workflow starts its first steps
         calls = ("step", "children", "sleep", "receive")
         for entry in new:

@@ -14,14 +14,14 @@ from awa.core.options import Options
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task
 from awa.core.telemetry import tracing
-from awa.workflows.definition import CHILDREN_MAX_JOBS, PARENT_KEY
-from awa.workflows.errors import ChildFailed, ChildFailure, WorkflowError
-from awa.workflows.events import ENDED_S, Wait
-from awa.workflows.exact import EXACT_HINT
-from awa.workflows.journal import FIRST, OUTCOME, Entry
+from awa.workflows.child_results import result_reader_of, value_of
+from awa.workflows.definition import CHILDREN_MAX_JOBS, COMPENSATES_KEY, PARENT_KEY
+from awa.workflows.errors import ChildFailed, ChildFailure
+from awa.workflows.journal import FIRST, OUTCOME, Entry, as_notes
 from awa.workflows.replay import Host, Replay, current_replay
-from awa.workflows.unreached import NEW_NAME, name_of, repeat_error
-from awa.workflows.values import ClassChanged, Reader, combined, digest_of, task_reader
+from awa.workflows.unreached import NEW_NAME, SORT, name_of, repeat_error
+from awa.workflows.values import combined, digest_of
+from awa.workflows.wait import ENDED_S, Wait
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -66,7 +66,9 @@ class Child(Generic[T_co]):
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
             digests[-1] = digest_of(arguments())
-            if self.place is None:  # now, because the arguments may change before the `await`
+            if (
+                self.place is None and replay.stand_in is None
+            ):  # now, because the arguments may change before the `await`
                 self.job = prepare()
                 replay.expect_await(self.key, self)
                 if "unique_opts" in self.job.options:
@@ -90,7 +92,7 @@ class Child(Generic[T_co]):
         replay = current_replay(f"{self.task.kind}.run")
         replay.enter(self.key)
         if self.place is not None and _has_completed(replay, self, *self.place):
-            result = _value_of(replay, self, self.place[1], self.place[1].child_ids()[0])
+            result = value_of(replay, self, self.place[1], self.place[1].child_ids()[0])
         else:
             (result,) = await run_children(replay, [self])
         if isinstance(result, ChildFailed):
@@ -192,7 +194,8 @@ async def run_children(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]
     """Start the calls, and return the result or the ChildFailed of each when all have ended."""
     _start(replay, calls)
     if not await replay.events.wait_for(_waits_of(replay, calls)):
-        return [replay.guessed()] * len(calls)
+        is_new = any(call.place and not call.place[1].id for call in calls)
+        return [replay.guessed(is_new_effect=is_new)] * len(calls)
     results: list[Any] = []
     for first in range(0, len(calls), CHUNK_CALLS):
         if first:
@@ -211,21 +214,26 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
                 f"{CHILDREN_MAX_JOBS}",
                 "give each child several items, or fan out to child workflows",
             )
-        _reader(replay, first)  # before the job runs in vain
+        result_reader_of(replay, first)  # before the job runs in vain
         try:
             given = [call.job for call in series if call.job is not None]
-            jobs = as_children(replay, given, link={PARENT_KEY: replay.job.id})
+            jobs = as_children(replay, given, link=_link(replay))
         except ValidationError as problem:
             remedy = "children inherit the tags of their workflow, so use fewer"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
-        entry.digest = None if first.is_named else _digest(replay, first, first.number, len(series))
+        if first.is_named:
+            digests = _named_digests(replay, first, first.number, len(series))
+            replay.unreached.refuse_displaced(replay, first.key, (first.name, *digests))
+            entry.notes = as_notes(digests=digests)
+        else:
+            entry.digest = _digest(replay, first, first.number, len(series))
         entry.function, entry.compensates = first.task.kind, replay.is_compensating()
         if not first.is_named and (replay.unreached.entries or replay.unreached.displaced):
             each = replay.digests[first.name][first.number - 1 : series[-1].number]
-            digests = {entry.digest, *(combined([one]) for one in each)}
+            alike = {entry.digest, *(combined([one]) for one in each)}
             names = (first.task.kind, *first.task.aliases)
-            signatures = [(name, digest) for name in names for digest in digests]
+            signatures = [(name, digest) for name in names for digest in alike]
             for recorded in filter(None, map(replay.unreached.displaced.get, signatures)):
                 replay.stop(repeat_error(first.key, recorded))
             replay.unreached.note_new(first.key, signatures)
@@ -234,6 +242,14 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
         for call in series:
             call.place, call.job = place, None
             replay.unawaited.pop(call.key, None)
+
+
+def _link(replay: Replay) -> dict[str, int]:
+    """Return the metadata that ties a child to its workflow."""
+    link = {PARENT_KEY: replay.job.id}
+    if (cancelled := replay.job.metadata.get(COMPENSATES_KEY)) is not None:
+        link[COMPENSATES_KEY] = cancelled
+    return link
 
 
 def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:
@@ -273,6 +289,12 @@ def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
     return combined(replay.digests[call.name][first - 1 : first - 1 + count])
 
 
+def _named_digests(replay: Replay, call: Child[Any], first: int, count: int) -> list[int]:
+    """Return the digest of consecutive calls, and one that doesn't depend on their order."""
+    each = replay.digests[call.name][first - 1 : first - 1 + count]
+    return [combined(each), combined(sorted(each))]
+
+
 def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
     waits: dict[_Children, None] = {}
     previous = None
@@ -296,20 +318,34 @@ def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
 
 def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
     if entry.function not in (None, call.task.kind) and entry.function not in call.task.aliases:
+        if call.is_named and entry.digest is None:
+            replay.unreached.taken_over[entry.key] = "a named call of another task"
+            return
         problem = f"has started {entry.function}, but now calls {call.task.kind}"
         replay.changed(entry.key, problem, f"keep an old kind in `aliases`; {NEW_NAME}")
     count = entry.child_count or 0
+    if call.is_named and entry.notes is not None:
+        _check_order(replay, call, _named_digests(replay, call, first, count), entry)
     if entry.digest is None or _digest(replay, call, first, count) == entry.digest:
         return
     if call.is_named:
         replay.unreached.displaced[name_of(entry.key), entry.digest] = entry.key
-        replay.unreached.taken_over[entry.key] = None
+        replay.unreached.taken_over[entry.key] = "a named call with other arguments"
         return
     made = min(len(replay.digests[call.name]) - first + 1, count)
     problem = "has other arguments than when it started"
     if made < count:
         problem = f"has started {count} children, but now has {made} calls"
     replay.changed(entry.key, problem, f"{NOT_DETERMINISTIC}; {NEW_NAME}")
+
+
+def _check_order(replay: Replay, call: Child[Any], digests: list[int], entry: Entry) -> None:
+    """Named calls may change their arguments, but must not swap them."""
+    if digests != (recorded := entry.noted("digests")):
+        if digests[1] == recorded[1]:
+            replay.changed(entry.key, "has started its children in another order", SORT)
+        replay.unreached.refuse_displaced(replay, entry.key, (call.name, *digests))
+        replay.unreached.displacing[call.name, *recorded] = entry.key
 
 
 def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
@@ -327,35 +363,7 @@ def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
             results.append(ChildFailed([found]))
             unhandled[entry.key] = ended.handled
         else:
-            results.append(_value_of(replay, call, entry, job_id))
+            results.append(value_of(replay, call, entry, job_id))
     if unhandled:
         replay.note_failure(filter(None, unhandled.values()))
     return results
-
-
-def _value_of(replay: Replay, call: Child[Any], entry: Entry, job_id: int) -> Any:
-    if (text := replay.journal.results.get(job_id)) is None:
-        return None
-    # An older release has passed on whatever the annotation made of a result.
-    classes = replay.journal.classes.get(job_id) if entry.function else None
-    if not text:
-        problem = f"the result of step {call.key} was erased"
-        replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
-    try:
-        return _reader(replay, call).read_as(text, classes)
-    except ClassChanged as problem:
-        remedy = f"annotate {call.task.kind} with the class that it returns; {EXACT_HINT}"
-        replay.refuse(f"the result of step {call.key} can't be restored: {problem}", remedy)
-    except ValueError as problem:
-        hint = f"give {call.task.kind} a return annotation that accepts the stored result"
-        replay.changed(call.key, f"has a result that can't be read, because {problem}", hint)
-
-
-def _reader(replay: Replay, call: Child[Any]) -> Reader:
-    signature = call.task.signature
-    assert signature is not None
-    try:
-        return task_reader(signature)
-    except ValueError as problem:
-        remedy = f"annotate {signature.name} with a type that exists at run time and fits JSON"
-        replay.refuse(f"the result of step {call.key} can't be stored: {problem}", remedy)

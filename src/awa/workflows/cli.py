@@ -67,6 +67,8 @@ def _show(out: Output, found: read.WorkflowDetail) -> None:
         if one["was_skipped"]:
             command = f"awa workflow remove-signal {found['id']} {one['id']}"
             sentence += f" The code can't read it. To remove it: {command}"
+        elif found["state"] in ("completed", "failed", "cancelled"):
+            sentence += " The workflow has ended without asking for it."
         out.warn([sentence])
 
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from awa.core import json
+from awa.core.arguments.details import Details
 from awa.core.arguments.signature import SHAPE_KEY, Signature
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection
 from awa.core.outcome import Snooze
 from awa.core.tasks.prepare import NewJob
-from awa.workflows.values import task_reader
+from awa.workflows.exact import CHANGED, classes_of
+from awa.workflows.journal import as_notes
+from awa.workflows.values import ClassChanged, task_reader
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,20 +49,25 @@ class Continued(Snooze):
 
 @dataclass(frozen=True, slots=True)
 class ResultClasses:
-    """The classes of a child's result, if its annotation alone doesn't restore them."""
+    """The classes and details of a child's result, if its annotation doesn't restore them."""
 
-    classes: str
+    classes: str | None
+    details: Details | None = None
 
     @classmethod
     def of(cls, signature: Signature, result: object, text: bytes) -> ResultClasses | None:
         """Return what the workflow needs besides the JSON, if anything."""
-        with suppress(ValueError):  # the workflow reports an annotation that it can't use
-            classes = task_reader(signature).classes_for(result, text)
-            return None if classes is None else cls(classes)
-        return None
+        try:
+            _, classes, details, _ = task_reader(signature).describe(result, text)
+        except ClassChanged:
+            return cls(f"{classes_of(result)} {CHANGED}")
+        except ValueError:  # the workflow reports an annotation that it can't use
+            return None
+        return cls(classes, details) if classes or details else None
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, ResultClasses]) -> None:
         """Add them to the results that the workflows have just been given."""
         params: dict[str, Any] = {"ids": int8_array(list(by_job))}
         params["classes"] = [result.classes for result in by_job.values()]
+        params["notes"] = [as_notes(details=result.details) for result in by_job.values()]
         await run.tuples(conn, "workflows/note_classes", params)

@@ -20,6 +20,8 @@ CHILDREN_MAX_JOBS: Final = 1_000_000
 # `signals` and the time (`until`) that it waits for.
 AWAITS_KEY: Final = "_awa_awaits"
 PARENT_KEY: Final = "_awa_parent"  # of a child: the id of its workflow
+# Of a job of `on_cancel` and its descendants: the id of the cancelled workflow.
+COMPENSATES_KEY: Final = "_awa_compensates"
 CONTINUED_KEY: Final = "_awa_continued"  # how often the workflow has continued as new
 
 

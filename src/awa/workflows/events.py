@@ -7,65 +7,26 @@ that they cause. A workflow with a single branch has no choice, and records only
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import count
-from operator import itemgetter
+from math import inf
 from typing import Any, Final, TypeAlias
 
 from pydantic_core import to_json
 
-from awa.workflows.branches import Branch, Branches
+from awa.workflows.branches import Branch, Branches, Group
+from awa.workflows.deadlines import TIMEOUT, Deadline, Deadlines
 from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
+from awa.workflows.wait import ENDED_S, RECORDED_S, Wait
 
 Replay: TypeAlias = Any  # which is built on this module
 
-# When calls are due that have ended at an unknown time. Those with a recorded end come first.
-RECORDED_S: Final = -1.0
-ENDED_S: Final = 0.0
 # In a round, it precedes the key of a call that returned without giving up its turn.
 _AT_ONCE: Final = "="
-# It follows the place at which an `asyncio.timeout` has expired, and precedes the block's depth.
-_TIMEOUT: Final = "~timeout"
-
-
-class Wait:
-    """A call that branches can wait for. It ends once."""
-
-    __slots__ = ("has_ended", "is_guessed", "key", "waiters")
-
-    def __init__(self, key: str) -> None:
-        self.key = key
-        self.waiters: list[Branch] = []
-        self.has_ended = self.is_guessed = False
-
-    def due_s(self, replay: Replay) -> float | None:
-        """Return when it has ended or will end, if that is known."""
-        raise NotImplementedError
-
-    def entry_id(self, replay: Replay) -> int:
-        """Return the id of its recorded entry, or 0."""
-        entry = replay.journal.entries.get(self.key)
-        return 0 if entry is None else entry.id
-
-    def rank(self, replay: Replay, ranks: Mapping[str, int]) -> int | None:
-        """Return the place of its end in the recorded order."""
-        return ranks.get(self.key)
-
-    def end(self, replay: Replay) -> str | None:
-        """Conclude it, and return the name of the event. None means that it goes on."""
-        return self.key
-
-    def note_parked(self, replay: Replay) -> None:
-        """Prepare for a branch that waits."""
-
-    def note_left(self, replay: Replay) -> None:
-        """Give up, because no branch waits any more."""
-
-    def note_awaited(self, replay: Replay) -> None:
-        """Note what has to wake the workflow."""
-        replay.wake_at(self.due_s(replay))
+# Stands for a timeout that has interrupted a step, until the workflow goes on or its attempt fails.
+EXPIRED: Final = "expired"
 
 
 class Events:
@@ -76,14 +37,18 @@ class Events:
         self.parked: dict[Wait, None] = {}
         self.is_replaying = False  # the latest event was in the recorded order
         self._replay = replay
-        self._history = journal.order
+        self.cause_s = inf  # a signal that was sent by this time would have preceded that event
+        self.deadlines = Deadlines(journal)
+        if self.deadlines.places:
+            self.branches.on_suspend = self._note_suspended
+        self._history = self.deadlines.without_forgiven(journal.order)
         self._rounds = journal.rounds
         # An event is recorded again if a change of the code has delayed it.
         self._ranks = {event: rank for rank, event in enumerate(self._history)}
         self._timeouts = {
             place: (rank, int(depth))
             for rank, event in enumerate(self._history)
-            for place, _, depth in [event.rpartition(_TIMEOUT)]
+            for place, _, depth in [event.rpartition(TIMEOUT)]
             if place and depth.isdecimal()
         }
         self._next_rank = 0
@@ -96,7 +61,7 @@ class Events:
 
     def has_no_choice(self) -> bool:
         """Return whether a call that has ended can simply return. Long chains depend on this."""
-        if len(self.branches.open) > 1 or self._timeouts:
+        if len(self.branches.open) > 1 or self._timeouts or self.deadlines.places:
             return False
         self.is_replaying = False
         return True
@@ -106,6 +71,8 @@ class Events:
         if not waits:
             return True
         branch, key = self.branches.current, waits[0].key
+        if self.deadlines.places or self._replay.due_s:
+            await self._show_timeouts(f"{branch.path}>{key}", waits[0])
         is_interrupted = self._timeouts and f"{branch.path}>{key}" in self._timeouts
         waiting = [
             wait
@@ -117,6 +84,24 @@ class Events:
             await self.branches.park(key, waiting)
         return self._replay.before_probe is None or not any(wait.is_guessed for wait in waits)
 
+    async def _show_timeouts(self, place: str, wait: Wait) -> None:
+        """Find the blocks around a call that may return at once. In a test, a timer does so even
+        when the workflow first comes to it.
+        """
+        replay = self._replay
+        is_skipped = replay.due_s and not replay.unreached.entries and replay.host is not None
+        if is_skipped and (wait.due_s(replay) or 0) > replay.clock():
+            self.deadlines.skipped = place
+        elif place not in self.deadlines.places:
+            return
+        self.branches.on_suspend = self._note_suspended
+        await self.branches.show_frames(wait.key)
+
+    def _note_suspended(self, branch: Branch) -> None:
+        place, deadlines = _place(branch), self.deadlines
+        if place in deadlines.places or place == deadlines.skipped:
+            deadlines.note(self._replay, branch, place, records=place == deadlines.skipped)
+
     def _ends_at_once(self, wait: Wait) -> bool:
         replay, is_alone = self._replay, len(self.branches.open) == 1
         if is_alone:
@@ -125,12 +110,18 @@ class Events:
             self._next_rank = max(self._next_rank, self._ranks[_AT_ONCE + wait.key] + 1)
         elif not (self._is_unordered and wait.entry_id(replay)):
             return False
-        if not replay.is_due(wait.due_s(replay)) or wait.end(replay) is None:
+        if not replay.is_due(wait.due_s(replay)) or wait.ends_receives(replay):
+            return False
+        if (is_alone and self._keeps_deadlines()) or wait.end(replay) is None:
             return False
         if not is_alone and self._is_unordered:  # as the release that wrote the journal did
             self._round.append(_AT_ONCE + wait.key)
         wait.has_ended = True
         return True
+
+    def _keeps_deadlines(self) -> bool:
+        """Return whether blocks can expire. They don't while recorded calls lie ahead."""
+        return bool(self.deadlines.open) and not self._replay.unreached.entries
 
     def _note_parked(self, branch: Branch) -> None:
         self._has_branched = self._has_branched or len(self.branches.open) > 1
@@ -224,6 +215,7 @@ class Events:
             hint = "keep the block until open workflows have ended"
             self._replay.changed(branch.parked_at, "has lost its expired asyncio.timeout", hint)
         await self._expire(timeouts[depth])
+        self.is_replaying = True
         self._interrupt(branch, timeouts[depth])
         return True
 
@@ -233,34 +225,19 @@ class Events:
         while not block.expired():
             await self.branches.guarded(asyncio.sleep(0))
 
-    async def keep_timeouts(self, until_s: float) -> bool:
-        """Record when the `asyncio.timeout` blocks end in which the workflow is about to wait, and
-        expire the first whose recorded end has come. Returns whether there is one.
-        """
-        replay, now_s = self._replay, asyncio.get_running_loop().time()
-        ends = []
+    def record_deadlines(self) -> None:
+        """Record when the blocks end in which the workflow is about to wait."""
         for branch in self.branches.open:
-            for depth, timeout in enumerate(timeouts_in(branch.body)):
-                if (when_s := timeout.when()) is not None and not timeout.expired():
-                    key = f"{_place(branch)}{_TIMEOUT}{depth}{OUTCOME}"
-                    if (entry := replay.journal.entries.get(key)) is None:
-                        entry = Entry(key, "handled", value="[]")
-                        entry.wake_at_s = replay.after(when_s - now_s)
-                        replay.add(entry)
-                    ends.append((entry.wake_at_s, timeout))
-        if not ends:
-            return False
-        end_s, timeout = min(ends, key=itemgetter(0))
-        if end_s > until_s:
-            replay.wake_at(end_s)
-            return False
-        await self._expire(timeout)
-        return True
+            self.deadlines.note(self._replay, branch, _place(branch), records=True)
 
     def _interrupt(self, branch: Branch, timeout: asyncio.Timeout) -> None:
         if (branch, timeout) in self.branches.expired:
             self.branches.expired.remove((branch, timeout))
         self._replay.note_failure([])
+        if _runs_step(branch):
+            event = f"{_place(branch)}{TIMEOUT}{timeouts_in(branch.body).index(timeout)}"
+            branch.unhandled.append(self.deadlines.forgiving(event, timeout, EXPIRED))
+        self.cause_s = inf
         self.branches.cancel(branch)
         branch.unhandled += self._replay.take_given_up()
 
@@ -269,26 +246,55 @@ class Events:
         while self.branches.expired:
             branch, timeout = self.branches.expired.popleft()
             if branch.parked_at is not None and timeout in (around := timeouts_in(branch.body)):
-                self._round.append(f"{_place(branch)}{_TIMEOUT}{around.index(timeout)}")
+                self._round.append(f"{_place(branch)}{TIMEOUT}{around.index(timeout)}")
                 self._has_advanced, self.is_replaying = True, False
                 self._interrupt(branch, timeout)
                 return True
         return False
 
-    def deliver_due(self, until_s: float) -> bool:
-        """Deliver the earliest event up to this time, and return whether there is one."""
+    def _next_due(self, until_s: float) -> tuple[float, Wait] | None:
+        """Return the earliest event up to this time."""
         while self._due and self._due[0][0] <= until_s:
-            due_s, _, _, wait = heappop(self._due)
-            if wait not in self.parked:
-                continue
-            if (now_due_s := wait.due_s(self._replay)) is None or now_due_s > max(due_s, until_s):
+            due_s, _, _, wait = self._due[0]
+            now_due_s = wait.due_s(self._replay) if wait in self.parked else None
+            if now_due_s is not None and now_due_s <= max(due_s, until_s):
+                rival = wait.preceded_by(self._replay)
+                return due_s, wait if rival is None else rival
+            heappop(self._due)
+            if wait in self.parked:
                 self.reconsider(wait)  # another call has taken its signal
-                continue
-            is_new = len(self.branches.open) > 1
-            if self._deliver(wait, is_new=is_new):
-                self._has_advanced, self.is_replaying = self._has_advanced or is_new, False
+        return None
+
+    async def deliver_due(self, until_s: float, *, is_idle: bool = False) -> bool:
+        """Deliver the earliest event or the end of a block up to this time. Returns whether
+        anything has changed. `is_idle` means that the workflow would wait otherwise.
+        """
+        replay = self._replay
+        deadline = self.deadlines.first() if is_idle or self._keeps_deadlines() else None
+        if deadline is not None and deadline.end_s > until_s:
+            deadline = None
+        wait: Wait | None
+        if (due := self._next_due(until_s if deadline is None else deadline.end_s)) is not None:
+            due_s, wait = due
+        elif deadline is not None:
+            due_s, wait = deadline.end_s, _signalled(replay, deadline)
+        else:
+            return False
+        gives_up = wait is None or wait.ends_receives(replay)
+        if gives_up and replay.may_look and replay.listening.must_look(due_s):
+            return bool(await replay.listening.look(replay))
+        if wait is None:
+            assert deadline is not None
+            replay.passed_s = max(replay.passed_s, due_s)
+            await self._expire(deadline.block)
             return True
-        return False
+        if self._due and self._due[0][-1] is wait:
+            heappop(self._due)
+        is_new = len(self.branches.open) > 1
+        self.cause_s = replay.clock() if due_s == ENDED_S else due_s
+        if self._deliver(wait, is_new=is_new):
+            self._has_advanced, self.is_replaying = self._has_advanced or is_new, False
+        return True
 
     @property
     def next_due_s(self) -> float | None:
@@ -306,11 +312,18 @@ class Events:
     def _resume(self, wait: Wait) -> None:
         wait.has_ended = True
         del self.parked[wait]
+        wait.note_ended(self._replay)
         for branch in wait.waiters:
             branch.open_waits -= 1
             if not branch.open_waits:
                 self.branches.resume(branch)
         wait.waiters = []
+
+    def held_paths(self) -> list[str]:
+        """Return the paths of the branches whose recorded events wait for an added step."""
+        waits = [subject for _, _, subject in self._recorded if isinstance(subject, Wait)]
+        branches = [branch for wait in waits for branch in wait.waiters if branch.group]
+        return [one.path for one in branches if one.group and one.path != one.group.parent.path]
 
     def guess(self, waits: Sequence[Wait]) -> int:
         """Let the branches of a probe go on without the ends of their calls. Returns how many."""
@@ -333,6 +346,20 @@ class Events:
         events, self._round = self._round, []
         self._rounds, self._is_unordered = self._rounds + 1, False
         return Entry(f"#{self._rounds}{OUTCOME}", "handled", value=to_json(events))
+
+
+def _signalled(replay: Replay, deadline: Deadline) -> Wait | None:
+    """Return the receive that a block is the timeout of, if its signal has come after all."""
+    branch = deadline.branch
+    is_first = type(branch.awaited) is list and _place(branch) == deadline.place
+    return branch.awaited[0] if is_first and branch.awaited[0].has_signal(replay) else None
+
+
+def _runs_step(branch: Branch) -> bool:
+    """Return whether a branch, or one of its branches, waits for an inline step."""
+    if isinstance(branch.awaited, Group):
+        return any(map(_runs_step, branch.awaited.branches))
+    return type(branch.awaited) is list and branch.awaited[0].is_step
 
 
 def _place(branch: Branch) -> str:

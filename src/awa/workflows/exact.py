@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-import pydantic
+from awa.core.arguments.details import fields_of, zone_of
 
-from awa.core.arguments.arrival import follows_rules
-
-EXACT_HINT: Final = "give classes with the same fields a Literal field, and use UTC inside of them"
+EXACT_HINT: Final = "give classes with the same fields a Literal field"
 # It follows the classes of a value that no annotation can restore.
 CHANGED: Final = "(changed)"
 NAMES_MAX_CHARS: Final = 2_000
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
-_JSON: Final = _SCALARS | {list, dict}
+JSON: Final = _SCALARS | {list, dict}
 
 
 def is_same(given: Any, read: Any) -> bool:
@@ -35,29 +32,16 @@ def is_same(given: Any, read: Any) -> bool:
         if len(given) != len(keys) or not all(is_same(k, keys.get(k, keys)) for k in given):
             return False
         return not isinstance(given, Mapping) or all(is_same(given[k], read[k]) for k in given)
-    if (fields := _fields(given)) is not None:
-        return is_same(fields, _fields(read))
-    if isinstance(given, datetime) and _zone(given) != _zone(read):
+    if (fields := fields_of(given)) is not None:
+        return is_same(fields, fields_of(read))
+    if isinstance(given, datetime) and zone_of(given) != zone_of(read):
         return False
     return not any("__eq__" in vars(base) for base in kind.__mro__[:-1]) or bool(given == read)
 
 
-def _fields(value: Any) -> dict[str, Any] | None:
-    if isinstance(value, pydantic.BaseModel):
-        fields = {name: getattr(value, name, None) for name in type(value).model_fields}
-        return fields | (value.model_extra or {})
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
-    return None
-
-
-def _zone(moment: datetime) -> str | None:
-    return getattr(moment.tzinfo, "key", None) if follows_rules(moment) else None
-
-
 def classes_of(value: Any) -> str:
     """Return the name of a value's class, and those of the classes in it that JSON lacks."""
-    if isinstance(value, datetime) and (zone := _zone(value)):
+    if isinstance(value, datetime) and (zone := zone_of(value)):
         return f"{type(value).__name__} {zone}"
     own = type(value).__name__
     return " ".join([own, *sorted(set(_inner_names(value)) - {own})])[:NAMES_MAX_CHARS]
@@ -69,10 +53,10 @@ def has_classes(value: Any) -> bool:
 
 
 def _inner_names(value: Any) -> Iterator[str]:
-    if type(value) not in _JSON:
+    if type(value) not in JSON:
         yield type(value).__name__
     if type(value) not in _SCALARS:
-        parts = _fields(value) or value
+        parts = fields_of(value) or value
         if isinstance(parts, Mapping | list | tuple | set | frozenset):
             for part in parts.values() if isinstance(parts, Mapping) else parts:
                 yield from _inner_names(part)
@@ -84,13 +68,3 @@ def in_zone(value: Any, classes: str) -> Any:
         with suppress(ValueError, ZoneInfoNotFoundError):  # the classes are those of another value
             return value.astimezone(ZoneInfo(classes.partition(" ")[2]))
     return value
-
-
-def names_in(schema: Any) -> set[str]:
-    """Return the names of the classes in a schema of pydantic."""
-    if isinstance(schema, list | tuple):
-        return {name for part in schema for name in names_in(part)}
-    if type(schema) is not dict:
-        return set()
-    is_class = schema.get("type") in ("model", "dataclass", "enum")
-    return names_in(list(schema.values())) | ({schema["cls"].__name__} if is_class else set())

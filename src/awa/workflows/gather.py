@@ -12,7 +12,7 @@ from pydantic_core import to_json
 
 from awa.core.context import CURRENT_REPLAY
 from awa.workflows.branches import Branch
-from awa.workflows.calls import Call
+from awa.workflows.calls import Call, set_timeouts
 from awa.workflows.children import CHUNK_CALLS, Child, run_children
 from awa.workflows.errors import ChildFailed
 from awa.workflows.journal import FIRST, Entry
@@ -179,6 +179,7 @@ async def _first(replay: Replay, key: str, items: list[Any]) -> tuple[int, Any]:
         replay.refuse(f"step {key} has nothing to wait for", "pass at least one call")
     recorded = replay.find(key, "step")
     branches = [_branch(replay, item) for item in items]
+    set_timeouts(items)
     replay.open_races += 1
     try:
         group = await replay.branches.run_group(key, branches, is_race=True)
@@ -186,7 +187,7 @@ async def _first(replay: Replay, key: str, items: list[Any]) -> tuple[int, Any]:
         replay.open_races -= 1
     assert group.winner is not None
     index = branches.index(group.winner)
-    if recorded is None and replay.before_probe is not None:
+    if recorded is None and replay.before_probe is not None and replay.stand_in is None:
         replay.stop(None)  # a probe can't know the winner
     if recorded is not None and recorded.digest != index:
         problem = f"was won by its call {recorded.digest}, but now by {index}"

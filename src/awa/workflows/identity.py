@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import inspect
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from datetime import date
+from decimal import Decimal
 from enum import Enum
 from functools import lru_cache, partial
+from pathlib import PurePath
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
+from awa.core.job import Job
 from awa.core.tasks.task import is_async
 from awa.workflows.definition import Workflow
+from awa.workflows.unreached import Unavailable
 from awa.workflows.values import (
     CACHED_MAX_FUNCTIONS,
     Reader,
@@ -26,6 +32,10 @@ from awa.workflows.values import (
 STATE: Final = "@"
 _LOCALS: Final = "<locals>."
 _CONSTANTS: Final = (str, int, bytes, Enum)
+_VALUES: Final = (str, int, UUID, Decimal, date, PurePath)
+_OUTSIDE: Final = (type, ModuleType, Job, Unavailable)
+HELD_MAX_LEVELS: Final = 2
+HELD_MAX_PARTS: Final = 50
 
 
 class StepFunction(NamedTuple):
@@ -92,6 +102,49 @@ def with_objects(identity: str, arguments: Iterable[object]) -> str:
     return f"{identity}{STATE}{digest_of(state).hex()}" if any(state) else identity
 
 
+def held_values(function: Any, arguments: Iterable[object]) -> str | None:
+    """Return a digest of what else tells the calls in a loop apart: the numbers, ids and records
+    that a closure, the object of a method, or an argument without JSON form holds.
+    """
+    inner = unwrapped(function)
+    held = [given for given in arguments if type(given) not in (dict, list) and is_opaque(given)]
+    if type(inner) is not FunctionType:
+        held.append(getattr(inner, "__self__", inner))
+    elif _LOCALS in inner.__qualname__:
+        held += _captured(inner)
+    values = [part for value in held for part in _values_in(value, HELD_MAX_LEVELS)]
+    return digest_of(values).hex() if values else None
+
+
+def _values_in(value: Any, levels: int) -> Iterator[object]:
+    """Leave out collections that can grow, and private attributes."""
+    if isinstance(value, Enum):  # its value may have no text form
+        yield value.name
+    elif isinstance(value, _VALUES):
+        yield value
+    elif levels and not isinstance(value, _OUTSIDE) and not inspect.isroutine(value):
+        if isinstance(value, tuple):
+            parts = list(value[:HELD_MAX_PARTS])
+        else:
+            names = [*getattr(value, "__dict__", ()), *getattr(type(value), "__slots__", ())]
+            public = [name for name in names[:HELD_MAX_PARTS] if not name.startswith("_")]
+            parts = [getattr(value, name, None) for name in sorted(public)]
+        for part in parts:
+            yield from _values_in(part, levels - 1)
+
+
+def has_moved(recorded: str, function: Any, own_module: str) -> bool:
+    """Return whether a function has left the module in its recorded identity."""
+    inner = unwrapped(function)
+    name = _identity(function, getattr(inner, "__module__", None)).partition(STATE)[0]
+    if not f".{recorded}".endswith(f".{name}") or not name.replace(".", "_").isidentifier():
+        return False
+    former: Any = sys.modules.get(recorded.removesuffix(name).rstrip(".") or own_module)
+    for part in name.split("."):
+        former = getattr(former, part, None)
+    return former is None or unwrapped(former) in (inner, getattr(inner, "__func__", None))
+
+
 def _bound_arguments(function: Any) -> list[object]:
     bound: list[object] = []
     while isinstance(function := inspect.unwrap(function), partial):
@@ -114,8 +167,13 @@ def _state(function: Any, owner: object) -> list[object]:
     if owner is not None and not isinstance(owner, type):
         held += [value for value in getattr(owner, "__dict__", {}).values() if type(value) is str]
     elif type(function) is FunctionType and _LOCALS in function.__qualname__:
-        held += function.__defaults__ or ()
-        for cell in function.__closure__ or ():
-            with suppress(ValueError):  # the variable isn't assigned yet
-                held.append(cell.cell_contents)
+        held += _captured(function)
     return [value for value in held if isinstance(value, _CONSTANTS)]
+
+
+def _captured(function: FunctionType) -> list[object]:
+    held = list(function.__defaults__ or ())
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # the variable isn't assigned yet
+            held.append(cell.cell_contents)
+    return held

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from pydantic_core import from_json
+import orjson
+from pydantic_core import from_json, to_json
 
 from awa.core.db import run
 from awa.core.db.arrays import int8_array
 from awa.core.db.run import Connection
+from awa.core.json import dumps
 from awa.core.tasks.prepare import NewJob
 
 # Appended to the key of an entry, for the entry that concludes it.
@@ -22,6 +26,7 @@ FIRST: Final = "awa.first"
 ON_CANCEL: Final = "awa.on_cancel"
 PATCHED: Final = "awa.patched"
 RECEIVE: Final = "awa.receive"
+RUNS_STEPS: Final = "awa.step"  # see `attempt._announce_steps`
 MARKERS: Final = (FIRST, ON_CANCEL, PATCHED, RECEIVE)
 _NUMBER: Final = re.compile(r"\d+")
 _ROUND: Final = re.compile(r"#\d+!")
@@ -42,9 +47,16 @@ class Entry:
     function: str | None = None  # see `identity`; None in the entries of older releases
     classes: str | None = None  # see `exact`
     compensates: bool = False
+    # A JSON object. A step has the `details` of its value, the `changes` of its arguments, its
+    # `followers` and a digest of what it `held`. Named children have `digests`, a patch a `branch`.
+    notes: str | None = None
     is_kept: bool = False  # it may have been recorded, or its step has run
     signal_id: int | None = None  # of a new entry
     jobs: Sequence[NewJob] = ()  # the children of a new entry
+
+    def noted(self, name: str) -> Any:
+        """Return one of its notes, or None."""
+        return None if self.notes is None else json.loads(self.notes).get(name)
 
     @property
     def is_round(self) -> bool:
@@ -62,6 +74,26 @@ class Entry:
             return [int(self.children[2 : self.children.index(",")])]
         bounds = map(int, _NUMBER.findall(self.children or ""))
         return [job_id for first in bounds for job_id in range(first, next(bounds))]
+
+
+def as_notes(**notes: object) -> str | None:
+    """Return those of these notes that aren't empty, in ASCII, which each database can store."""
+    given = {name: note for name, note in notes.items() if note}
+    return json.dumps(given, separators=(",", ":")) if given else None
+
+
+def write_job(job: NewJob) -> bytes:
+    """Return a job that is enqueued later as JSON."""
+    return dumps({"args": orjson.Fragment(job.args_json), "options": job.options})
+
+
+def read_job(text: str | bytes) -> NewJob:
+    """Return the job of `write_job`."""
+    stored = from_json(text)
+    options = stored["options"]
+    if options.get("run_at"):
+        options["run_at"] = datetime.fromisoformat(options["run_at"])
+    return NewJob(to_json(stored["args"]), options)
 
 
 class Signal(NamedTuple):
@@ -83,6 +115,7 @@ class Journal:
     open_steps: set[int] = field(default_factory=set)
     results: dict[int, str | bytes] = field(default_factory=dict)  # by child
     classes: dict[int, str] = field(default_factory=dict)  # by child; see `exact`
+    details: dict[int, Any] = field(default_factory=dict)  # by child; see `arguments.details`
     failures: dict[int, dict[int, dict[str, Any]]] = field(default_factory=dict)  # by step, child
     signals: list[Signal] = field(default_factory=list)  # in the order in which they were sent
     size: int = 0  # of all values, including results that weren't read
@@ -98,11 +131,26 @@ class Journal:
             self.entries[entry.key] = entry
             self.size += len(entry.value or "")
 
+    def add_result(
+        self, job_id: int, value: str | None, classes: str | None, notes: str | None
+    ) -> None:
+        """Add the result of a child."""
+        self.results[job_id] = value or ""  # empty if it was erased
+        self.size += len(value or "")
+        if classes is not None:
+            self.classes[job_id] = classes
+        if notes is not None:
+            self.details[job_id] = json.loads(notes)["details"]
+
+    def copy(self) -> Journal:
+        """Return a journal for another replay. No replay changes an entry that it has loaded."""
+        return Journal(**{name: copy(getattr(self, name)) for name in Journal.__slots__})
+
     def refresh(self, loaded: Journal) -> None:
         """Take over what has happened outside the workflow. Its own entries must be recorded."""
         self.open_steps, self.failures = loaded.open_steps, loaded.failures
         self.results, self.classes, self.signals = loaded.results, loaded.classes, loaded.signals
-        self.size = max(self.size, loaded.size)
+        self.details, self.size = loaded.details, max(self.size, loaded.size)
         for key, recorded in loaded.entries.items():
             if recorded.type == "children" and (entry := self.entries.get(key)) is not None:
                 entry.id, entry.children = recorded.id, recorded.children
@@ -119,15 +167,12 @@ async def load_journals(
         "now": now,
     }
     rounds: list[tuple[Journal, Entry]] = []
-    rows = await run.frequent_tuples(conn, "awa.read_journals", params)
+    rows = await run.frequent_tuples(conn, "awa.journal_rows", params)
     for row in rows:
         workflow_id, kind, row_id, key, number, time_s, value, count, children = row[:9]
         journal, more = journals[workflow_id], row[9:]
         if kind == "result":
-            journal.results[number] = value or ""  # empty if it was erased
-            journal.size += len(value or "")
-            if more[1] is not None:
-                journal.classes[number] = more[1]
+            journal.add_result(number, value, more[1], more[3])
         elif kind == "open":
             journal.open_steps.add(row_id)
         elif kind == "failure":
@@ -142,7 +187,7 @@ async def load_journals(
                 rounds.append((journal, entry))
             else:
                 journal.entries[key] = entry
-                journal.size += len(value or "")
+                journal.size += len(value or "") + len(entry.notes or "")
     for journal, entry in sorted(rounds, key=lambda pair: pair[1].id):
         journal.add(entry)
     for journal in journals.values():

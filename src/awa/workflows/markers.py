@@ -7,8 +7,8 @@ from typing import Any, NoReturn, cast
 
 import orjson
 
-from awa.core import json
 from awa.core.arguments import arrival
+from awa.core.arguments.details import details_of, restore
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.tasks.prepare import Call as TaskCall
@@ -16,9 +16,9 @@ from awa.core.tasks.prepare import Draft, NewJob, prepare
 from awa.workflows.calls import Call
 from awa.workflows.children import NOT_DETERMINISTIC, as_children
 from awa.workflows.errors import Continuing
-from awa.workflows.exact import is_same
-from awa.workflows.journal import ON_CANCEL, OUTCOME, PATCHED, Entry
+from awa.workflows.journal import ON_CANCEL, OUTCOME, PATCHED, Entry, as_notes, write_job
 from awa.workflows.replay import Replay, current_replay
+from awa.workflows.values import argument_annotation
 
 
 class _Patched(Call[bool]):
@@ -31,6 +31,7 @@ class _Patched(Call[bool]):
         if (entry := replay.find(key, "step")) is None:
             has_passed = replay.events.is_replaying or replay.unreached.remaining()
             entry = Entry(key, "step", value="false" if has_passed else "true", function=PATCHED)
+            entry.notes = as_notes(branch=f"/{replay.branch.path}")
             replay.add(entry)
         return entry.value == "true"
 
@@ -78,6 +79,7 @@ class _OnCancel(Call[OnCancel]):
 
     def __init__(self, draft: object) -> None:
         replay = current_replay("awa.on_cancel")
+        replay.has_on_cancel = True
         try:
             self._job = prepare(draft, {}, replay.tasks)
             if "unique_opts" in self._job.options:
@@ -88,13 +90,19 @@ class _OnCancel(Call[OnCancel]):
         super().__init__(replay, f"on_cancel:{self._job.options['kind']}")
 
     async def _result(self, replay: Replay) -> OnCancel:
-        if (entry := replay.find(self.key, "step")) is None:
+        entry, unreached = replay.find(self.key, "step"), replay.unreached
+        if entry is not None and _is_recorded(self._job, entry):
+            return OnCancel(self.key)
+        for key in unreached.taken_over:
+            is_namesake = key.rpartition("#")[0] == self.key.rpartition("#")[0]
+            if is_namesake and _is_recorded(self._job, replay.journal.entries[key]):
+                hint = f"{NOT_DETERMINISTIC}, and add a new call after it or behind awa.patched"
+                replay.changed(key, "has other arguments than when it was recorded", hint)
+        if entry is None:
             (job,) = as_children(replay, [self._job], link={})
-            stored = {"args": orjson.Fragment(job.args_json), "options": job.options}
-            replay.add(Entry(self.key, "step", value=json.dumps(stored), function=ON_CANCEL))
-        elif not _is_recorded(self._job, entry):
-            hint = f"{NOT_DETERMINISTIC}, and add a new call after it or behind awa.patched"
-            replay.changed(self.key, "has other arguments than when it was recorded", hint)
+            replay.add(Entry(self.key, "step", value=write_job(job), function=ON_CANCEL))
+        else:
+            unreached.taken_over[self.key] = "a call with other arguments"
         return OnCancel(self.key)
 
 
@@ -125,12 +133,13 @@ class _Continue(Call[NoReturn]):
         try:
             given = signature.bind(args, kwargs)
             values, text = signature.encode(given, is_call=True)
+            accepts = argument_annotation(signature).accepts
             for name, value in given.items():
                 is_plain = arrival.is_plain([value]) and arrival.has_text_keys(value)
-                is_listed = type(value) is tuple and type(values[name]) is list  # as by `gather`
-                if not is_plain and not is_same([*value] if is_listed else value, values[name]):
+                read = values[name]
+                if not is_plain and not accepts(value, restore(read, details_of(value, read))):
                     raise invalid_field(name, f"its {type(value).__name__} would change in JSON")
-            shape = signature.shape(given, (args, kwargs))
+            shape = signature.with_details(signature.shape(given, (args, kwargs)), given, values)
             self._job: NewJob = prepare(
                 TaskCall(task, values, text, {}, shape=shape, keyed=None), {}
             )

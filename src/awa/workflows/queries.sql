@@ -1,10 +1,27 @@
 -- name: record
--- Adds entries and their children to journals. Returns the attempts that were no longer owned.
+-- Adds entries and their children to journals. Returns the attempts that were no longer owned, and
+-- the latest signals of the workflows.
 -- params: those of awa.record_steps; values and args are binary arrays as in engine/enqueue
 SELECT awa.record_steps(
            %(runtime)s, %(ids)b::bigint[], %(lanes)b::int[], %(claim_nos)b::bigint[],
            %(seqs)b::bigint[], %(entries)s::jsonb, %(values)b::json[], %(entry_nos)b::int[],
-           %(args)b::json[], %(options)s::jsonb, %(option_nos)b::int[])
+           %(args)b::json[], %(options)s::jsonb, %(option_nos)b::int[]),
+       awa.latest_signals(%(ids)b::bigint[])
+
+
+-- name: remove_entries
+-- Removes one entry of each of these workflows.
+-- index: workflow_steps (workflow_id, key)
+-- params: arrays of equal length: ids, keys
+DELETE FROM awa.workflow_steps s USING unnest(%(ids)b::bigint[], %(keys)s::text[]) u(id, key)
+ WHERE s.workflow_id = u.id AND s.key = u.key AND s.workflow_id = ANY (%(ids)b::bigint[])
+
+
+-- name: look
+-- Returns the signals that a workflow doesn't know, once their senders have committed.
+-- params: those of awa.look_for_signals
+SELECT * FROM awa.look_for_signals(%(job_id)s::bigint, %(lane_seq)s::bigint, %(names)s::text[],
+                                   %(known)b::bigint[], %(ends_after_s)s::float8)
 
 
 -- name: add_children
@@ -26,12 +43,12 @@ SELECT awa.continue_workflows(%(ids)b::bigint[], %(args)b::json[], %(shapes)s::j
 
 
 -- name: note_classes
--- Adds their classes to the results of children.
+-- Adds their classes and notes to the results of children.
 -- index: workflow_values (job_id)
--- params: ids, classes
+-- params: ids, classes, notes
 WITH noted AS (
-    UPDATE awa.workflow_values v SET classes = u.classes
-      FROM unnest(%(ids)b::bigint[], %(classes)s::text[]) u(id, classes)
+    UPDATE awa.workflow_values v SET classes = u.classes, notes = u.notes
+      FROM unnest(%(ids)b::bigint[], %(classes)s::text[], %(notes)s::text[]) u(id, classes, notes)
      WHERE v.job_id = u.id AND v.job_id = ANY (%(ids)b::bigint[]) RETURNING v.job_id
 )
 SELECT count(*) FROM noted

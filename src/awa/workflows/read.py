@@ -239,7 +239,7 @@ def _as_marker(step: Step, row: Row, job_state: str) -> Step:
         is_void = row["is_concluded"] or job_state == JobState.COMPLETED
         step["state"] = "abandoned" if is_void else "waiting"
         if job_state == JobState.CANCELLED and not is_void:
-            step["note"] = "enqueued once no child runs, and the time for an undo has passed"
+            step["note"] = "enqueued once nothing runs, and the time for an undo has passed"
         elif job_state == JobState.COMPLETED and not row["is_concluded"]:
             step["note"] = "not needed, because the workflow has completed"
     return step

@@ -19,7 +19,9 @@ from weakref import ref
 
 from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
+from awa.core.logs import Log
 from awa.core.outcome import Decision
+from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Tasks
 from awa.workflows.branches import Branch
 from awa.workflows.definition import Workflow
@@ -29,8 +31,9 @@ from awa.workflows.errors import (
     WorkflowChanged,
     WorkflowError,
 )
-from awa.workflows.events import Events
-from awa.workflows.journal import OUTCOME, Entry, Journal
+from awa.workflows.events import EXPIRED, Events
+from awa.workflows.journal import OUTCOME, Entry, Journal, Signal
+from awa.workflows.listening import Listening
 from awa.workflows.unreached import Unavailable, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
@@ -41,6 +44,8 @@ UNHANDLED: Final = '"unhandled"'
 
 _USE_GATHER: Final = "use awa.gather instead of asyncio.gather, create_task or a TaskGroup"
 _NOT_A_COROUTINE: Final = re.compile(r"a coroutine was expected, got <step (.+)>")
+
+log = Log("awa.worker")
 
 
 class Host(Protocol):
@@ -57,9 +62,17 @@ class Host(Protocol):
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]: ...
 
+    async def look(
+        self, names: list[str], known: list[int], ends_after_s: float | None
+    ) -> list[Signal] | None: ...
+
+    def announce_steps(self) -> Entry | None: ...
+
+    def add_followers(self, jobs: list[NewJob]) -> None: ...
+
     def run_step(
         self, entry: Entry, step: Any, call: Callable[..., Awaitable[None]]
-    ) -> Awaitable[None]: ...
+    ) -> Awaitable[object]: ...
 
     async def call_in_thread(self, function: Callable[[], Any]) -> Any: ...
 
@@ -87,6 +100,7 @@ class Replay:
     ) -> None:
         self.workflow, self.job, self.tasks, self.journal = workflow, job, tasks, journal
         self.clock, self.due_s, self.host = clock, due_s, host
+        self.listening = Listening()
         self.events = Events(self, journal)
         self.branches = self.events.branches
         self.steps: dict[Any, None] = {}  # the inline steps that wait for their start
@@ -108,7 +122,7 @@ class Replay:
         # Entries that cancel children. They count once the workflow goes on without them.
         self.given_up: list[Entry] = []
         self.unreached = Unreached(journal.entries.values(), workflow.removed)
-        self.has_added = False
+        self.has_added = self.has_on_cancel = self.has_enqueued = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
@@ -116,6 +130,8 @@ class Replay:
         # What was unreached and what would start, once the replay has turned into a probe.
         self.before_probe: tuple[list[str], list[Entry]] | None = None
         self.is_probed = is_probed
+        self.is_doubtful = False  # its error is that of a probe, which has lacked results
+        self.stand_in: Callable[[bool], Any] | None = None  # see `look_ahead`
         self._outer_error = sys.exception()
         self._dropped: list[ref[Any]] = []
         self._fan_outs: dict[str, list[tuple[int, Entry]]] = {}
@@ -128,10 +144,18 @@ class Replay:
         """The branch whose turn it is."""
         return self.branches.current
 
+    @property
+    def may_look(self) -> bool:
+        """True if it has to look for signals before it gives up on them."""
+        return self.host is not None and self.before_probe is None
+
     async def record(self, host: Host) -> None:
         """Record all new entries. Effects that depend on them can begin afterwards."""
         self.add_round()
+        if self.has_on_cancel and (entry := host.announce_steps()) is not None:
+            self.new[entry.key] = entry
         if entries := list(self.new.values()):
+            self.listening.given_up.clear()
             for entry in entries:
                 entry.is_kept = True
             await host.record(entries)
@@ -143,12 +167,14 @@ class Replay:
         if (entry := self.events.take_round()) is not None:
             self.new[entry.key] = entry
 
-    def followers(self) -> object:
-        """Return the follow-ups of the attempt, which are a new list after each addition."""
-        return getattr(getattr(self.job, "_attempt", None), "followers", None)
+    def followers(self) -> list[NewJob]:
+        """Return the follow-ups of the attempt."""
+        return getattr(getattr(self.job, "_attempt", None), "followers", None) or []
 
-    def guessed(self) -> Any:
+    def guessed(self, *, is_new_effect: bool = False) -> Any:
         """Return the result of a call that a probe has passed. Using it ends the probe."""
+        if self.stand_in is not None:
+            return self.stand_in(is_new_effect)
         return Unavailable(lambda: self.stop(None))
 
     def expect_await(self, key: str, call: object) -> None:
@@ -192,7 +218,11 @@ class Replay:
             self._refuse_dropped()
             self.unawaited.clear()
             raise
+        # A function that asks for another attempt hasn't gone on after its timeouts.
+        expired = [entry for entry in self.branch.unhandled if entry.type == EXPIRED]
         self.enter()
+        if expired and isinstance(result, Decision):
+            self.branch.unhandled += expired
         return result
 
     def enter(self, step: str = "") -> None:
@@ -211,7 +241,7 @@ class Replay:
         if unhandled := self.branches.current.unhandled:
             self.branch.unhandled = []
             for entry in unhandled:
-                if entry.key not in self.journal.entries:
+                if entry.key not in self.journal.entries and entry.type != EXPIRED:
                     self.add(entry)
 
     def _raise_again(self) -> None:
@@ -263,7 +293,7 @@ class Replay:
         if (entry.child_count or 0) > 1:
             self._index(entry)
         if entry.value is not None:  # it is kept even if it is too much, because the step has run
-            self.journal.size += len(entry.value)
+            self.journal.size += len(entry.value) + len(entry.notes or "")
             self.check_size(f"step {entry.key}")
 
     def check_size(self, culprit: str) -> None:
@@ -310,6 +340,19 @@ class Replay:
         )
         self.note_stop(problem)
         raise problem
+
+    def allow_once(self, action: str, instead: str) -> None:
+        """Stop if an earlier replay has had this effect outside of a step, and otherwise warn."""
+        key = f"{self.branch.path}#effect{self.branch.next_number('#effect')}{OUTCOME}"
+        is_repeated = self.events.is_replaying or self.unreached.missed()
+        if is_repeated or key in self.journal.entries or self.outcome is not None:
+            self.refuse_repeated(action, instead)
+        if self.host is None or self.before_probe is not None:
+            self.stop(None)
+        self.journal.entries[key] = self.new[key] = Entry(key, "handled", value="[]", is_kept=True)
+        self.has_enqueued = True
+        message = "job %d (%s) fails if it replays, because it would %s again; %s, or use awa.step"
+        log.warning(message, self.job.id, self.job.kind, action, instead)
 
     def changed(self, key: str, problem: str, hint: str | None = None) -> NoReturn:
         """Stop because the function doesn't fit the journal."""

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import copy_context
+from dataclasses import replace
 from itertools import chain
 from typing import Any, Final
 
@@ -16,10 +17,11 @@ from awa.core.outcome import TerminalError
 from awa.workflows.branches import Branch, Group
 from awa.workflows.children import time_children
 from awa.workflows.errors import Continuing, Stopped, Suspended, WaitFailed, WorkflowChanged
+from awa.workflows.events import EXPIRED
+from awa.workflows.inline import Step
 from awa.workflows.journal import FIRST, OUTCOME, Entry
 from awa.workflows.probe import probe
 from awa.workflows.replay import UNHANDLED, Host, Replay
-from awa.workflows.steps import Step
 
 RUNNING_MAX_STEPS: Final = 100
 RUNNING_MAX_TRANSACTIONS: Final = 2  # each holds a connection of the pool
@@ -65,7 +67,14 @@ def _conclude(replay: Replay, root: Branch) -> None:
         replay.is_racing = isinstance(root.awaited, Group) and root.awaited.is_race
         for wait in replay.events.parked:
             wait.note_awaited(replay)
-    elif root.error is None or isinstance(root.error, Continuing):
+        if (deadline := replay.events.deadlines.first()) is not None:
+            replay.wake_at(deadline.end_s)
+        return
+    # The next attempt calls a step again whose timeout has ended this one.
+    for entry in root.unhandled:
+        if entry.type == EXPIRED:
+            replay.new[entry.key] = replace(entry, type="handled")
+    if root.error is None or isinstance(root.error, Continuing):
         replay.outcome = "returned" if root.error is None else "continued"
         replay.result = root.result if root.error is None else root.error.job
         error = replay.unreached.error(is_certain=True)
@@ -151,9 +160,9 @@ class _Runner:
         if replay.untimed and replay.host is not None and events.has_several_due(replay.clock()):
             await replay.branches.guarded(time_children(replay, replay.host))
         if events.holds_new(self._unfinished()) or not (
-            events.deliver_timeout() or events.deliver_due(replay.clock())
+            events.deliver_timeout() or await events.deliver_due(replay.clock())
         ):
-            if replay.unreached.entries and (replay.new or replay.steps):
+            if replay.new or replay.steps:
                 await probe(replay)
             if replay.host is not None and (replay.steps or replay.running):
                 await replay.branches.guarded(self._work(replay.host))
@@ -169,11 +178,10 @@ class _Runner:
         replay, until_s = self._replay, self._replay.clock()
         holds_timers = replay.host is not None and replay.host.holds_timers
         if not holds_timers and not any(e.jobs for e in replay.new.values()):
-            if replay.events.deliver_due(replay.due_s):
-                return True
             until_s = max(until_s, replay.due_s)
-        waits_long = replay.host is not None and replay.events.parked
-        return bool(waits_long) and await replay.events.keep_timeouts(until_s)
+        if waits_long := replay.host is not None and bool(replay.events.parked):
+            replay.events.record_deadlines()
+        return await replay.events.deliver_due(until_s, is_idle=waits_long)
 
     async def _wait_for_locks(self) -> bool:
         """Wait if all branches wait for locks or the like, which other jobs may hold."""
@@ -187,6 +195,7 @@ class _Runner:
         """Record all entries, because effects may depend on them, and let steps run."""
         replay = self._replay
         await replay.record(host)
+        replay.events.deadlines.schedule(replay)
         if len(replay.branches.open) == 1 and not replay.running and replay.steps:
             step = next(iter(replay.steps))
             await step.run(replay, host)
@@ -216,7 +225,8 @@ class _Runner:
         self._reload_at_s = self._reload_at_s or now_s + self._reload_s
         looks_outside = len(events.parked) > len(replay.steps) + len(replay.running)
         times = [self._reload_at_s if looks_outside else None]
-        times.append(None if events.holds_new(self._unfinished()) else events.next_due_s)
+        if events.next_due_s is not None and not events.holds_new(self._unfinished()):
+            times.append(max(events.next_due_s, replay.listening.held_until_s))
         until_s = min((time_s for time_s in times if time_s is not None), default=None)
         await asyncio.wait(
             [*replay.running, *(line[0].awaited for line in replay.branches.lines.values())],

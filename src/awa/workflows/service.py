@@ -16,8 +16,7 @@ from awa.core.engine.results import encode_result
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
-from awa.workflows.exact import classes_of, has_classes
-from awa.workflows.values import changed_in_json
+from awa.workflows.values import changed_in_json, payload_classes
 
 ADVANCE_MAX_ROWS: Final = 1_000
 KEY_MAX_CHARS: Final = 200
@@ -49,7 +48,7 @@ async def send_signal(
     except TerminalError as problem:
         reason = str(problem).removeprefix("the result ").partition("; ")[0]
         raise invalid_field("payload", reason) from None
-    classes = classes_of(payload) if has_classes(payload) else None
+    classes = payload_classes(payload)
     if classes is not None and (changed := changed_in_json(payload)):
         hint = "send plain values, or a class without secret, excluded or converted fields"
         raise invalid_field("payload", f"its {changed} would change in JSON", hint=hint)

@@ -17,6 +17,8 @@ from datetime import datetime
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 from uuid import UUID
 
+from psycopg.errors import LockNotAvailable
+
 from awa.core import json
 from awa.core.db import run
 from awa.core.db.arrays import int4_array, int8_array, json_array
@@ -29,8 +31,8 @@ from awa.core.errors import AwaError, Conflict
 from awa.core.options import Options
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
-from awa.workflows.journal import Entry, Journal, load_journals
-from awa.workflows.steps import Step
+from awa.workflows.inline import Step
+from awa.workflows.journal import Entry, Journal, Signal, load_journals
 
 Q = TypeVar("Q")
 R = TypeVar("R")
@@ -42,6 +44,7 @@ BATCH_MAX_CHILDREN: Final = 2_000
 CALL_MAX_TRIES: Final = 12
 PAUSE_FIRST_S: Final = 0.05
 PAUSE_MAX_S: Final = 5.0
+_RARE: Final = ("classes", "compensates", "notes")
 _OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")
 
 
@@ -53,6 +56,13 @@ class Owner(NamedTuple):
     lane_id: int
     claim_no: int
     lane_seq: int
+
+
+class Recorded(NamedTuple):
+    """The attempts that had ended, and the id of each workflow's latest signal."""
+
+    lost: set[Owner]
+    latest_signals: dict[int, int]
 
 
 class Store(Protocol):
@@ -70,15 +80,22 @@ class Store(Protocol):
 
     async def load(self, job_id: int, max_bytes: int) -> Journal: ...
 
-    async def record(self, owner: Owner, entries: Sequence[Entry]) -> None: ...
+    async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
+        """Add entries. Returns the id of the workflow's latest signal, if it has one."""
+
+    async def remove(self, owner: Owner, key: str) -> None: ...
+
+    async def look(
+        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+    ) -> list[Signal] | None: ...
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]: ...
 
     def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
-    ) -> Awaitable[None]:
+    ) -> Awaitable[int | None]:
         """Await `call`, which gives the entry its value. For a step with a transaction, pass one,
-        and record the entry in it.
+        and `record` the entry in it.
         """
 
 
@@ -155,6 +172,7 @@ class DatabaseStore:
         self._transaction = transaction
         self._loads = _Batches(self._load_all)
         self._records = _Batches(self._record_all)
+        self._removals = _Batches(self._remove_all)
 
     def continues_at_once(self) -> bool:
         """Return False: the end of the attempt replaces the journal."""
@@ -177,37 +195,66 @@ class DatabaseStore:
             rows = await run.tuples(conn, "workflows/ended_at", {"ids": int8_array(list(job_ids))})
         return {job_id: ended_s for job_id, ended_s in rows}  # noqa: C416 -- rows have no length
 
-    async def record(self, owner: Owner, entries: Sequence[Entry]) -> None:
+    async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
         jobs = [job for entry in entries for job in entry.jobs]
         if len(jobs) > BATCH_MAX_CHILDREN or (weight := _weight(entries)) > 1:
             async with connection(self._pool) as conn, conn.transaction():
-                await _record_last(conn, owner, await _with_children(conn, entries))
-        elif not await self._records.ask((owner, entries), weight):
-            raise _not_owned(owner)
+                latest = await _record_last(conn, owner, await _with_children(conn, entries))
+        else:
+            latest = _latest_signal(owner, await self._records.ask((owner, entries), weight))
         for queue, count in Counter(job.options["queue"] for job in jobs).items() if jobs else ():
             metrics.INSERTED.add(count, queue)
+        return latest
 
-    async def _record_all(self, requests: list[tuple[Owner, Sequence[Entry]]]) -> list[bool]:
-        lost: set[Owner] = set()
+    async def _record_all(self, requests: list[tuple[Owner, Sequence[Entry]]]) -> list[Recorded]:
+        recorded = {}
         async with connection(self._pool) as conn:
             for runtime_id in {owner.runtime_id for owner, _ in requests}:
                 own = [request for request in requests if request[0].runtime_id == runtime_id]
-                lost |= await record_steps(conn, own)
-        return [owner not in lost for owner, _ in requests]
+                recorded[runtime_id] = await record_steps(conn, own)
+        return [recorded[owner.runtime_id] for owner, _ in requests]
+
+    async def remove(self, owner: Owner, key: str) -> None:
+        """Remove an entry, even if the attempt has ended."""
+        await self._removals.ask((owner.job_id, key))
+
+    async def _remove_all(self, requests: list[tuple[int, str]]) -> list[None]:
+        ids, keys = zip(*requests, strict=True)
+        async with connection(self._pool) as conn:
+            await run.count(
+                conn, "workflows/remove_entries", {"ids": int8_array(ids), "keys": list(keys)}
+            )
+        return [None] * len(requests)
+
+    async def look(
+        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+    ) -> list[Signal] | None:
+        """Return the other signals with these names; see `awa.look_for_signals`. None means that it
+        has to be tried again, because a sender hasn't committed or the connection was lost.
+        """
+        params = {"job_id": owner.job_id, "lane_seq": owner.lane_seq, "names": names}
+        params |= {"known": int8_array(known), "ends_after_s": ends_after_s}
+        try:
+            async with connection(self._pool) as conn:
+                return [Signal(*row) for row in await run.tuples(conn, "workflows/look", params)]
+        except AwaError as problem:
+            if isinstance(problem.__cause__, LockNotAvailable) or _may_pass(problem):
+                return None
+            raise
 
     def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
-    ) -> Awaitable[None]:
+    ) -> Awaitable[int | None]:
         """Run an inline step. One with a transaction commits together with its entry."""
         return self._run_in_transaction(owner, entry, call) if step.takes_transaction else call()
 
     async def _run_in_transaction(
         self, owner: Owner, entry: Entry, call: Callable[..., Awaitable[None]]
-    ) -> None:
+    ) -> int | None:
         async with connection(self._pool) as conn, self._transaction(conn) as transaction:
             await call(transaction)
-            await _record_last(conn, owner, [entry])
+            return await _record_last(conn, owner, [entry])
 
 
 def _weight(entries: Sequence[Entry]) -> float:
@@ -219,17 +266,19 @@ def _weight(entries: Sequence[Entry]) -> float:
     return max(jobs / CHUNK_JOBS, size / CHUNK_BYTES)
 
 
-async def _record_last(conn: Connection, owner: Owner, entries: Sequence[Entry]) -> None:
+async def _record_last(conn: Connection, owner: Owner, entries: Sequence[Entry]) -> int | None:
     """Record at the end of a long transaction, because it locks the claim until the commit."""
-    if await record_steps(conn, [(owner, entries)]):
-        raise _not_owned(owner)
+    return _latest_signal(owner, await record_steps(conn, [(owner, entries)]))
 
 
-def _not_owned(owner: Owner) -> Conflict:
-    return Conflict(
-        f"this attempt of job {owner.job_id} has already ended and can't record a step",
-        hint="it was cancelled, ran past its deadline, or was rescued",
-    )
+def _latest_signal(owner: Owner, recorded: Recorded) -> int | None:
+    """Raise Conflict if the entries of an attempt weren't recorded."""
+    if recorded.lost and owner in recorded.lost:
+        raise Conflict(
+            f"this attempt of job {owner.job_id} has already ended and can't record a step",
+            hint="it was cancelled, ran past its deadline, or was rescued",
+        )
+    return recorded.latest_signals.get(owner.job_id)
 
 
 async def _with_children(conn: Connection, entries: Sequence[Entry]) -> list[Entry]:
@@ -266,8 +315,8 @@ def _children(jobs: Sequence[NewJob]) -> dict[str, Any]:
 
 async def record_steps(
     conn: Connection, requests: Sequence[tuple[Owner, Sequence[Entry]]]
-) -> set[Owner]:
-    """Record the entries of one runtime's attempts. Returns the attempts that have ended."""
+) -> Recorded:
+    """Record the entries of one runtime's attempts."""
     rows, values = [], []
     jobs: list[NewJob] = []
     entry_nos: list[int] = []
@@ -279,8 +328,8 @@ async def record_steps(
             if value is not None:
                 row["has_value"] = True
             row["function"] = entry.function
-            if entry.classes or entry.compensates:
-                row |= {"classes": entry.classes, "compensates": entry.compensates}
+            if entry.classes or entry.compensates or entry.notes:
+                row |= {name: getattr(entry, name) for name in _RARE}
             if entry.type != "step":
                 row |= {name: getattr(entry, name) for name in _OPTIONAL}
             if entry.children is not None:
@@ -303,7 +352,8 @@ async def record_steps(
     }
     # A kept cursor is faster, but it also keeps the parameters in memory.
     if len(params["values"].payload) + len(params["args"].payload) <= SMALL_JOB_BYTES:
-        ((lost,),) = await run.frequent_tuples(conn, "workflows/record", params)
+        ((lost, latest),) = await run.frequent_tuples(conn, "workflows/record", params)
     else:
-        ((lost,),) = await run.tuples(conn, "workflows/record", params, binary=True)
-    return {owners[number - 1] for number in lost}
+        ((lost, latest),) = await run.tuples(conn, "workflows/record", params, binary=True)
+    signals = {int(job_id): signal_id for job_id, signal_id in latest.items()} if latest else {}
+    return Recorded({owners[number - 1] for number in lost}, signals)

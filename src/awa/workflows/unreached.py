@@ -16,6 +16,7 @@ NEW_NAME: Final = (
     'give a new call a new name, with task.options(step="…"), awa.step.options(name="…") or '
     'awa.sleep(…, step="…")'
 )
+SORT: Final = "if these calls are made in a loop over a set, sort it"
 _PART: Final = re.compile(r"(.+?)#\d+(?:/|$)")
 _OUTCOME: Final = re.compile(r"!\d*$")
 _EFFECTS: Final = ("step", "failed_step", "children")
@@ -48,8 +49,11 @@ class Unreached:
     def __init__(self, entries: Iterable[Entry], removed: Sequence[str]) -> None:
         self.entries: dict[str, Entry] = {}
         self.displaced: dict[object, str] = {}  # calls of tasks whose entry another has taken
-        self.displacing: dict[object, Any] = {}  # inline steps, by the call whose entry they took
-        self.taken_over: dict[str, None] = {}  # by a named call with other arguments
+        # The keys of calls that differ from their entry in a way that may be harmless, by the call
+        # of that entry. If that one is made too, the calls have changed places.
+        self.displacing: dict[object, str] = {}
+        self.is_shuffled = False
+        self.taken_over: dict[str, str] = {}  # by key, the other call that has got its entry
         self.longer_sleeps: set[str] = set()  # the keys without their count
         self._repeats: dict[str, str] = {}  # new calls, by the recorded call that they equal
         self._by_signature: dict[CallSignature, list[str]] | None = None
@@ -73,6 +77,21 @@ class Unreached:
             for recorded in self._by_signature.pop(signature, ()):
                 self._repeats[recorded] = key
 
+    def refuse_displaced(self, replay: Any, key: str, *identities: object) -> None:
+        """Stop if an earlier call has been given the entry of this one."""
+        for recorded in filter(None, map(self.displacing.get, identities)):
+            self.is_shuffled = True
+            problem = f"was recorded as {recorded}, whose result another call has been given"
+            replay.changed(key, problem, f"{SORT}; {NEW_NAME}")
+
+    def patches(self) -> list[str]:
+        """Return the keys of the patches whose new path the workflow has taken."""
+        return [key for key, entry in self.entries.items() if _is_patched(entry)]
+
+    def missed(self) -> list[str]:
+        """Return the keys of the calls and the patches that the function hasn't come to."""
+        return [*self.patches(), *self.remaining()]
+
     def remaining(self) -> list[str]:
         """Return the keys of the calls that the function hasn't made."""
         return [key for key, entry in self.entries.items() if entry.function != PATCHED]
@@ -85,7 +104,9 @@ class Unreached:
         return [
             key
             for key, entry in self.entries.items()
-            if self._is_evident(key) or (entry.type in _EFFECTS and _has_effect(entry))
+            if self._is_evident(key)
+            or _is_patched(entry)
+            or (entry.type in _EFFECTS and _has_effect(entry))
         ]
 
     def _is_evident(self, key: str) -> bool:
@@ -105,6 +126,8 @@ class Unreached:
         if not keys:
             return None
         key = min(keys, key=lambda key: (key not in self._repeats, self.entries[key].id))
+        if key not in self._repeats and _is_patched(self.entries[key]):
+            return _patch_error(key)
         if key in self._repeats:
             return repeat_error(self._repeats[key], key)
         problem, name = "is no longer reached", name_of(key)
@@ -120,6 +143,16 @@ class Unreached:
             problem += ", although it ran after an exception"
             hint = f"cancel the workflow, which has acted on that exception; otherwise {hint}"
         return WorkflowChanged.at(key, problem, hint=hint)
+
+    def patch_error(self, waiting: Sequence[str]) -> WorkflowChanged | None:
+        """Return the error for a patch that isn't reached, unless it is in a branch with one of
+        these paths, which haven't had their turn.
+        """
+        for key in self.patches():
+            branch = self.entries[key].noted("branch")  # older releases haven't noted it
+            if not any(branch is None or branch.startswith(f"/{path}") for path in waiting):
+                return _patch_error(key)
+        return None
 
     def error_at_continuation(self, journal: Mapping[str, Entry]) -> WorkflowChanged | None:
         """Return the error for a workflow that continues as new before a signal or an effect that
@@ -144,6 +177,20 @@ def name_of(key: str) -> str:
     """Return the name of a call, without its branches and its count."""
     name: str = _PART.findall(key)[-1]
     return name
+
+
+def _is_patched(entry: Entry) -> bool:
+    return entry.function == PATCHED and entry.value == "true"
+
+
+def _patch_error(key: str) -> WorkflowChanged:
+    name = name_of(key).removeprefix("patched:")
+    return WorkflowChanged.at(
+        key,
+        "is no longer reached, although the workflow has taken its new path",
+        hint=f"deploy code that calls awa.patched({name!r}); if only the new path is left, pass "
+        f"removed=[{name!r}] to @client.workflow",
+    )
 
 
 def _has_effect(entry: Entry) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, timedelta
@@ -13,20 +14,25 @@ from functools import lru_cache, partial
 from hashlib import blake2b
 from operator import itemgetter
 from types import FunctionType, SimpleNamespace, UnionType
-from typing import Any, Final, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
+from awa.core.arguments.arrival import are_equal, is_plain
+from awa.core.arguments.details import Details, details_of, restore, zone_of
 from awa.core.arguments.signature import Signature
 from awa.core.engine.results import encode_result
 from awa.core.job import Job
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.core.pydantic_errors import field_problems
+from awa.workflows.annotation import Annotation
 from awa.workflows.definition import Workflow
-from awa.workflows.exact import CHANGED, classes_of, in_zone, is_same, names_in
+from awa.workflows.exact import classes_of, has_classes, in_zone, is_same
+from awa.workflows.payloads import fields_by_key, unknown_keys
+from awa.workflows.typed import build
 
 CACHED_MAX_FUNCTIONS: Final = 2_048
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
@@ -100,6 +106,15 @@ def _fields(value: object, defaults: Mapping[str, object]) -> object:
     )
 
 
+class Stored(NamedTuple):
+    """The JSON of a value, what a replay needs besides, and the value that it gets."""
+
+    text: bytes
+    classes: str | None
+    details: Details | None
+    value: Any
+
+
 class Reader:
     """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
 
@@ -112,10 +127,11 @@ class Reader:
         self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
-            self._adapter = pydantic.TypeAdapter(hint)
+            self.adapter = pydantic.TypeAdapter(hint)
         except pydantic.PydanticUserError:
             raise ValueError(f"the type {self._name} has no JSON form") from None
-        self._validator = self._adapter.validator
+        self._validator = self.adapter.validator
+        self.annotation = Annotation(self.adapter.core_schema)
 
     def read(self, text: str | bytes) -> Any:
         """Return the value of this JSON."""
@@ -134,33 +150,53 @@ class Reader:
                 yield reader_of(member).read(text)
 
     def read_as(self, text: str | bytes, classes: str | None) -> Any:
-        """Return the value that consists of these classes; see `classes_for`."""
+        """Return the value that consists of these classes; see `describe`."""
         if classes is None:
             return self.read(text)
         for reading in self._readings(text):
             if classes_of(value := in_zone(reading, classes)) == classes:
                 return value
-        how = f"as {self._name}" if self._is_typed else "without a return annotation"
-        raise ClassChanged(f"{how}, its {classes.split()[0]} would change in JSON")
+        raise self._changed(classes.split()[0])
 
-    def classes_for(self, value: object, text: bytes) -> str | None:
-        """Return what `read_as` needs besides the JSON to return this value, or to refuse it."""
-        with suppress(ValueError):
-            if is_same(value, self.read(text)):
-                return None
-        classes = classes_of(value)
-        with suppress(ValueError):
-            if not is_same(value, self.read_as(text, classes)):
-                return f"{classes} {CHANGED}"
-        return classes
+    def describe(self, value: object, text: bytes) -> Stored:
+        """Return what a replay needs besides the JSON of a value. Raises ClassChanged."""
+        read = self.read(text)
+        if (type(value) in _SCALARS or is_plain([value])) and is_same(value, read):
+            return Stored(text, None, None, read)
+        own = classes_of(value)
+        # A time with a zone needs its classes, which the previous release understands too.
+        candidates = [own] if isinstance(value, datetime) and zone_of(value) else [None, own]
+        for classes in candidates:
+            with suppress(ValueError):
+                if is_same(value, (stored := self._stored(value, text, classes, None)).value):
+                    return stored
+        alike = [classes_of(one) for one in self._readings(text) if type(one) is type(value)]
+        for classes in (None, *alike):
+            with suppress(ValueError):
+                stored = self._stored(value, text, classes, self.annotation.has_any and build)
+                if self.annotation.accepts(value, stored.value):
+                    return stored
+        raise self._changed(type(value).__name__)
+
+    def _stored(self, value: object, text: bytes, classes: str | None, builder: Any) -> Stored:
+        read = self.read_as(text, classes)
+        details = details_of(value, read, builder or None)
+        return Stored(text, classes, details or None, restore(read, details, build))
+
+    def _changed(self, name: str) -> ClassChanged:
+        how = f"as {self._name}" if self._is_typed else "without a return annotation"
+        return ClassChanged(f"{how}, its {name} would change in JSON")
 
     def read_payload(self, text: str | bytes, classes: str | None, *, is_new: bool) -> Any:
         """Return a signal's payload. The sender may use other classes, but none of this type's
         becomes another. A new one must not have a field that the type would leave out.
         """
-        value = self.read(text)
+        value, details = self.read(text), None
         if classes is not None and self._is_typed:
-            own = set(classes.split()) & names_in(self._adapter.core_schema)
+            classes, brace, rest = classes.partition(" {")
+            with suppress(ValueError):  # an older schema has cut it off
+                details = json.loads(brace + rest)
+            own = set(classes.split()) & self.annotation.names
             readings = [in_zone(reading, classes) for reading in self._readings(text)]
             readings.sort(key=lambda reading: type(reading).__name__ != classes.split()[0])
             for value in readings:
@@ -168,14 +204,19 @@ class Reader:
                     break
             else:
                 raise ValueError(f"as {self._name}, its {min(own)} would change in JSON")
-        elif is_new and self._is_typed and (fields := _by_key(value)) and type(value) is not dict:
+        elif (
+            is_new
+            and self._is_typed
+            and (fields := fields_by_key(value))
+            and type(value) is not dict
+        ):
             for other in self._readings(text):
-                if type(other) not in (type(value), dict) and _by_key(other) == fields:
+                if type(other) not in (type(value), dict) and fields_by_key(other) == fields:
                     both = f"{type(value).__name__} or a {type(other).__name__}"
                     raise ValueError(f"it may be a {both}; give each class a Literal field")
-        if is_new and self._is_typed and (name := next(_unknown(from_json(text), value), None)):
+        if is_new and self._is_typed and (name := next(unknown_keys(from_json(text), value), None)):
             raise ValueError(f"it isn't a valid {self._name}: {name[:100]!r} is not a field")
-        return value
+        return restore(value, details)
 
     def read_step(self, text: str | bytes, classes: str | None = None) -> Any:
         """Return the value that `write_step` has written."""
@@ -186,20 +227,29 @@ class Reader:
             return value
         return self.read_as(text, classes)
 
-    def write_step(self, value: object) -> tuple[bytes, str | None, Any]:
-        """Return the JSON and the classes of a step's value, and what each replay will read."""
+    def write_step(self, value: object) -> Stored:
+        """Return a step's value as it is stored, and as each replay will read it."""
         is_tagged = not self._is_typed and type(value) in _TAGGED.values()
         tagged = {_TAG: type(value).__name__, "value": value} if is_tagged else value
         try:
             text = encode_result(tagged)
         except TerminalError as problem:
             raise ValueError(str(problem).partition(": ")[2].partition("; ")[0]) from None
-        if is_same(value, read := self.read_step(text)):
-            return text, None, read
-        if is_same(value, read := self.read_step(text, classes := classes_of(value))):
-            return text, classes, read
-        how = f"as {self._name}" if self._is_typed else "without a return annotation"
-        raise ValueError(f"{how}, its {type(value).__name__} would change in JSON")
+        if self._is_typed:
+            return self.describe(value, text)
+        classes = classes_of(value) if isinstance(value, datetime) and zone_of(value) else None
+        if not are_equal(value, read := self.read_step(text, classes)):
+            raise self._changed(type(value).__name__)
+        return Stored(text, classes, None, read)
+
+
+def payload_classes(payload: object) -> str | None:
+    """Return the classes of a signal's payload, followed by its details in one word."""
+    if not has_classes(payload):
+        return None
+    details = {} if isinstance(payload, datetime) else details_of(payload, payload)
+    word = json.dumps(details, separators=(",", ":")).replace(" ", "\\u0020")
+    return f"{classes_of(payload)} {word}" if details else classes_of(payload)
 
 
 def changed_in_json(value: object) -> str | None:
@@ -210,50 +260,16 @@ def changed_in_json(value: object) -> str | None:
     if isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
         # The receiver reports a value that is invalid, or whose class pydantic can't use.
         with suppress(ValueError, pydantic.PydanticUserError):
-            read = reader_of(type(value)).read(encode_result(value))
-            return None if is_same(value, read) or value == read else type(value).__name__
+            reader, text = reader_of(type(value)), encode_result(value)
+            try:
+                reader.describe(value, text)
+            except ClassChanged:
+                return None if value == reader.read(text) else type(value).__name__
     return None
 
 
 class ClassChanged(ValueError):
     """A stored value is valid, but isn't the one that was returned."""
-
-
-def _unknown(given: Any, value: Any) -> Iterator[str]:
-    """Yield the keys in JSON that have no place in the value that was read from it."""
-    if isinstance(given, list) and isinstance(value, list | tuple):
-        for pair in zip(given, value, strict=False):
-            yield from _unknown(*pair)
-    elif isinstance(given, dict) and isinstance(value, dict) and len(given) == len(value):
-        for (key, item), converted in zip(given.items(), value.values(), strict=True):
-            yield from _unknown(item, value.get(key, converted))
-    elif isinstance(given, dict) and (fields := _by_key(value)) is not None:
-        for key, item in given.items():
-            yield from _unknown(item, fields[key]) if key in fields else [key]
-
-
-def _by_key(value: Any) -> Mapping[str, Any] | None:
-    """Return the fields by their keys in JSON. None if the type has its own rule for other keys."""
-    kind = type(value)
-    if isinstance(value, dict):
-        return value
-    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
-    decorators = getattr(kind, "__pydantic_decorators__", None)
-    validators = decorators.model_validators.values() if decorators else ()
-    if config.get("extra") or any(one.info.mode != "after" for one in validators):
-        return None
-    if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
-        names = getattr(kind, "__dataclass_fields__", None)
-        return None if names is None else {name: getattr(value, name, None) for name in names}
-    found = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
-    for name, field in fields.items():
-        alias = field.validation_alias or name
-        for choice in (name, *getattr(alias, "choices", [alias])):
-            is_path = not isinstance(choice, str)
-            found[choice.path[0] if is_path else choice] = (
-                None if is_path else getattr(value, name, None)
-            )
-    return found
 
 
 def untagged(stored: Any) -> Any:
@@ -314,6 +330,14 @@ def result_reader(function: Any, names: Mapping[str, Any]) -> Reader:
 
 
 _task_readers: WeakKeyDictionary[Signature, Reader] = WeakKeyDictionary()
+_annotations: WeakKeyDictionary[Signature, Annotation] = WeakKeyDictionary()
+
+
+def argument_annotation(signature: Signature) -> Annotation:
+    """Return the facts about the parameters of a workflow."""
+    if (annotation := _annotations.get(signature)) is None:
+        annotation = _annotations[signature] = Annotation(signature._adapter.core_schema)
+    return annotation
 
 
 def task_reader(signature: Signature) -> Reader:

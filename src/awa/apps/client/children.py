@@ -74,6 +74,6 @@ class ChildCalls(Generic[P, R]):
 
     def _refuse_in_workflow(self, verb: str = "enqueue") -> None:
         """Stop a workflow whose body enqueues or calls the task, which each replay would repeat."""
-        if context.CURRENT_REPLAY.get() is not None:
+        if (replay := context.CURRENT_REPLAY.get()) is not None:
             kind = self._task.kind
-            context.refuse_in_workflow(f"{verb} {kind}", f"await {kind}.run(…)")
+            replay.refuse_repeated(f"{verb} {kind}", f"await {kind}.run(…)")

@@ -23,7 +23,8 @@ from awa.apps.client.children import ChildCalls
 from awa.apps.client.discovery import SHARED, import_related
 from awa.core import context, lazy
 from awa.core.arguments.payload import check_args_type
-from awa.core.arguments.signature import Signature, refuse_method
+from awa.core.arguments.signature import Signature
+from awa.core.arguments.wrappers import refuse_method
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.job import Job

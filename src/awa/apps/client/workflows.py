@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, ove
 
 from awa.apps.client.tasks import FunctionTask, TaskMethods
 from awa.core import lazy
-from awa.core.arguments.signature import Signature, refuse_method
+from awa.core.arguments.signature import Signature
+from awa.core.arguments.wrappers import refuse_method
 from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
 from awa.core.tasks.task import TaskOptions

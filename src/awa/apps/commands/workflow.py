@@ -31,8 +31,8 @@ _TITLES: Final = {
 }
 _MARKS: Final = {"problem": ("✗", "red"), "warning": ("!", "yellow"), "note": ("→", "cyan")}
 _NOT_REACHED: Final = (
-    "A step isn't reached if it was removed or renamed, or comes after a new step, where the check "
-    "ends. A workflow stops if it misses a step or a child, unless `removed` names the call."
+    "A step isn't reached if it was removed or renamed, or if the result of a new step can lead to "
+    "other calls. A workflow stops if it misses a step or a child, unless `removed` names the call."
 )
 
 

@@ -23,6 +23,7 @@ from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task, Tasks
 from awa.core.telemetry import tracing
 from awa.workflows.store import Store
+from awa.workflows.threads import CURRENT_STEP
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -193,6 +194,8 @@ class Attempt:
         """Keep a follow-up that is already checked."""
         with tracing.producer("create", [follower.options], 1):
             self.followers = [*(self.followers or ()), follower]
+        if (step := CURRENT_STEP.get()) is not None:
+            step.followers.append(follower)
 
     async def flush(self) -> None:
         """Store the progress and the metadata now."""

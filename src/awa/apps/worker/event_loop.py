@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from awa.apps.worker.job import RunningJob
 from awa.apps.worker.threads import Threads
 from awa.core.job import CURRENT_JOB
+from awa.workflows.threads import watched
 
 T = TypeVar("T")
 
@@ -79,7 +80,7 @@ class HandlerExecutor(ThreadPoolExecutor):
 
     async def _run(self, call: Callable[[], T]) -> Any:
         async with self._awaited:
-            return await self._handler_threads.run(_call_for_attempt, call)
+            return await self._handler_threads.run(_call_for_attempt, watched(call))
 
 
 def _call_for_attempt(call: Callable[[], T]) -> T:

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from pydantic_core import from_json, to_json
 
     from awa.core.arguments import call_json
+    from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.stable_types import Check, check_of
     from awa.core.pydantic_errors import unknown_field
 else:
@@ -45,18 +46,17 @@ else:
     from_json = lazy.name("pydantic_core", "from_json")
     to_json = lazy.name("pydantic_core", "to_json")
     call_json = lazy.module("awa.core.arguments.call_json")
+    restore = lazy.name("awa.core.arguments.details", "restore")
+    shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
     unknown_field = lazy.name("awa.core.pydantic_errors", "unknown_field")
     check_of = lazy.name("awa.core.arguments.stable_types", "check_of")
 
 SHAPE_KEY: Final = "_awa_call"
 # How many arguments were `positional`, and which `keywords` were passed although they are optional.
 # Which `defaults` were left out and are stored in another form. The `exact` arguments, as JSON.
+# The `details` that JSON leaves out, for workflows and their children.
 Shape: TypeAlias = dict[str, Any]
 
-_METHOD_HINT: Final = (
-    "make it a function without `self`, or register the method of an object: "
-    "client.task(mailer.send)"
-)
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _EXACT_MAX_BYTES: Final = 8192  # leaves room for the application's metadata
 
@@ -140,6 +140,11 @@ class Signature:
             return {**(shape or {}), "defaults": left_out}
         return shape
 
+    def with_details(self, shape: Shape | None, given: Any, read: Any) -> Shape | None:
+        """Add what JSON leaves out of the arguments to a shape."""
+        added = shape_of_details(self.name, given, read) if self._has_classes else None
+        return {**(shape or {}), **added} if added else shape
+
     def keyed_form(self, given: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
         """Return how a unique call is stored, and an addition to its shape. None if as `text`.
 
@@ -191,7 +196,7 @@ class Signature:
         """Call the function with the arguments of a job."""
         named = job.args | dict.fromkeys(self._jobs, job) if self._jobs else job.args
         shape = None
-        if self._wrapping.sees_shape or self._altered or self._with_bytes:
+        if self._wrapping.sees_shape or self._altered or self._with_bytes or self._has_classes:
             shape = job.metadata.get(SHAPE_KEY)
             named = named | self._originals(named, shape) if isinstance(shape, dict) else named
         if self._wrapping.sees_shape:
@@ -204,10 +209,10 @@ class Signature:
         return self.function(*bound.args, **bound.kwargs)
 
     def _originals(self, named: Mapping[str, Any], shape: Shape) -> dict[str, Any]:
-        """Return the arguments that are stored in another form for the sake of unique keys."""
-        found = {}
+        """Return the arguments whose stored form lacks details, or is meant for unique keys."""
+        found = restore(dict(named), shape["details"]) if "details" in shape else {}
         if isinstance(exact := shape.get("exact"), str):
-            found = self._exact_adapter.validator.validate_json(exact)
+            found |= self._exact_adapter.validator.validate_json(exact)
         if isinstance(left_out := shape.get("defaults"), list):
             for name, read in self._altered.items():
                 if name in left_out and are_equal(named[name], read):  # else the default is new
@@ -348,6 +353,12 @@ class Signature:
         )
 
     @cached_property
+    def _has_classes(self) -> bool:
+        """Whether a parameter may hold a model or a time, which have details."""
+        schema = repr(self._adapter.core_schema)
+        return "'model'" in schema or "'datetime'" in schema
+
+    @cached_property
     def _with_bytes(self) -> set[str]:
         """The parameters that have `bytes` anywhere in their type."""
         if "'bytes'" not in repr(self._adapter.core_schema):
@@ -380,20 +391,3 @@ class Signature:
     def _read_back(self, name: str, value: Any) -> tuple[dict[str, Any], bytes, list[Any]]:
         adapter = self._codec.adapter({name: self._fields[name]})
         return self._codec.round_trip(adapter, adapter, self._checks, {name: value})
-
-
-def refuse_method(function: Any) -> None:
-    """Raise ValidationError for a method that is still in its class body, without an object."""
-    name = getattr(function, "__qualname__", "")
-    owner = name.rpartition(".")[0]
-    if not isinstance(function, classmethod):
-        if not owner or owner.endswith(">"):
-            return
-        match list(wrapping(function).signature.parameters.values()):
-            case [Parameter(name="self" | "cls") as first, *_] if is_untyped(first):
-                pass
-            case _:
-                return
-    raise invalid_field(
-        "handler", f"{name} is a method, and a job has no object to call it on", hint=_METHOD_HINT
-    )

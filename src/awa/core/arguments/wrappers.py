@@ -19,9 +19,16 @@ from textwrap import dedent
 from types import CodeType, FunctionType, MethodType
 from typing import Any, Final
 
+from awa.core.arguments.hints import is_untyped
+from awa.core.errors import invalid_field
+
 LAYERS_MAX: Final = 100
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+_METHOD_HINT: Final = (
+    "make it a function without `self`, or register the method of an object: "
+    "client.task(mailer.send)"
+)
 
 
 def signature_of(function: Callable[..., Any], **options: Any) -> Signature:
@@ -278,3 +285,20 @@ def _use_of_arguments(code: CodeType) -> _Use:
     use.adds_unnamed |= use.appends or rebuilds_call
     use.only_passes_on = len(set(callees)) == 1 and mentions == 2 * len(callees)
     return use
+
+
+def refuse_method(function: Any) -> None:
+    """Raise ValidationError for a method that is still in its class body, without an object."""
+    name = getattr(function, "__qualname__", "")
+    owner = name.rpartition(".")[0]
+    if not isinstance(function, classmethod):
+        if not owner or owner.endswith(">"):
+            return
+        match list(wrapping(function).signature.parameters.values()):
+            case [Parameter(name="self" | "cls") as first, *_] if is_untyped(first):
+                pass
+            case _:
+                return
+    raise invalid_field(
+        "handler", f"{name} is a method, and a job has no object to call it on", hint=_METHOD_HINT
+    )

@@ -111,6 +111,8 @@ def draft_call(
     given = signature.bind(args, kwargs)
     values, text = signature.encode(given, is_call=True)
     shape = signature.shape(given, (args, kwargs))
+    if task.is_workflow or context.CURRENT_REPLAY.get() is not None:
+        shape = signature.with_details(shape, given, values)
     return Call(task, values, text, options, shape=shape, keyed=signature.keyed_form(given, text))
 
 

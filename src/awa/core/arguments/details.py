@@ -1,0 +1,130 @@
+"""Describe what the JSON of a value leaves out, and add it to the value that was read.
+
+Details are a tree like the value. A node may have the `unset` fields of a model, the `zone` of a
+time, the `class` of a value whose annotation is `Any`, `keys` that were numbers, and its `parts`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import datetime
+from typing import Any, Final, TypeAlias
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+import orjson
+
+from awa.core.arguments.arrival import Change, are_equal, follows_rules, report
+
+Details: TypeAlias = dict[str, Any]
+# Returns a JSON value as the class with this name. Raises ValueError.
+Build: TypeAlias = Callable[[str, Any], Any]
+
+SHAPE_MAX_BYTES: Final = 16_384  # leaves room for the application's metadata
+_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_JSON: Final = _SCALARS | {list, dict}
+
+
+def is_model(value: object) -> bool:
+    """Return whether a value is a pydantic model, without loading pydantic."""
+    module = sys.modules.get("pydantic.main")
+    return module is not None and isinstance(value, module.BaseModel)
+
+
+def fields_of(value: Any) -> dict[str, Any] | None:
+    """Return the fields of a model or a dataclass, and None for other values."""
+    if is_model(value):
+        fields = {name: getattr(value, name, None) for name in type(value).model_fields}
+        return fields | dict(value.model_extra or {})
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    return None
+
+
+def zone_of(moment: datetime) -> str | None:
+    """Return the name of a time's zone, unless it is a fixed offset."""
+    return getattr(moment.tzinfo, "key", None) if follows_rules(moment) else None
+
+
+def class_name(value: object) -> str:
+    """Return the name by which a `Build` finds the class of a value."""
+    return f"{type(value).__module__}:{type(value).__qualname__}"
+
+
+def _parts(value: Any) -> dict[Any, Any]:
+    if isinstance(value, list | tuple | deque):
+        return dict(enumerate(value))
+    return dict(value) if isinstance(value, Mapping) else fields_of(value) or {}
+
+
+def details_of(given: Any, read: Any, build: Build | None = None) -> Details:
+    """Return what `restore` needs to make a value that was read more like the given one."""
+    if type(given) in _SCALARS:
+        return {}
+    details: Details = {}
+    if build is not None and type(read) in _JSON and not are_equal(given, read):
+        if type(given) not in _JSON:
+            with suppress(ValueError):
+                read, details["class"] = build(class_name(given), read), class_name(given)
+        if isinstance(given, Mapping) and {*map(type, given)} == {int} and type(read) is dict:
+            details |= {"keys": "int"} if {*map(type, read)} == {str} else {}
+    if isinstance(given, datetime) and isinstance(read, datetime) and (zone := zone_of(given)):
+        details["zone"] = zone
+    elif is_model(given) and (unset := type(given).model_fields.keys() - given.model_fields_set):
+        details["unset"] = sorted(unset)
+    others = {str(key): part for key, part in _parts(read).items()}
+    for key, part in _parts(given).items():
+        if str(key) in others and (inner := details_of(part, others[str(key)], build)):
+            details.setdefault("parts", {})[str(key)] = inner
+    return details
+
+
+def shape_of_details(owner: str, given: Any, read: Any) -> dict[str, Details]:
+    """Return the details of a call's arguments, for its shape. Warns if they are too many."""
+    details = details_of(given, read)
+    if len(orjson.dumps(details)) > SHAPE_MAX_BYTES:
+        what = "with all fields of models set, and with fixed offsets for time zones"
+        report(owner, [Change("", what, "pass fewer of them in one call")])
+        return {}
+    return {"details": details} if details else {}
+
+
+def restore(value: Any, details: object, build: Build | None = None) -> Any:
+    """Return a value with its details, changed in place if possible. It ignores details that don't
+    fit, because the value may have been edited, and any program can write them.
+    """
+    if not isinstance(details, dict):
+        return value
+    if build is not None and type(value) in _JSON and "class" in details:
+        value = build(details["class"], value)
+    if build is not None and type(value) is dict and "keys" in details:
+        value = {int(key): part for key, part in value.items()}
+    if isinstance(value, datetime) and value.tzinfo and type(zone := details.get("zone")) is str:
+        with suppress(ValueError, OSError, ZoneInfoNotFoundError):
+            return value.astimezone(ZoneInfo(zone))
+    if is_model(value) and type(unset := details.get("unset")) is list:
+        for name, field in type(value).model_fields.items():
+            is_default = field.default_factory or are_equal(getattr(value, name), field.default)
+            if name in unset and is_default:
+                value.model_fields_set.discard(name)
+    if type(inner := details.get("parts")) is dict:
+        for key, part in _parts(value).items():
+            if (restored := restore(part, inner.get(str(key)), build)) is not part:
+                value = with_part(value, key, restored)
+    return value
+
+
+def with_part(value: Any, key: Any, part: object) -> Any:
+    """Return a value with another item or field. Only a tuple is copied."""
+    if isinstance(value, tuple):
+        return tuple.__new__(type(value), (*value[:key], part, *value[key + 1 :]))
+    if is_model(value):
+        (vars(value) if key in type(value).model_fields else value.model_extra)[key] = part
+    elif dataclasses.is_dataclass(value):
+        object.__setattr__(value, key, part)
+    else:
+        value[key] = part
+    return value

@@ -1,0 +1,83 @@
+-- Announces that this transaction sends a signal. Returns null, or why the workflow takes none: its
+-- state, missing, or ending.
+-- index: both of workflow_signal_gates; those of awa.running_attempts and awa.find_job
+-- bound: one job
+-- An uncommitted row makes conflicting inserts wait even if it is deleted again. A sender whose
+-- snapshot is older than the end of the workflow gets a serialization failure.
+CREATE OR REPLACE FUNCTION awa.pass_signal_gate(p_job_id bigint, p_name text) RETURNS text
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    own tid;
+    closed_by bigint;
+    state text;
+BEGIN
+    FOR round IN 1 .. 10 LOOP
+        INSERT INTO awa.workflow_signal_gates AS g (workflow_id, sender, name)
+        VALUES (p_job_id, pg_current_xact_id()::text::bigint, p_name)
+        ON CONFLICT DO NOTHING RETURNING g.ctid INTO own;
+        IF FOUND THEN
+            DELETE FROM awa.workflow_signal_gates g WHERE g.ctid = own;
+            RETURN NULL;
+        END IF;
+        closed_by := (SELECT max(g.lane_seq) FROM awa.workflow_signal_gates g
+                       WHERE g.workflow_id = p_job_id);
+        IF closed_by IN (SELECT a.lane_seq FROM awa.running_attempts(ARRAY[p_job_id]) a) THEN
+            RETURN 'ending';
+        END IF;
+        state := coalesce((SELECT j.state::text FROM awa.find_job(p_job_id) j), 'missing');
+        IF state IN ('missing', 'completed', 'failed', 'cancelled') THEN RETURN state; END IF;
+        -- That attempt hasn't ended the workflow, or the workflow was retried.
+        DELETE FROM awa.workflow_signal_gates g
+         WHERE g.workflow_id = p_job_id AND g.lane_seq = closed_by;
+    END LOOP;
+    RETURN 'ending';
+END $$;
+
+-- Waits for the transactions that are sending these signals to a running workflow, and returns the
+-- signals that it doesn't know. Raises lock_not_available if such a transaction stays open.
+-- index: both of workflow_signal_gates; those of awa.running_attempts and awa.kept_signals
+-- bound: that of awa.kept_signals, and the lock_timeout for each open transaction
+-- params: the workflow and the position of its attempt; the names; the ids that it knows; null, or
+--         a time if the workflow is about to end
+-- Unless an unknown signal was sent by that time, later senders are refused from now on.
+CREATE OR REPLACE FUNCTION awa.look_for_signals(
+    p_job_id bigint, p_lane_seq bigint, p_names text[], p_known bigint[], p_ends_after_s float8)
+RETURNS TABLE (id bigint, name text, payload text, sent_at_s float8, classes text,
+               was_skipped boolean)
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off SET lock_timeout = '200ms' AS $$
+#variable_conflict use_column
+DECLARE
+    stays_closed boolean := p_ends_after_s IS NOT NULL;
+BEGIN
+    PERFORM awa.require_read_committed();
+    PERFORM FROM awa.running_attempts(ARRAY[p_job_id]) a WHERE a.lane_seq = p_lane_seq;
+    IF NOT FOUND THEN RETURN; END IF;
+    DELETE FROM awa.workflow_signal_gates g WHERE g.workflow_id = p_job_id;
+    INSERT INTO awa.workflow_signal_gates (workflow_id, lane_seq, name)
+    SELECT DISTINCT ON (hashtext(n)) p_job_id, p_lane_seq, n FROM unnest(p_names) n;
+    PERFORM awa.pause_point('look.after_gate');
+    -- A new statement, so that it sees the signals of the senders that it has waited for.
+    FOR id, name, payload, sent_at_s, classes, was_skipped IN
+        SELECT g.id, g.name, g.payload::text, date_part('epoch', g.sent_at), g.classes,
+               g.was_skipped
+          FROM awa.kept_signals(p_job_id) g
+         WHERE g.name = ANY (p_names) AND g.id NOT IN (SELECT unnest(p_known)) ORDER BY g.id
+    LOOP
+        stays_closed := stays_closed AND sent_at_s > p_ends_after_s;
+        RETURN NEXT;
+    END LOOP;
+    IF NOT stays_closed THEN
+        DELETE FROM awa.workflow_signal_gates g WHERE g.workflow_id = p_job_id;
+    END IF;
+END $$;
+
+-- Returns an object with the id of the latest signal of each of these workflows that has one.
+-- index: workflow_signals primary key
+-- bound: one row for each workflow
+CREATE OR REPLACE FUNCTION awa.latest_signals(p_ids bigint[]) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (SELECT jsonb_object_agg(u.id, g.id) FROM unnest(p_ids) u(id)
+             CROSS JOIN LATERAL (SELECT x.id FROM awa.workflow_signals x WHERE x.workflow_id = u.id
+                                  ORDER BY x.id DESC LIMIT 1) g);
+END $$;

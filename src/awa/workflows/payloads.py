@@ -1,0 +1,41 @@
+"""Find the fields of a signal's payload that its type would leave out."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+
+def unknown_keys(given: Any, value: Any) -> Iterator[str]:
+    """Yield the keys in JSON that have no place in the value that was read from it."""
+    if isinstance(given, list) and isinstance(value, list | tuple):
+        for pair in zip(given, value, strict=False):
+            yield from unknown_keys(*pair)
+    elif isinstance(given, dict) and isinstance(value, dict) and len(given) == len(value):
+        for (key, item), converted in zip(given.items(), value.values(), strict=True):
+            yield from unknown_keys(item, value.get(key, converted))
+    elif isinstance(given, dict) and (fields := fields_by_key(value)) is not None:
+        for key, item in given.items():
+            yield from unknown_keys(item, fields[key]) if key in fields else [key]
+
+
+def fields_by_key(value: Any) -> Mapping[str, Any] | None:
+    """Return the fields by their keys in JSON. None if the type has its own rule for other keys."""
+    kind = type(value)
+    if isinstance(value, dict):
+        return value
+    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
+    decorators = getattr(kind, "__pydantic_decorators__", None)
+    validators = decorators.model_validators.values() if decorators else ()
+    if config.get("extra") or any(one.info.mode != "after" for one in validators):
+        return None
+    if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
+        names = getattr(kind, "__dataclass_fields__", None)
+        return None if names is None else {name: getattr(value, name, None) for name in names}
+    found = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
+    for name, field in fields.items():
+        alias = field.validation_alias or name
+        for choice in (name, *getattr(alias, "choices", [alias])):
+            is_path = not isinstance(choice, str)
+            found[choice.path[0] if is_path else choice] = (
+                None if is_path else getattr(value, name, None)
+            )
+    return found

@@ -1,0 +1,56 @@
+"""What an inline step has under way besides its own coroutine. A thread can't be cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import Any, Final, Protocol, TypeVar
+
+T = TypeVar("T")
+
+
+class RunningStep(Protocol):
+    """The inline step in whose context code runs."""
+
+    threads: set[Future[None]]
+    """The calls in threads that haven't ended."""
+    followers: list[Any]
+    """The follow-ups that it has added."""
+
+
+CURRENT_STEP: Final[ContextVar[RunningStep | None]] = ContextVar("awa_step", default=None)
+
+
+def watched(call: Callable[[], T]) -> Callable[[], T]:
+    """Return a call for a thread, whose end the current step can wait for."""
+    if (step := CURRENT_STEP.get()) is None:
+        return call
+    threads, ended = step.threads, Future[None]()
+    threads.add(ended)
+
+    def run() -> T:
+        if not ended.set_running_or_notify_cancel():
+            raise asyncio.CancelledError
+        try:
+            return call()
+        finally:
+            threads.discard(ended)
+            ended.set_result(None)
+
+    return run
+
+
+def still_running(step: RunningStep) -> list[Future[None]]:
+    """Keep the calls of a cancelled step from starting, and return those that have started."""
+    return [ended for ended in step.threads.copy() if not ended.cancel()]
+
+
+async def outlast(calls: list[Future[None]]) -> None:
+    """Wait for calls in threads, however often the current task is cancelled."""
+    for ended in map(asyncio.wrap_future, calls):
+        while not ended.done():
+            with suppress(asyncio.CancelledError):  # the caller raises the first one afterwards
+                await asyncio.wait([ended])

@@ -1,0 +1,140 @@
+"""Code that has lost a patch stops, and added calls are told from those that replace others."""
+
+import sys
+from types import FunctionType, ModuleType
+
+import pytest
+
+import awa
+from awa.testing import drain
+from awa.workflows import check
+from tests.workflows.test_changes import App
+
+
+@pytest.fixture
+def app(client):
+    return App(client)
+
+
+def is_fraud() -> bool:
+    return False
+
+
+async def free_trial(app):
+    assert await awa.patched("trial")
+
+
+async def charge(app):
+    if await app.mail.run("charge"):
+        await awa.sleep(1)
+
+
+async def test_rollback_past_a_patch_stops_until_the_patch_is_back(app):
+    await app.start(free_trial)
+    error = await app.deploy(charge)
+    assert (error.step, app.sent) == ("patched:trial#1", [])
+    assert "removed=['trial']" in error.hint
+    assert await app.deploy(free_trial, hours=1) is None
+
+
+async def test_step_can_be_added_before_a_patch(app):
+    async def checked(app):
+        if not await awa.step(is_fraud):
+            await free_trial(app)
+
+    await app.start(free_trial)
+    assert await app.deploy(checked) is None
+
+
+async def test_patch_can_be_removed_once_it_is_declared(client, database_url):
+    app = App(client)
+    await app.start(free_trial)
+    async with awa.AsyncClient(database_url) as cleaned:
+
+        @cleaned.workflow(removed=["trial"])
+        async def flow():
+            await awa.receive("go")
+            return await awa.step(abs, -1)
+
+        await cleaned.signal(app.job, "go")
+        await drain(cleaned, reraise=True)
+    assert await client.result(app.job, timeout=0) == 1
+
+
+async def test_function_of_a_step_can_move_to_another_module(app, monkeypatch, caplog):
+    def in_module(name):
+        function = FunctionType(is_fraud.__code__, {"__name__": name})
+        monkeypatch.setitem(sys.modules, name, module := ModuleType(name))
+        module.is_fraud = function
+        return lambda app: awa.step(function)
+
+    await app.start(in_module("checks"))
+    assert isinstance(await app.deploy(in_module("risk")), awa.WorkflowChanged)
+    del sys.modules["checks"].is_fraud
+    assert await app.deploy(app.body, hours=1) is None
+    assert "for risk.is_fraud, which was checks.is_fraud" in caplog.text
+
+
+async def test_on_cancel_with_other_arguments_keeps_its_job(app, caplog):
+    await app.start(lambda app: awa.on_cancel(app.mail.draft("before")))
+    assert await app.deploy(lambda app: awa.on_cancel(app.mail.draft("after"))) is None
+    assert "on_cancel:mail#1 for a call with other arguments" in caplog.text
+
+
+async def unused(app):
+    await awa.step(is_fraud)
+    await charge(app)
+
+
+async def condition(app):
+    if await awa.step(is_fraud):
+        raise awa.TerminalError("fraud")
+    await charge(app)
+
+
+async def passed_on(app):
+    score = await awa.step(dict)
+    await app.mail.options(step="audit").run(f"{score['risk'] * 2:.1f}")
+    await charge(app)
+
+
+async def optional(app):
+    if await awa.step(print) is None:
+        await charge(app)
+
+
+async def polled(app):
+    while await awa.step(is_fraud):
+        await awa.sleep(60, step="pause")
+    await charge(app)
+
+
+async def renamed(app):
+    if await app.mail.options(step="charge").run("charge"):
+        await awa.sleep(1)
+
+
+async def switched(app):
+    await (charge(app) if await awa.step(is_fraud) else renamed(app))
+
+
+async def fallback(app):
+    await (charge(app) if await awa.step(print) is None else renamed(app))
+
+
+async def other_arguments(app):
+    await app.mail.run(await awa.step(str))
+
+
+@pytest.mark.parametrize(
+    ("body", "is_safe"),
+    [(body, True) for body in (unused, condition, passed_on, optional, polled)]
+    + [(body, False) for body in (renamed, switched, fallback, other_arguments)],
+)
+async def test_strict_check_accepts_only_added_calls(app, client, body, is_safe):
+    await app.start(charge)
+    app.body, report = body, check.Report()
+    async for _ in check.check(client.connection, client.tasks, [app.job.id], report):
+        pass
+    assert (report.unfit + report.doubtful == 0) is is_safe, report.findings()
+    assert app.sent == ["charge"]
