@@ -58,8 +58,36 @@ def define_steps(client, *, is_new):
     return note, decline, flaky, work
 
 
-def define(client, *, is_new):
-    """Return the workflow, and the result of each of its ways."""
+def added_ways(work):
+    """Return the ways that need 0.3.1."""
+
+    async def patched():
+        is_patched = await awa.patched("new")
+        await awa.receive("go")
+        return is_patched
+
+    async def covered():
+        await awa.on_cancel(work.draft("refund"))
+        await awa.receive("go")
+
+    async def in_block():
+        async with asyncio.timeout(86_400 * 9):
+            await work.run("block")
+            return await awa.receive("go")
+
+    return {
+        "race": (
+            lambda: awa.first(awa.receive("go"), awa.sleep(86_400 * 9)),
+            [0, {"ok": True}],
+        ),
+        "patched": (patched, True),
+        "on_cancel": (covered, None),
+        "block": (in_block, {"ok": True}),
+    }
+
+
+def define(client, *, is_new, has_additions):
+    """Return the workflow, and the result of each of its ways. 0.3 lacks the additions."""
     note, decline, flaky, work = define_steps(client, is_new=is_new)
     later = work.options(queue="later")
 
@@ -85,7 +113,7 @@ def define(client, *, is_new):
 
     async def removed():
         if not is_new:
-            await work.run("removed")
+            await work.options(step="audit").run("removed")
         await awa.receive("go")
 
     ways = {
@@ -108,7 +136,9 @@ def define(client, *, is_new):
         "failed": (lambda: work.run("failed broken"), [1, 2]),
     }
 
-    @client.workflow
+    ways |= added_ways(work) if has_additions else {}
+
+    @client.workflow(**{"removed": ["audit"]} if has_additions else {})
     async def flow(way: str):
         await awa.step(book, f"{way} transaction")
         await awa.step(partial(note, f"{way} partial"))
@@ -125,14 +155,14 @@ async def start():
         await client.migrate()
         async with client.connection() as conn:
             await conn.execute("CREATE TABLE effects (what text)")
-        flow, results = define(client, is_new=False)
+        flow, results = define(client, is_new=False, has_additions=hasattr(awa, "first"))
         await flow.enqueue_many([(way,) for way in results])
         await drain(client, "default")
 
 
-async def finish(client):
+async def finish(client, *, has_additions):
     """Return the results, and those that are expected."""
-    _, expected = define(client, is_new=True)
+    _, expected = define(client, is_new=True, has_additions=has_additions)
     jobs = [job for job in await client.list_jobs(kind="flow") if job.args["way"] in expected]
     for job in jobs:
         assert job.state == {"step": "retryable", "failed": "failed"}.get(

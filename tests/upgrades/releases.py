@@ -23,6 +23,7 @@ RELEASES = (
 OLDER_COMMIT = RELEASES[-1]
 # The releases that began a format of the data.
 FORMATS = (RELEASES[0], RELEASES[1], RELEASES[3], RELEASES[5])
+WITH_WORKFLOWS = RELEASES[3:]
 # The last release without `set_kind`, `dedupe` and `set_concurrency`.
 BEFORE_REPAIR_KINDS = RELEASES[4]
 # The last release without trials, approvals and workflows.
