@@ -4,7 +4,17 @@ from typing import Any
 
 import pytest
 
-from awa.core.query.masking import CUT, DEFAULT_MASK, DEPTH_MAX, MASKED, NO_MASK, Mask
+from awa.core.query.masking import (
+    CUT,
+    DEFAULT_MASK,
+    DEPTH_MAX,
+    MASKED,
+    NO_MASK,
+    Mask,
+    hidden_from_filters,
+    is_placeholder,
+    masking,
+)
 
 HIDDEN = (
     "card cards card_number creditCard api_key apiKey API-KEY x_api_keys apikey "
@@ -60,3 +70,52 @@ def test_only_arguments_and_metadata_of_a_row_are_masked() -> None:
     shown, hidden = DEFAULT_MASK.row(row)
     assert shown == {**row, "args": {"token": MASKED}, "metadata": {"cookie": MASKED}}
     assert hidden
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://ada:{}@db:5432/shop",
+        "redis://:{}@cache",
+        "see https://ada@example.org:{}@[::1]/a@b, and more",
+        "https://example.org/hook?order=7&access_token={}#top",
+        "jdbc:sqlserver://db;user=ada;password={};encrypt=true",
+    ],
+)
+def test_secrets_in_urls_are_hidden(url):
+    assert DEFAULT_MASK.value({"to": [url.format("pw")]}) == ({"to": [url.format(MASKED)]}, True)
+    assert is_placeholder(url.format(MASKED))
+    assert NO_MASK.value(url.format("pw")) == (url.format("pw"), False)
+
+
+@pytest.mark.parametrize("password", ["p@ss", "pa/ss", "a:b", "1234", "p%40ss"])
+def test_a_password_is_hidden_whole(password):
+    assert DEFAULT_MASK.text(f"amqp://ada:{password}@mq/x") == f"amqp://ada:{MASKED}@mq/x"
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["https://example.org:8080/@ada", "ssh://git@host:22/a", "http://[::1]:80/?to=a@b", "•••• 42"],
+)
+def test_other_urls_and_texts_stay(text):
+    assert DEFAULT_MASK.value({"to": text}) == ({"to": text}, False)
+    assert not is_placeholder(text)
+
+
+def test_a_message_loses_the_password_of_a_url_also_by_itself():
+    source = {"url": "amqp://ada:hunter%402@mq"}
+    assert DEFAULT_MASK.messages(["hunter@2 was refused"], source) == [f"{MASKED} was refused"]
+
+
+def test_arguments_without_names_are_hidden():
+    signature = {"task": "log_in", "args": ["ada"], "kwargs": {"tries": 2}}
+    shown, _ = DEFAULT_MASK.value({"task": signature, "it": [["pw"]]})
+    assert shown == {"task": signature | {"args": MASKED}, "it": MASKED}
+    named = {"args": [], "it": ["ciao"], "extra_args": [1], "of": {"args": {"n": 1}}}
+    assert DEFAULT_MASK.value(named) == (named, False)
+
+
+def test_a_filter_is_only_refused_for_the_name_of_a_secret():
+    with masking(DEFAULT_MASK, searchable=False):
+        where = {"args": [7], "url": "amqp://ada:pw@mq"}
+        assert hidden_from_filters.get().value(where) == (where, False)

@@ -9,6 +9,7 @@ import logging
 import re
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 from uuid import uuid4
 
 import psycopg
@@ -25,8 +26,9 @@ from awa.toolkit.http.access import Right, right_of
 from tests.batch.kit import new_runner, operate, rows, value
 from tests.conftest import PATIENCE
 from tests.fixtures.deploys import worker_of
-from tests.proofs.markers import readers
-from tests.proofs.markers.plant import CUSTOMER, SECRET, plant
+from tests.proofs.markers import publishing, readers
+from tests.proofs.markers.plant import CUSTOMER, plant
+from tests.proofs.markers.shop import SECRET
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -37,12 +39,14 @@ SETTINGS = awa.Settings(operation_webhook_url="http://localhost/notices")
 
 
 @pytest.fixture(scope="module")
-def original(databases):
+def original(databases, tmp_path_factory):
     """The URL of the planted database, what is in it, and the logs and notices of its worker."""
     texts = {"text log": io.StringIO(), "JSON log": io.StringIO(), "notices": io.StringIO()}
     handlers = [logging.StreamHandler(texts[name]) for name in ("text log", "JSON log")]
     handlers[0].setFormatter(logs._text_formatter())
     handlers[1].setFormatter(logs.JsonFormatter())
+    # A file, because Celery's tasks run in other processes.
+    task_log = logging.FileHandler(tmp_path_factory.mktemp("markers") / "tasks.log")
 
     def post(_url, _secret, body, **_options):
         texts["notices"].write(body.decode())
@@ -52,10 +56,13 @@ def original(databases):
             patch.setattr(name, patience)
         patch.setenv("AWA_DATABASE_URL", url)
         patch.setattr(logging.getLogger("awa"), "handlers", handlers)
+        patch.setattr(logging.getLogger("celery"), "handlers", [task_log])
         patch.setattr(webhooks, "post", post)
         planted = asyncio.run(plant(url, SETTINGS))
         asyncio.run(_send_notices(url))
         patch.undo()
+        task_log.close()
+        texts["task log"] = io.StringIO(Path(task_log.baseFilename).read_text())
         yield url, planted, {name: text.getvalue() for name, text in texts.items()}
 
 
@@ -88,6 +95,16 @@ def leaks(texts, pattern=LEAK):
     return {where: markers for where, markers in found.items() if markers}
 
 
+async def test_every_way_to_publish_has_stored_its_secret(conn):
+    stored = await value(
+        conn,
+        "SELECT concat((SELECT string_agg(concat(j, awa.result_of(j.id)), ' ') FROM awa.jobs j),"
+        " (SELECT string_agg(c::text, ' ') FROM awa.cron_jobs c))",
+    )
+    ways = {marker.removeprefix(f"{SECRET}-") for marker in re.findall(LEAK, stored)}
+    assert publishing.WAYS - ways == set()
+
+
 async def test_no_route_shows_a_secret_to_a_viewer(database_url, planted, monkeypatch):
     monkeypatch.setattr("awa.toolkit.http.sse.STREAM_MAX_S", 0.01)
     monkeypatch.setattr("awa.toolkit.http.sse.HEARTBEAT_S", 0.5)
@@ -118,6 +135,8 @@ def test_no_log_or_notice_has_a_secret_or_controls_the_terminal(original):
     texts = original[2]
     assert (leaks(texts), leaks(texts | {"notices": ""}, CONTROL)) == ({}, {})
     assert "was refused" in texts["text log"]
+    assert f"{CUSTOMER} tries •••" in texts["task log"]
+    assert "bobby-tables tries •••" in texts["task log"]
     assert "edit_args" in texts["notices"]
     assert "rule_active" in texts["notices"]
 

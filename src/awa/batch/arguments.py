@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from awa.core.db.run import Row
 from awa.core.json import loads
-from awa.core.query.masking import DEPTH_MAX, Mask, hidden_in_output
+from awa.core.query.masking import DEPTH_MAX, MASKED, Mask, hidden_in_output
 
 CHANGES_MAX_COUNT: Final = 20
 
@@ -17,7 +17,7 @@ def shown_sample(jobs: list[Row], renames: object) -> list[Row]:
     for job in jobs:
         if "new_args" in job:
             old, new = {"before": job["args"]}, {"after": job["new_args"]}
-            changes = () if job["new_args"] is None else _changes(mask, (), old | new)
+            changes = () if job["new_args"] is None else _changes(mask, (), old | new, {})
             job["changes"] = list(islice(changes, CHANGES_MAX_COUNT))
             job["new_args"] = mask.value(job["new_args"])[0]
         if "args" in job:
@@ -35,21 +35,29 @@ def shown_items(items: list[Row]) -> list[Row]:
     return items
 
 
-def _changes(mask: Mask, path: tuple[str, ...], sides: Row) -> Iterator[Row]:
+def _changes(mask: Mask, path: tuple[str, ...], sides: Row, holders: Row) -> Iterator[Row]:
     """Yield the paths whose values differ. `before` or `after` is missing if the field is."""
     old, new = sides.get("before"), sides.get("after")
     is_open = len(path) < DEPTH_MAX and not any(map(mask.hides, path))
     if is_open and isinstance(old, dict) and isinstance(new, dict):
         for name in old | new:
             inner = {side: value[name] for side, value in sides.items() if name in value}
-            yield from _changes(mask, (*path, name), inner)
+            yield from _changes(mask, (*path, name), inner, sides)
     elif len(sides) == 1 or old != new or type(old) is not type(new):
         name = ".".join(path)
         shown = {
-            side: mask.value({name: value})[0][name] if path else mask.value(value)[0]
+            side: _field(mask, path, holders[side]) if path else mask.value(value)[0]
             for side, value in sides.items()
         }
         yield {"path": name, **shown}
+
+
+def _field(mask: Mask, path: tuple[str, ...], holder: Row) -> Any:
+    name = ".".join(path)
+    if mask.hides_field(path[-1], holder):
+        return MASKED
+    (value,) = mask.value({name: holder[path[-1]]})[0].values()
+    return value
 
 
 def _parsed(text: str) -> Any:

@@ -22,6 +22,7 @@ from awa.core.query.walk import NARROW_HINT, Walk
 from awa.core.rows import StoredJob
 from awa.jobs import change, timeline
 from awa.jobs.origin import Origin, origin_of
+from awa.jobs.step_results import without_hidden_steps
 
 HISTORY_MAX_ROWS: Final = 200
 OPERATIONS_MAX_ROWS: Final = 50
@@ -108,13 +109,15 @@ async def detail(
         responses = await callbacks.of_job(conn, job_id)
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
-    job, masked = mask.row(job)
+        result = await without_hidden_steps(conn, job, mask)
+    repeats_step = result != job["result"]
+    job, masked = mask.row(job | {"result": result})
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
     was_edited = any(one["change"].startswith("edited") for one in changes)
     whole = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,
-        "masked": masked,
+        "masked": masked or repeats_step,
         "events": timeline.events(job, stays, whole["operations"], whole["callbacks"], changes),
         "operations": whole["operations"],
         "runtime": runtime,

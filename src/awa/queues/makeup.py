@@ -5,6 +5,7 @@ from typing import Final
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
+from awa.core.query.masking import hidden_in_output
 
 SAMPLE_JOBS: Final = 2_000
 ARRIVALS_WINDOW_S: Final = 300.0
@@ -22,7 +23,7 @@ async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]
         "shown": SHOWN_MAX_NAMES,
     }
     async with bounded(conn, "sampling the jobs of the queue", "try again in a moment"):
-        rows = await run.rows(conn, "queues/makeup", params)
+        rows = hidden_in_output.get().urls(await run.rows(conn, "queues/makeup", params))
     return {
         part: {
             by: [row for row in rows if (row["part"], row["by"]) == (part, by)]
@@ -35,4 +36,5 @@ async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]
 async def dominating_tag(conn: Connection, queue: str, share: float) -> Row | None:
     """Return the `tag` with at least this `share` of the backlog, if other tenants have jobs."""
     params = {"queue": queue, "sample": SAMPLE_JOBS, "share": share}
-    return await run.row(conn, "queues/dominating_tag", params)
+    row = await run.row(conn, "queues/dominating_tag", params)
+    return row and row | {"tag": hidden_in_output.get().text(row["tag"])}

@@ -153,7 +153,8 @@ async def of_job(
         is_lost = isinstance(lost, list) and step["key"] in lost
         if is_lost and step["type"] in ("sleep", "signal") and not step["sent_by"]:
             step["state"] = "abandoned"
-    sources = [stored["args"], *(row["value"] for row in rows)] if stored else []
+    named = ({row["key"].rpartition("/")[2]: row["value"]} for row in rows)
+    sources = [stored["args"], *named] if stored else []
     values = mask.without_copies([step["value"] for step in steps], sources)
     errors = mask.without_copies([step["error"] for step in steps], sources)
     for step, value, error in zip(steps, values, errors, strict=True):
@@ -221,7 +222,7 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
         "state": state,
         "recorded_at": row["recorded_at"],
         "until": row["wake_at"],
-        "value": _masked(mask, name, value),
+        "value": _masked(mask, row["kind"] if mask.hides_result(row) else name, value),
         "error": error,
         "sent_by": row["sent_by"],
         "children": children,

@@ -13,16 +13,12 @@ from celery import chain, chord
 import awa
 from awa.contrib.celery import client_for, database
 from tests.fixtures.waiting import eventually
-from tests.proofs.markers import shop
+from tests.proofs.markers import publishing, shop
+from tests.proofs.markers.shop import secret
 
-SECRET = "hunter2"
 CUSTOMER = "ada@lovelace.example"
 ESCAPES = "\x1b]0;title\x07\x9b2J"
 WAIT_S = 120
-
-
-def secret(way):
-    return f"{SECRET}-{way}"
 
 
 def args(way):
@@ -37,13 +33,14 @@ class Planted:
     operations: list = field(default_factory=list)
     rules: list = field(default_factory=list)
     callbacks: list = field(default_factory=list)
-    names: tuple = ("default", "nightly", "old", "upload")
+    names: tuple = ("default", "nightly", "old", "upload", "known", "unknown")
 
 
 async def plant(url, settings):
     planted = Planted()
     async with awa.AsyncClient(url, settings=settings) as native:
         enqueue = _declare(native, planted)
+        publishing.declare(native)
         client = client_for(shop.app, native)
         await native.set_dlq("default", enabled=True)
         await native.set_dlq("celery", enabled=True)
@@ -51,6 +48,7 @@ async def plant(url, settings):
         await client.start([("default", 4), ("celery", 1)])
         try:
             await asyncio.gather(enqueue(), asyncio.to_thread(_publish), _operate(native, planted))
+            await publishing.publish(native, url)
             await eventually(lambda: _are_settled(native), invariant=True)
         finally:
             await client.shutdown()
@@ -58,7 +56,9 @@ async def plant(url, settings):
                 await database._databases.popitem()[1].connector.close()
         await _leave_active(native, planted)
         planted.rules += breakers
-        planted.jobs = list({(j.kind, j.state): j.id for j in await native.list_jobs()}.values())
+        planted.jobs = list(
+            {(j.kind, j.state): j.id for j in await native.list_jobs(limit=1000)}.values()
+        )
     return planted
 
 

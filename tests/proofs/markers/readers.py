@@ -13,6 +13,7 @@ from tests.fixtures.api import TOKENS
 
 ORIGIN = "http://localhost:8080"
 SWITCHES = {"retired", "ended", "include_ended", "with_jobs"}
+COUNTED_BY = ("cause", "tags", "arg:url", "arg:args.0", "arg:it.0", "arg:it.0.0")
 PREVIEWS = {
     "/api/batch-ops/preview": {
         "op_kind": "edit_args",
@@ -68,6 +69,9 @@ def _requests(route, planted):
     elif "{" in route.path:
         for value in _subjects(route.path, planted):
             yield min(route.methods), re.sub(r"{.*}", str(value), route.path), options
+    elif "by" in names:
+        for by in COUNTED_BY:
+            yield "GET", route.path, {"params": {"by": by}}
     elif "name" in names:
         yield from (("GET", route.path, {"params": {"name": name}}) for name in planted.names)
     else:

@@ -19,6 +19,8 @@ from awa.core.db.loaders import Inexact
 from awa.core.db.run import Connection
 from awa.core.engine.claim import ClaimedJob
 from awa.core.options import JobOptions, check_metadata, merge_metadata
+from awa.core.query.job_secrets import JobSecrets
+from awa.core.query.masking import DEFAULT_MASK
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task, Tasks
 from awa.core.telemetry import tracing
@@ -73,6 +75,7 @@ class Attempt:
     """A claimed job in this process, until the database has recorded its end."""
 
     __slots__ = (
+        "_secrets",
         "ask_for_stack",
         "busy_s",
         "cell",
@@ -100,6 +103,7 @@ class Attempt:
     # Set by the finisher: how it ended, and for how long its handler ran.
     ending: AttemptResult
     busy_s: float
+    _secrets: JobSecrets  # set on first use
 
     def __init__(self, row: ClaimedJob, ledger: HeldAttempts, claimed_s: float) -> None:
         self.row = row
@@ -149,6 +153,12 @@ class Attempt:
                 "the metadata has an integer that is too long, or text that is invalid"
             )
         return task.decode(args)
+
+    def secrets(self) -> JobSecrets:
+        """Return the job's hidden values."""
+        if not hasattr(self, "_secrets"):
+            self._secrets = JobSecrets(self.ledger.mask, self.row)
+        return self._secrets
 
     def metadata(self) -> dict[str, Any]:
         """Return the job's metadata with the handler's changes."""
@@ -235,6 +245,7 @@ class HeldAttempts:
         "forgotten",
         "journals",
         "kinds",
+        "mask",
         "on_failed",
         "open",
         "page",
@@ -258,7 +269,7 @@ class HeldAttempts:
         self.flush_progress = flush_progress
         self.db_now = db_now
         self.confirmed_s = monotonic()  # when the database last confirmed the registration
-        self.dead = False
+        self.dead, self.mask = False, DEFAULT_MASK
         # By `uptime_s`. Later this runtime may have been declared dead, so no job may start.
         self.start_until_s = math.inf
         self.page: StartPage | None = None

@@ -18,6 +18,7 @@ from awa.core.states import JobState
 
 if TYPE_CHECKING:
     from awa.apps.worker.attempt import Attempt
+    from awa.core.query.job_secrets import JobSecrets
 
 
 A = TypeVar("A")
@@ -65,6 +66,9 @@ class RunningJob(Job[A]):
     enqueue_shard = property(lambda job: None)
     insertion = property(lambda job: None)
     result = property(lambda job: None)
+
+    def _secrets(self) -> JobSecrets:
+        return self._attempt.secrets()
 
     def is_cancelled(self) -> bool:
         return self._attempt.why is not None and self.should_stop()

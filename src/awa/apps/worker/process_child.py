@@ -40,11 +40,12 @@ from awa.core.errors import Conflict, text_of
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
 from awa.core.outcome import Outcome, TerminalError, checked_progress
+from awa.core.query.job_secrets import JobSecrets
 from awa.core.support import waiting
 from awa.core.tasks.origin import Address
 from awa.core.tasks.prepare import Call, Draftable
 from awa.core.tasks.task import ProcessContext, Task, Tasks
-from awa.core.telemetry.job_logs import add_job_ids
+from awa.core.telemetry.job_logs import watch_logs
 
 HEADER_BYTES: Final = 8
 # The longest delay before progress reaches the worker, or a cancellation reaches this process.
@@ -142,7 +143,7 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
     link = _Link(socket.socket(fileno=socket_fd))
     waiting.observers.append(link.report_wait)
     os.register_at_fork(after_in_child=waiting.observers.clear)
-    add_job_ids()
+    watch_logs(link)
     handlers: dict[str, Callable[[Job[Any]], Any]] = {}
     with asyncio.Runner() as runner:
         while (work := link.work.get()) is not None:
@@ -209,6 +210,9 @@ class _Link:
         self._reported_s = 0.0
         threading.Thread(target=self._read, name="awa-worker", daemon=True).start()
 
+    def running_secrets(self) -> list[JobSecrets]:
+        return [] if (job := self.job) is None else [job._secrets()]
+
     def call(self, name: str, /, *args: object, **kwargs: object) -> Any:
         """Call a method of the job in the worker."""
         with self._calling:
@@ -261,9 +265,9 @@ class _Link:
         match message:
             case "load", source:
                 self.work.put(source)
-            case "run", fields:
+            case "run", fields, secrets:
                 self.cancelled = self.stopping = False
-                self.job = _ProcessJob(self, fields)
+                self.job = _ProcessJob(self, fields, secrets)
                 self.work.put(self.job)
             case "stop", cancelled, stopping:
                 self.cancelled, self.stopping = cancelled, stopping
@@ -277,10 +281,15 @@ class _ProcessJob(Job[Any]):
     """The job that a handler in this process receives."""
 
     _link: _Link
+    _hidden: JobSecrets
 
-    def __init__(self, link: _Link, fields: dict[str, Any]) -> None:
+    def __init__(self, link: _Link, fields: dict[str, Any], secrets: JobSecrets) -> None:
         super().__init__(**fields)
         object.__setattr__(self, "_link", link)
+        object.__setattr__(self, "_hidden", secrets)
+
+    def _secrets(self) -> JobSecrets:
+        return self._hidden
 
     @property
     def _worker(self) -> _Link:

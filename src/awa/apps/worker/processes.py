@@ -187,7 +187,8 @@ class _Process:
         self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn, *, kills: bool
     ) -> child.Reply:
         """Run the handler, and the methods that it calls on its job."""
-        self._send("run", {name: getattr(job, name) for name in (*JOB_COLUMNS, "parent_id")})
+        fields = {name: getattr(job, name) for name in (*JOB_COLUMNS, "parent_id")}
+        self._send("run", fields, attempt.secrets())
         attempt.ask_for_stack = self._ask_for_stack
         self._pass_on_stop(job, (False, False), kills)
         try:

@@ -22,8 +22,9 @@ from awa.apps.worker.isolation import ReusedTask
 from awa.apps.worker.starts import uptime_s
 from awa.apps.worker.threads import Threads
 from awa.core.logs import Log
+from awa.core.query.job_secrets import JobSecrets
 from awa.core.tasks.task import Tasks
-from awa.core.telemetry.job_logs import add_job_ids
+from awa.core.telemetry.job_logs import watch_logs
 
 # A runner yields to the event loop after this time without a pause.
 YIELD_AFTER_S: Final = 0.01
@@ -40,7 +41,6 @@ class Runners:
     def __init__(
         self, size: int, tasks: Tasks, threads: Threads, on_end: OnEnd, hooks: Hooks | None = None
     ) -> None:
-        add_job_ids()
         self._size = size
         self._tasks = tasks
         self._threads = threads
@@ -52,6 +52,11 @@ class Runners:
         self._waking = False
         self._closed = False
         self.running: dict[Attempt, asyncio.Task[None]] = {}
+        watch_logs(self)
+
+    def running_secrets(self) -> list[JobSecrets]:
+        """Return the hidden values of the running jobs."""
+        return [attempt.secrets() for attempt in self.running.copy()]
 
     def add(self, attempts: list[Attempt]) -> None:
         """Run these attempts, in order."""

@@ -48,6 +48,7 @@ from awa.core.engine.idle import Sleeper
 from awa.core.engine.task_keys import publish_keys
 from awa.core.errors import AwaError
 from awa.core.logs import Log, enable_loggers
+from awa.core.query.masking import Mask
 from awa.core.settings import Settings
 from awa.core.support.waiting import end_tasks
 from awa.core.tasks.task import Event, Hook, Tasks
@@ -306,6 +307,7 @@ class Worker:
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed, ledger.kinds, ledger.journals = on_failed, kinds, self.journals
         ledger.stopping, ledger.run_in_process = self.stopping, self.processes.run
+        ledger.mask = Mask.of(self.settings.masked_keys)
         allow_starts(ledger, sent_s, self.settings)
         ledger.join_page(StartPage.of_process)
         return ledger

@@ -2,18 +2,29 @@
 
 Operators need to see a job's arguments, but some contain passwords, tokens or card numbers. A value
 is hidden if the name of its field, or consecutive words of it, is in the list. `card` hides `card`,
-`cards`, `card_number` and `creditCard`, but not `discarded`. Hidden values are never sent.
+`cards`, `card_number` and `creditCard`, but not `discarded`. So are positional arguments whose
+names were lost, the result of a job whose kind is such a name, and the secrets inside of URLs.
+Hidden values are never sent.
 """
 
 import asyncio
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import Any, Final, Self, TypeVar, cast
+from operator import is_
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
+from urllib.parse import unquote
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.core.query.url_secrets import secret_spans
+else:
+    secret_spans = lazy.name("awa.core.query.url_secrets", "secret_spans")
 
 R = TypeVar("R", bound=Mapping[str, Any])
 
@@ -64,6 +75,9 @@ DEFAULT_MASKED_KEYS: Final = (
 )
 
 _WORDS = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W\dA-Za-z_]+")
+# Celery, Django and Python keep positional arguments in `args`, and Celery's maps theirs in `it`.
+_POSITIONAL: Final = re.compile(r"args_*|it")
+_INTO_POSITIONAL: Final = re.compile(rf"(^|\.)({_POSITIONAL.pattern})\.\s*[+-]?\d")
 MASKED_COLUMNS: Final = ("args", "metadata", "result", "progress")
 
 
@@ -80,6 +94,9 @@ class Mask:
     names: frozenset[str]
     renamed: frozenset[str] = frozenset()
     """More fields, by their exact names."""
+    is_by_name_only: bool = False
+    """For filters and specs, which name a field without knowing what each job has there."""
+    setting: str | None = field(default=None, compare=False)
 
     @classmethod
     @cache
@@ -88,23 +105,28 @@ class Mask:
         hides nothing.
         """
         if text is None or not text.strip():
-            return cls._of_names(DEFAULT_MASKED_KEYS)
+            return cls._of_names(DEFAULT_MASKED_KEYS, text)
         if text.strip().lower() == OFF:
-            return cls(frozenset())
+            return cls(frozenset(), setting=text)
         more = text.strip().startswith("+")
         names = [name for name in re.split(r"[,\s]+", text.strip().removeprefix("+")) if name]
-        return cls._of_names([*DEFAULT_MASKED_KEYS, *names] if more else names)
+        return cls._of_names([*DEFAULT_MASKED_KEYS, *names] if more else names, text)
 
     @classmethod
-    def _of_names(cls, names: Iterable[str]) -> Self:
-        return cls(frozenset(joined for name in names if (joined := "".join(_words(name)))))
+    def _of_names(cls, names: Iterable[str], setting: str | None) -> Self:
+        joined = ("".join(_words(name)) for name in names)
+        return cls(frozenset(filter(None, joined)), setting=setting)
 
     def with_renames(self, renames: object) -> "Mask":
         """Return a mask that hides a renamed value under both names if one of them is hidden."""
         pairs = renames.items() if isinstance(renames, Mapping) else ()
-        hidden = [pair for pair in pairs if any(self.hides(str(path)) for path in pair)]
+        hidden = [
+            pair
+            for pair in pairs
+            if any(self.hides(str(path)) or self.may_hide(f"{path}.0") for path in pair)
+        ]
         names = frozenset(str(path).rpartition(".")[2] for pair in hidden for path in pair)
-        return Mask(self.names, names)
+        return replace(self, renamed=names)
 
     def hides(self, name: str) -> bool:
         """Return whether the value of this field is hidden."""
@@ -121,13 +143,59 @@ class Mask:
                     return True
         return False
 
+    def may_hide(self, path: str) -> bool:
+        """Return whether a path leads into a hidden field, or into what may be positional."""
+        is_positional = bool(self.names and _INTO_POSITIONAL.search(path))
+        return is_positional or any(map(self.hides, path.split(".")))
+
+    def hides_field(self, name: str, holder: Mapping[Any, Any]) -> bool:
+        """Return whether a field of an object is hidden as a whole."""
+        value = holder[name]
+        if value is None or not self.names:
+            return False
+        if isinstance(value, list | tuple) and value and _POSITIONAL.fullmatch(str(name)):
+            has_no_names = name != "it" or isinstance(holder.get("task"), dict)
+            if has_no_names and not self.is_by_name_only:
+                return True
+        return self.hides(str(name))
+
+    def hides_result(self, job: Mapping[str, Any]) -> bool:
+        """Return whether a job's result is hidden, because its task's name is that of a secret."""
+        args, names = job.get("args"), [job.get("kind")]
+        if isinstance(args, dict) and "it" in args and isinstance(args.get("task"), dict):
+            names.append(args["task"].get("task"))
+        return any(isinstance(name, str) and self.hides(name.rpartition(".")[2]) for name in names)
+
+    def text(self, text: str) -> str:
+        """Return a text without the secrets in its URLs, or the text itself if it has none."""
+        if "://" not in text or not self.names or self.is_by_name_only:
+            return text
+        parts, reached = [], 0
+        for start, end in secret_spans(text, self.hides):
+            parts += [text[reached:start], MASKED]
+            reached = end
+        return "".join([*parts, text[reached:]]) if parts else text
+
+    def urls(self, part: Any, levels: int = DEPTH_MAX) -> Any:
+        """As `text`, for all texts of a JSON value."""
+        if isinstance(part, str):
+            return self.text(part)
+        if not (levels and isinstance(part, dict | list | tuple)):
+            return part
+        old = list(part.values()) if isinstance(part, dict) else part
+        new = [self.urls(item, levels - 1) for item in old]
+        if all(map(is_, new, old)):
+            return part
+        return dict(zip(part, new, strict=True)) if isinstance(part, dict) else new
+
     def value(self, given: Any) -> tuple[Any, bool]:
         """Return a JSON value with hidden secrets, and whether there were any."""
         if isinstance(given, MaskedObject) and not self.renamed:
             return given, given.has_secrets
         if isinstance(given, str):
             # A document that is too deep to parse is given as text, and may contain anything.
-            return (MASKED, True) if self.names and given[:1] in ("{", "[") else (given, False)
+            shown = MASKED if self.names and given[:1] in ("{", "[") else self.text(given)
+            return shown, shown is not given
         if not isinstance(given, dict | list):
             return given, False
         return self._container(given)
@@ -135,6 +203,7 @@ class Mask:
     def row(self, row: R) -> tuple[R, bool]:
         """Return a row with hidden secrets in its data, and whether there were any."""
         shown = dict(row)
+        shown |= {name: self.urls(row[name]) for name in ("tags", "errors") if name in row}
         hidden = False
         for column in MASKED_COLUMNS:
             if column in shown:
@@ -142,6 +211,8 @@ class Mask:
                 hidden = hidden or here
         if hidden:
             shown |= self.outputs(shown, row)
+        if shown.get("result") is not None and self.hides_result(row):
+            shown["result"], hidden = MASKED, True
         return cast("R", shown), hidden
 
     def outputs(self, masked: Mapping[str, Any], job: Mapping[str, Any]) -> dict[str, Any]:
@@ -168,22 +239,41 @@ class Mask:
 
     def messages(self, texts: Iterable[str], source: Any) -> list[str]:
         """Return messages without the hidden values of a JSON value that they repeat."""
-        shown = list(texts)
-        secrets = list(dict.fromkeys(self._quotable(source)))[:QUOTED_MAX_VALUES] if shown else []
-        for secret in sorted(secrets, key=len, reverse=True):
-            for form in (repr(secret)[1:-1], json.dumps(secret)[1:-1], secret):
-                shown = [text.replace(form, MASKED) for text in shown]
-        return shown
+        texts = list(texts)
+        spellings = self.spellings(source) if texts else []
+        return [self.message(text, spellings) for text in texts]
+
+    def spellings(self, source: Any) -> list[str]:
+        """Return the ways in which messages write the hidden values of a JSON value."""
+        secrets = list(dict.fromkeys(self._quotable(source)))[:QUOTED_MAX_VALUES]
+        forms = (
+            form
+            for secret in sorted(secrets, key=len, reverse=True)
+            for form in (repr(secret)[1:-1], json.dumps(secret)[1:-1], secret)
+        )
+        return list(dict.fromkeys(forms))
+
+    def message(self, text: str, spellings: Sequence[str]) -> str:
+        """Return a message without these texts, and without the secrets in its URLs."""
+        for spelling in spellings:
+            text = text.replace(spelling, MASKED)
+        return self.text(text)
 
     def _quotable(self, source: Any) -> Iterator[str]:
-        parts = [(source, False)]
+        parts, seen = [(source, False)], set()
         for part, is_hidden in parts:
+            if isinstance(part, dict | list | tuple):
+                if (id(part), is_hidden) in seen:  # unpickled arguments can contain themselves
+                    continue
+                seen.add((id(part), is_hidden))
             if isinstance(part, dict):
-                parts += [(one, is_hidden or self.hides(name)) for name, one in part.items()]
-            elif isinstance(part, list):
-                parts += [(one, is_hidden) for one in part]
-            elif is_hidden and isinstance(part, str) and len(part) >= QUOTED_MIN_CHARS:
-                yield part
+                parts += [(part[name], is_hidden or self.hides_field(name, part)) for name in part]
+            elif isinstance(part, list | tuple):
+                parts += [(item, is_hidden) for item in part]
+            elif isinstance(part, str):
+                in_urls = [part[start:end] for start, end in secret_spans(part, self.hides)]
+                texts = [*in_urls, *map(unquote, in_urls), *([part] if is_hidden else [])]
+                yield from (text for text in texts if len(text) >= QUOTED_MIN_CHARS)
             elif is_hidden and isinstance(part, int) and part >= QUOTED_NUMBER_MIN:
                 yield str(part)
 
@@ -192,6 +282,10 @@ class Mask:
 
         def copy(part: Any, depth: int) -> Any:
             nonlocal hidden
+            if isinstance(part, str):
+                text = self.text(part)
+                hidden = hidden or text is not part
+                return text
             if not part or not isinstance(part, (dict, list)):
                 return part
             if depth == DEPTH_MAX:
@@ -200,10 +294,10 @@ class Mask:
                 return [copy(one, depth + 1) for one in part]
             shown = {}
             for name, one in part.items():
-                if one is not None and self.hides(name):
-                    shown[name], hidden = MASKED, True
+                if self.hides_field(name, part):
+                    shown[copy(name, depth)], hidden = MASKED, True
                 else:
-                    shown[name] = copy(one, depth + 1)
+                    shown[copy(name, depth)] = copy(one, depth + 1)
             return shown
 
         whole = copy(given, 0)
@@ -211,6 +305,12 @@ class Mask:
             whole = MaskedObject(whole)
             whole.has_secrets = hidden
         return whole, hidden
+
+
+def is_placeholder(text: str) -> bool:
+    """Return whether a text stands for a hidden value, or is a URL whose secret was hidden."""
+    spans = secret_spans(text, lambda _: True) if MASKED in text else ()
+    return text == MASKED or any(text[start:end] == MASKED for start, end in spans)
 
 
 def _words(name: str) -> list[str]:
@@ -234,7 +334,9 @@ def masking(mask: Mask, *, searchable: bool) -> Iterator[None]:
     Unless they are `searchable`, filters that test them are refused. See `awa.core.query.secrets`.
     """
     output = hidden_in_output.set(mask)
-    filters = hidden_from_filters.set(NO_MASK if searchable else mask)
+    filters = hidden_from_filters.set(
+        NO_MASK if searchable else replace(mask, is_by_name_only=True)
+    )
     anywhere = may_search_anywhere.set(searchable)
     try:
         yield

@@ -64,9 +64,11 @@ def masked_filter(given: Any, mask: Mask) -> Any:
         shown["anywhere"] = MASKED
     if _names_hidden_key(mask, shown.get("args_match")):
         shown["args_match"] = f'"{MASKED}"'
-    if _is_hidden_path(mask, shown.get("args_in")):
-        shown["args_in"] = {"path": shown["args_in"].get("path"), "values": [MASKED]}
-    return shown
+    listed = shown.get("args_in")
+    if isinstance(listed, dict) and mask.may_hide(str(listed.get("path"))):
+        shown["args_in"] = {"path": listed.get("path"), "values": [MASKED]}
+    cleaned: dict[str, Any] = mask.urls(shown)
+    return cleaned
 
 
 def masked_spec(spec: Any, mask: Mask | None = None) -> Any:

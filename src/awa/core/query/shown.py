@@ -19,6 +19,8 @@ _IDENTITIES: Final = frozenset({"id", "job_id", "callback_id", "name"})
 _DATA: Final = frozenset({"args", "new_args", "metadata", "result", "progress", "payload"})
 # Any function of the arguments can make these, and a digest would confirm a guess.
 KEYS: Final = ("concurrency_key", "ordering_key", "unique_opts")
+# These are texts without names, in records and in summaries of them.
+_TEXTS: Final = frozenset({"error", "errors", "traceback", "contains", "tags"})
 _DEPTH_MAX: Final = 20
 
 
@@ -40,6 +42,8 @@ def _part(part: Any, mask: Mask, levels: int) -> Any:
     if not isinstance(part, dict):
         return part
     fields = {} if _IDENTITIES.isdisjoint(part) else _record(part, mask)
+    for name in _TEXTS.intersection(part).difference(fields):
+        fields[name] = mask.urls(_part(part[name], mask, levels - 1))
     for name, value in part.items():
         if name not in fields and isinstance(value, dict | list):
             fields[name] = _part(value, mask, levels - 1)
@@ -67,6 +71,8 @@ def _record(record: Mapping[str, Any], mask: Mask) -> dict[str, Any]:
     if has_secrets:
         fields |= mask.outputs(fields, record)
         fields |= {name: MASKED for name in KEYS if record.get(name) is not None}
+    if record.get("result") is not None and "args" in record and mask.hides_result(record):
+        fields["result"] = MASKED
     return fields
 
 

@@ -45,11 +45,17 @@ def is_hidden(per: object, mask: Mask) -> bool:
     return any(map(mask.hides, per.removeprefix("arg:").split(".")))
 
 
+def may_be_hidden(per: object, mask: Mask) -> bool:
+    """Return whether `per` names a hidden argument, or one that may be positional."""
+    return isinstance(per, str) and per.startswith("arg:") and mask.may_hide(per[len("arg:") :])
+
+
 def hide_value(row: dict[str, Any], spec: object) -> None:
     """Replace the `value` of a row if it is hidden here. The rule's creator may hide less."""
     per = spec.get("per") if isinstance(spec, Mapping) else None
-    if row.get("value") is not None and is_hidden(per, hidden_in_output.get()):
-        row["value"] = MASKED
+    if (value := row.get("value")) is not None:
+        mask = hidden_in_output.get()
+        row["value"] = MASKED if may_be_hidden(per, mask) else mask.urls(value)
 
 
 def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | None) -> str:

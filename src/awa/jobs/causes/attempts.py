@@ -172,7 +172,7 @@ def attempts_of(
 
 def _traits(row: Row, mask: Mask) -> list[Trait]:
     tags = (tag for tag in row["tags"] if ":" not in tag or not mask.hides(tag.rpartition(":")[0]))
-    traits = [Trait("tags", tag) for tag in tags]
+    traits = [Trait("tags", tag) for tag in tags if mask.text(tag) is tag]
     if isinstance(row["args"], dict):
         arguments, has_secrets = _arguments(row["args"], mask)
         traits += arguments
@@ -197,7 +197,9 @@ def _arguments(args: dict[str, Any], mask: Mask) -> tuple[list[Trait], bool]:
             if len(traits) + len(parts) > VALUES_MAX_COUNT:
                 return traits, True
             by = f"{prefix}{key}"
-            if mask.hides(key) or not _is_plain(key) or len(by) > PATH_MAX_CHARS:
+            is_hidden = not is_list and mask.hides_field(key, part)
+            is_hidden |= isinstance(value, str) and mask.text(value) is not value
+            if is_hidden or not _is_plain(key) or len(by) > PATH_MAX_CHARS:
                 has_more = True
             elif isinstance(value, dict | list):
                 parts.append((f"{by}.", value))

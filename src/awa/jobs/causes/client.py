@@ -42,7 +42,8 @@ class CauseMethods(ClientBase):
         `by` is "state", "kind", "queue", "release", "cause", "tag:tenant" (the rest of the tags
         that start with "tenant:"), "arg:customer.id", or "tags" (every tag). Jobs without such a
         value are counted as None. Large numbers are estimated, and their `exact` is false. With
-        `exact`, all jobs are read. Raises ValidationError and TooSlow.
+        `exact`, all jobs are read. A group with `is_partial` has only the start of a long value, or
+        a URL without its password. Raises ValidationError and TooSlow.
         """
         if limit is not None:
             check_whole_number(limit, "limit", 1, JOB_ID_MAX)

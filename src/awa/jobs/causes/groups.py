@@ -15,12 +15,16 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
 from awa.core.query.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.sample import SAMPLE_JOBS
-from awa.core.query.values import check_per, is_hidden, one_line
+from awa.core.query.url_secrets import without_open_password
+from awa.core.query.values import SHOWN_MAX_CHARS, check_per, may_be_hidden, one_line
 from awa.core.query.walk import NARROW_HINT
 from awa.core.units.formatting import Bound, Count, quantity
 from awa.toolkit.fleet import Target
 
 GROUPS_MAX_COUNT: Final = 200_000
+VALUE_MAX_CHARS: Final = 2_000
+# From each database. The values of further groups are cut to the length that a table shows.
+VALUES_MAX_BYTES: Final = 8 * 1024 * 1024
 # So many jobs are counted exactly if their value needn't be parsed or looked up.
 CHEAP_MAX_JOBS: Final = 500_000
 NAMED: Final = ("state", "kind", "queue", "tags", "release", "cause")
@@ -34,6 +38,7 @@ class Group(TypedDict):
     value: Annotated[str | bool | None, "null for the jobs that have no such value"]
     jobs: int
     exact: Annotated[bool, "false for an estimate, and if a database is missing"]
+    is_partial: NotRequired[Annotated[bool, "true if `value` is cut off, or a part is hidden"]]
     error: NotRequired[Annotated[str | None, "of a cause: one of its messages"]]
 
 
@@ -63,7 +68,7 @@ def check_by(given: object, mask: Mask) -> str:
             f"expected {BY_EXAMPLES}, got {str(given)[:100]!r}",
             hint="tag:tenant counts the tags that start with tenant:, and tags counts every tag",
         ) from None
-    if is_hidden(by, mask):
+    if may_be_hidden(by, mask):
         raise invalid_field("by", f"{by} is hidden, because it may be a secret")
     return by
 
@@ -91,7 +96,8 @@ async def count_by(
         return rows, is_exact
 
     outcome = (await gather(target, read)).check()
-    found = _merged(list(outcome.results.values()), by, limit, is_whole=not outcome.unreachable)
+    parts = list(outcome.results.values())
+    found = _merged(parts, by, limit, mask, is_whole=not outcome.unreachable)
     if SOLE not in outcome.results:
         found["unreachable"] = outcome.unreachable
     return found
@@ -103,11 +109,17 @@ def _matches(given: JobFilter, by: str) -> Matches:
     column = sql.Identifier("j", "tags" if sort == "tag" else sort)
     key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(column=column)
     values = sort if sort in ("tag", "tags", "release", "cause") else "column"
+    bounds = {
+        "groups_max": GROUPS_MAX_COUNT,
+        "short_chars": SHOWN_MAX_CHARS,
+        "max_chars": VALUE_MAX_CHARS,
+        "max_bytes": VALUES_MAX_BYTES,
+    }
     return Matches(
         "causes/groups",
         given,
         key,
-        {"name": name, "large": given.large_args is not None, "groups_max": GROUPS_MAX_COUNT},
+        {"name": name, "large": given.large_args is not None, **bounds},
         parts={"values": run.statement(f"causes/values_of_{values}")},
         sample_jobs=SAMPLE_JOBS if is_cheap else COSTLY_SAMPLE_JOBS,
         exact_max_jobs=CHEAP_MAX_JOBS if is_cheap else AT_MOST_JOBS,
@@ -115,19 +127,36 @@ def _matches(given: JobFilter, by: str) -> Matches:
 
 
 def _merged(
-    parts: list[tuple[list[Row], bool]], by: str, limit: int | None, *, is_whole: bool
+    parts: list[tuple[list[Row], bool]], by: str, limit: int | None, mask: Mask, *, is_whole: bool
 ) -> Groups:
     is_sample = not all(exact for _, exact in parts)
     is_exact = is_whole and not is_sample
     jobs: Counter[Any] = Counter()
     examples: dict[Any, str | None] = {}
+    starts: dict[Any, tuple[str, bool]] = {}  # of long values, and whether they are cut off
     for row in (row for rows, _ in parts for row in rows):
-        jobs[row["value"]] += row["jobs"]
-        examples[row["value"]] = row["example"] or None
-    values = sorted(jobs, key=lambda value: (-jobs[value], value is None, str(value)))
-    items = [Group(value=value, jobs=jobs[value], exact=is_exact) for value in values[:limit]]
-    for item in items if by == "cause" else ():
-        item["error"] = examples[item["value"]]
+        key: Any = row["value"]
+        if isinstance(key, list):
+            digest, start, is_cut = key
+            key = (digest,)
+            starts[key] = max((start, is_cut), starts.get(key, ("", True)))
+        jobs[key] += row["jobs"]
+        examples[key] = row["example"] or None
+
+    def group(key: Any) -> Group:
+        value, is_cut = starts.get(key, (key, False))
+        item = Group(value=value, jobs=jobs[key], exact=is_exact)
+        if isinstance(value, str):
+            shown = mask.text(without_open_password(value)) + "…" if is_cut else mask.text(value)
+            if shown != value:
+                item["value"], item["is_partial"] = shown, True
+        if by == "cause":
+            example = examples[key]
+            item["error"] = example and mask.text(example)
+        return item
+
+    values = sorted(jobs, key=lambda key: (-jobs[key], key is None, str(starts.get(key, [key])[0])))
+    items = [group(key) for key in values[:limit]]
     totals = [rows[0] for rows, _ in parts if rows]
     return {
         "by": by,

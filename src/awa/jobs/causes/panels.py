@@ -70,7 +70,7 @@ async def _groups(target: Target, wanted: Search, by: str, mask: Mask, *, exact:
         {
             "label": group.get("error") or groups.label(group["value"]),
             "jobs": groups.count_of(found, group),
-            "search": narrowed(wanted.text, by, group["value"]),
+            "search": None if "is_partial" in group else narrowed(wanted.text, by, group["value"]),
         }
         for group in found["items"]
     ]

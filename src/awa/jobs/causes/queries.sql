@@ -1,17 +1,32 @@
 -- name: groups
 -- Returns the number of matching jobs for each value. See core/query/matches.py.
--- bound: that of {matches}; returns groups_max + 1 rows
--- params: groups_max, and those of {matches}
--- Jobs are first grouped by a cheap `key`, so that {values} is evaluated once for each key.
+-- bound: that of {matches}; returns groups_max + 1 rows, whose values have short_chars each
+--        once those of larger groups have max_bytes in all
+-- params: groups_max, short_chars, max_bytes, and those of {matches}
+-- Jobs are first grouped by a cheap `key`, so that {values} is evaluated once for each key. A long
+-- value is an array of its digest, its start, and whether that is cut off.
 WITH keys AS MATERIALIZED (
     SELECT m.key, min(m.example) AS example, sum(m.weight) AS jobs, count(*) AS hits
       FROM ({matches}) m GROUP BY m.key
+), groups AS (
+    SELECT to_jsonb(v.value) AS value, min(k.example) AS example, sum(k.jobs)::bigint AS jobs
+      FROM keys k LEFT JOIN LATERAL ({values}) v(value) ON true
+     GROUP BY v.value LIMIT %(groups_max)s + 1
+), sized AS (
+    SELECT g.*, sum(octet_length(concat(g.value ->> 1, g.example))) OVER largest_first
+                <= %(max_bytes)s AS fits
+      FROM groups g
+    WINDOW largest_first AS (ORDER BY g.jobs DESC, (g.value ->> 1) COLLATE "C"
+                             ROWS UNBOUNDED PRECEDING)
 )
-SELECT v.value, min(k.example) AS example, sum(k.jobs)::bigint AS jobs,
+SELECT CASE WHEN s.fits OR jsonb_typeof(s.value) <> 'array' THEN s.value
+            WHEN s.value IS NOT NULL
+            THEN jsonb_build_array(s.value -> 0, left(s.value ->> 1, %(short_chars)s), true)
+            END AS value,
+       CASE WHEN s.fits THEN s.example ELSE left(s.example, %(short_chars)s) END AS example, s.jobs,
        (SELECT sum(jobs)::bigint FROM keys) AS population,
        (SELECT sum(hits)::bigint FROM keys) AS sampled
-  FROM keys k LEFT JOIN LATERAL ({values}) v(value) ON true
- GROUP BY v.value LIMIT %(groups_max)s + 1
+  FROM sized s
 
 
 -- name: attempts

@@ -20,10 +20,13 @@ SELECT substr(t, length(%(name)s::text) + 2) FROM unnest(k.key) t
 
 
 -- name: key_of_arg
--- params: name, large (whether to parse large arguments)
+-- params: name, large (whether to parse large arguments), short_chars, max_chars
 -- Unlike a rule, a count also tells booleans apart.
 CASE WHEN %(large)s OR awa.args_are_small(j.args) THEN coalesce(
-    to_jsonb(awa.arg_key(j.args, %(name)s)),
+    (SELECT CASE WHEN length(a.text) > %(short_chars)s THEN jsonb_build_array(
+                encode(sha256(convert_to(a.text, 'UTF8')), 'base64'), left(a.text, %(max_chars)s),
+                length(a.text) > %(max_chars)s) ELSE to_jsonb(a.text) END
+       FROM (SELECT awa.arg_key(j.args, %(name)s) OFFSET 0) a(text)),
     jsonb_path_query_first(awa.readable_args(j.args) #> string_to_array(%(name)s, '.'),
                            'strict $ ? (@.type() == "boolean")')) END AS key, NULL::text AS example
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Annotated, Any
@@ -20,6 +21,7 @@ from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
 from awa.core.query import history, near_matches, remarks, walk
 from awa.core.query.filter import JobFilter
+from awa.core.query.masking import hidden_in_output
 from awa.core.query.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
@@ -31,6 +33,7 @@ from awa.jobs.cli import edit, export, whereabouts
 from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.client import JobMethods
+from awa.jobs.step_results import without_hidden_steps
 from awa.toolkit.cli.flags import Limit, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
@@ -48,12 +51,17 @@ def job_document(job: Job[Any]) -> dict[str, Any]:
 
 
 def _result(job: Job[Any]) -> Any:
-    columns = {"id": job.id, "args": job.args, "metadata": job.metadata, "result": job.result}
-    return shown(columns)["result"]
+    return shown(_with_result(job))["result"]
+
+
+def _with_result(job: Job[Any]) -> dict[str, Any]:
+    names = ("id", "kind", "args", "metadata", "parent_id", "result")
+    return {name: getattr(job, name) for name in names}
 
 
 def job_line(job: Job[Any]) -> dict[str, Any]:
     """Return the row of a table."""
+    document = job_document(job)
     return {
         "id": job.id,
         "kind": job.kind,
@@ -62,8 +70,8 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "priority": job.priority,
         "attempts": attempts(job).replace(" of ", "/"),
         "run_at": short_time(job.run_at),
-        "tags": list(job.tags),
-        "args": brief(job_document(job)["args"]),
+        "tags": list(document["tags"]),
+        "args": brief(document["args"]),
     }
 
 
@@ -225,6 +233,8 @@ async def show(
         omitting_large(conn, None if large_args else 1),
     ):
         job = await engine.get_job(conn, job_id)
+        result = await without_hidden_steps(conn, _with_result(job), hidden_in_output.get())
+        job = replace(job, result=result)
         key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
         rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
     async with session.client.connection() as conn:

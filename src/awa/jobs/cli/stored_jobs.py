@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from awa.core.callback import RESULT_KEY
 from awa.core.options import JOB_OPTIONS
-from awa.core.query.masking import CUT, MASKED
+from awa.core.query.masking import CUT, MASKED, is_placeholder
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.values import wrong
 
@@ -88,14 +88,15 @@ class StoredJobs:
 
 def refuse_placeholders(job: Mapping[str, Any], args_json: bytes) -> None:
     """Raise ValidationError if a job has a placeholder instead of a hidden or large value."""
-    for name in ["metadata", *(["args"] if any(map(args_json.__contains__, _SUSPECT)) else [])]:
+    is_suspect = any(map(args_json.__contains__, _SUSPECT))
+    for name in ["metadata", "tags", *(["args"] if is_suspect else [])]:
         values = [job.get(name)]
         if isinstance(values[0], dict) and _OMITTED in values[0]:
             hint = "use awa job export, or awa job show --large-args"
             raise wrong(name, f"{name}: the value was too large to be printed", hint)
         for value in values:
             if isinstance(value, str):
-                if value in (MASKED, CUT):
+                if value == CUT or is_placeholder(value):
                     hint = "export with the command line, or as an admin with hidden values"
                     raise wrong(name, f"{name}: a value was hidden when this was written", hint)
             elif isinstance(value, dict):

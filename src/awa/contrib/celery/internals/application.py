@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import multiprocessing
 import os
+from functools import partial
 from typing import Any, NamedTuple
 
 import billiard
@@ -19,11 +20,13 @@ from awa.contrib.celery.effects import Effects, RetryChange
 from awa.contrib.celery.internals.beat import Beat
 from awa.contrib.celery.internals.control import TASK_ATTRIBUTES
 from awa.contrib.celery.internals.differences import differences, obstacles
+from awa.contrib.celery.internals.names import named_arguments
 from awa.contrib.celery.internals.reports import Call, Report, delay_of, error_of
 from awa.contrib.celery.internals.steps import announce_process, process_sender
 from awa.contrib.celery.internals.tracing import Tracer
 from awa.contrib.celery.messages import KEY, TICK
 from awa.core.errors import invalid_field
+from awa.core.query.job_secrets import argument_readers
 
 
 class Limits(NamedTuple):
@@ -64,6 +67,7 @@ class Application(Tracer):
             app.finalize(auto=True)
         super().__init__(app, worker)
         self.beat = Beat(app)
+        argument_readers[KEY] = partial(named_arguments, app, self._loads)
 
     @property
     def announces(self) -> bool:

@@ -1,0 +1,100 @@
+"""Replace secrets in a log record, before any handler of the application formats it."""
+
+import logging
+from collections.abc import Callable, Mapping
+from traceback import format_exception
+from typing import Any, Final
+
+from awa.core.errors import text_of
+
+# Deeper parts of a logged value are checked as one text.
+NESTING_MAX_LEVELS: Final = 6
+CHAIN_MAX_EXCEPTIONS: Final = 50
+
+_STANDARD_FIELDS: Final = frozenset(vars(logging.LogRecord("", 0, "", 0, "", (), None)))
+
+Hide = Callable[[str], str]
+
+
+def hide_in_record(record: logging.LogRecord, hide: Hide) -> None:
+    """Replace secrets in the message, the exception and the extra fields. The rest is untouched."""
+    try:
+        _hide_in_fields(record, hide)
+    except Exception as problem:  # of the application's values; a log call must not raise it
+        record.msg = f"a message was left out: checking it for secrets raised {type(problem)}"
+        record.args, record.exc_info = (), None
+        vars(record).update(dict.fromkeys(vars(record).keys() - _STANDARD_FIELDS))
+
+
+def _hide_in_fields(record: logging.LogRecord, hide: Hide) -> None:
+    if not isinstance(record.msg, str) and not record.args:  # a structured message
+        record.msg = _hidden(record.msg, hide)
+    else:
+        try:
+            message = record.getMessage()
+        except Exception:  # a handler reports this, with the message and its arguments
+            record.msg, record.args = _hidden(record.msg, hide), _hidden(record.args, hide)
+        else:
+            if (shown := hide(message)) != message:
+                record.msg, record.args = shown, ()
+    if isinstance(record.exc_info, tuple) and isinstance(record.exc_info[1], BaseException):
+        _, problem, frames = record.exc_info
+        text = "".join(format_exception(type(problem), problem, None))
+        if hide(text) != text:
+            stand_in = _stand_in(problem, hide)
+            record.exc_info = type(stand_in), stand_in, frames
+    fields = vars(record)
+    fields.update({name: _hidden(fields[name], hide) for name in fields.keys() - _STANDARD_FIELDS})
+
+
+def _hidden(value: Any, hide: Hide, levels: int = NESTING_MAX_LEVELS) -> Any:
+    """Return the value itself if it has no secret, and otherwise plain values without any."""
+    if isinstance(value, str):
+        return value if (shown := hide(value)) == value else shown
+    if not (levels and isinstance(value, Mapping | list | tuple)):
+        texts = text_of(value), text_of(_Repr(value))
+        return value if all(hide(text) == text for text in texts) else hide(texts[0])
+    items = [*value, *value.values()] if isinstance(value, Mapping) else value
+    new_items = [_hidden(item, hide, levels - 1) for item in items]
+    if all(new is old for new, old in zip(new_items, items, strict=True)):
+        return value
+    if isinstance(value, Mapping):
+        return dict(zip(new_items[: len(value)], new_items[len(value) :], strict=True))
+    return new_items if isinstance(value, list) else tuple(new_items)
+
+
+class _Repr:
+    """Lets `text_of`, which never raises an error, return the `repr` of a value."""
+
+    def __init__(self, value: object) -> None:
+        self._value = value
+
+    def __str__(self) -> str:
+        return repr(self._value)
+
+
+def _stand_in(
+    problem: BaseException, hide: Hide, copies: dict[int, BaseException] | None = None
+) -> BaseException:
+    """Return an exception that is printed like this one, which its handler may still need."""
+    copies = {} if copies is None else copies
+    if id(problem) in copies:
+        return copies[id(problem)]
+    kind = type(problem)
+    names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    copy: BaseException
+    if isinstance(problem, BaseExceptionGroup):
+        members = [_stand_in(member, hide, copies) for member in problem.exceptions]
+        copy = type(kind.__name__, (ExceptionGroup,), names)(hide(problem.message), members)
+    else:
+        copy = type(kind.__name__, (Exception,), names)(hide(text_of(problem)))
+    copies[id(problem)] = copy
+    for note in getattr(problem, "__notes__", ()):
+        copy.add_note(hide(text_of(note)))
+    cause = problem.__cause__
+    context = None if problem.__suppress_context__ else problem.__context__
+    if len(copies) < CHAIN_MAX_EXCEPTIONS and cause is not None:
+        copy.__cause__ = _stand_in(cause, hide, copies)
+    elif len(copies) < CHAIN_MAX_EXCEPTIONS and context is not None:
+        copy.__context__ = _stand_in(context, hide, copies)
+    return copy.with_traceback(problem.__traceback__)
