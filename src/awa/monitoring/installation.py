@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from importlib.metadata import version
 from typing import Final
 
-from awa.core.db import disk, run
+from awa.core.db import disk, run, schema_name
 from awa.core.db.migrate import is_newer, pending, required
 from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
@@ -66,13 +66,15 @@ _RESTORED: Final = Finding(
 
 
 async def examine(conn: Connection) -> list[Finding]:
-    """Return the findings. Raises SchemaNotMigrated if the schema needs a newer program."""
+    """Return the findings. Raises SchemaNotMigrated if the schema needs another program."""
     server = await run.row(conn, "monitoring/server")
     assert server is not None
     found = [*_server(server), *_session(server, is_slow=conn in run.needs_transaction)]
     if await disk.is_full(conn):
         found.append(_DISK_FULL)
-    if missing := await required(conn):
+    missing = await required(conn)
+    found += map(_flaw, await schema_name.flaws(conn))
+    if missing:
         title = "The schema is not up to date"
         detail = f"Missing: {some(missing)}."
         step = "Apply the missing migrations."
@@ -91,6 +93,12 @@ async def examine(conn: Connection) -> list[Finding]:
         if not server["in_recovery"] and await run.value(conn, "awa.was_restored"):
             found.append(_RESTORED)
     return found
+
+
+def _flaw(flaw: schema_name.Flaw) -> Finding:
+    command = f'psql "$AWA_DATABASE_URL" -c {shlex.quote(flaw.repair)}'
+    words = flaw.title, flaw.detail, flaw.next_step
+    return Finding(flaw.code, Severity.WARNING, *words, command, subject=flaw.role)
 
 
 def _unfinished(names: list[str]) -> Finding:

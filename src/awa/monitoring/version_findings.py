@@ -1,6 +1,6 @@
-"""The finding about installed packages with known vulnerabilities.
+"""Findings about installed packages: known vulnerabilities, and another program called awa.
 
-Awa's requirements accept these versions, so that applications with older pins can install it.
+Awa's requirements accept vulnerable versions, so that applications with older pins can install it.
 """
 
 import re
@@ -22,16 +22,17 @@ FIXED_IN: Final = {
     "starlette": ("1.3.1", "CVE-2026-54283"),
 }
 
+# The distributions of github.com/hardbyte/awa, and what they install under the name awa.
+NAMESAKES: Final = {"awa-pg": "package", "awa-cli": "command"}
+
 
 def about_versions() -> Iterator[Finding]:
-    """Return the finding for the packages of this program."""
+    """Return the findings for the packages of this program."""
+    yield from _namesakes()
     outdated = {}
     for name, (fixed, vulnerability) in FIXED_IN.items():
-        try:
-            installed = metadata.version(name)
-        except metadata.PackageNotFoundError:  # of an extra
-            continue
-        if _release(installed) < _release(fixed):
+        installed = _installed(name)
+        if installed and _release(installed) < _release(fixed):
             outdated[f"'{name}>={fixed}'"] = f"{name} {installed} ({vulnerability})"
     if outdated:
         yield Finding(
@@ -42,6 +43,28 @@ def about_versions() -> Iterator[Finding]:
             "Upgrade them, if your application's requirements allow it.",
             f"pip install {' '.join(outdated)}",
         )
+
+
+def _namesakes() -> Iterator[Finding]:
+    for name, part in NAMESAKES.items():
+        if installed := _installed(name):
+            yield Finding(
+                "second_installation",
+                Severity.WARNING,
+                f"{name} {installed} is installed beside awa-jobs",
+                f"It is a different job queue whose {part} is also called awa, so each "
+                "installation overwrites files of the other.",
+                "Give each its own virtual environment. To keep this one here, uninstall both, and "
+                "install awa-jobs again; see docs/guide/install.md.",
+                subject=name,
+            )
+
+
+def _installed(name: str) -> str | None:
+    try:
+        return metadata.version(name)
+    except metadata.PackageNotFoundError:
+        return None
 
 
 def _release(version: str) -> list[int]:

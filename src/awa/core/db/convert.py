@@ -52,7 +52,7 @@ async def convert_to_lanes(
         before = await run.rows(conn, "db/counts")
         say("Creating the new schema")
         await run.script(conn, "db/set_aside")
-        await migrate(conn, LANES)
+        await migrate(conn, LANES, is_replacement=True)
         say("Copying jobs")
         await run.script(conn, "db/carry_over")
         say("Counting jobs again")

@@ -16,7 +16,7 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from awa.core.db import catalog, concurrently, formats, run, schema_locks
+from awa.core.db import catalog, concurrently, formats, run, schema_locks, schema_name
 from awa.core.db.catalog import CANONICAL, LANES, STORAGES, Storage
 from awa.core.db.concurrently import UNFINISHED, is_concurrent
 from awa.core.db.errors import mapped_errors
@@ -40,15 +40,21 @@ MIGRATION_CHECK_S: Final = 1.0
 log = Log("awa")
 
 
-async def migrate(conn: Connection, storage: Storage | None = None) -> list[str]:
+async def migrate(
+    conn: Connection, storage: Storage | None = None, *, is_replacement: bool = False
+) -> list[str]:
     """Apply what is missing, and return its names.
 
     `storage` is that of a new schema (None: lanes), or must match the existing one. Raises
-    SchemaNotMigrated if the schema needs a newer program, ValidationError for a different storage,
-    and DatabaseError for a server older than PostgreSQL 15.
+    SchemaNotMigrated if the schema needs a newer program, and ValidationError for a different
+    storage. Raises DatabaseError for a server older than PostgreSQL 15, for the schema of another
+    program, and if a new schema would hide a table, unless it `is_replacement` for one that did.
     """
     _check_server(conn)
-    chosen, missing, left = await schema_locks.patiently(conn, partial(_migrate, conn, storage))
+    attempt = partial(_migrate, conn, storage, is_replacement)
+    chosen, missing, left = await schema_locks.patiently(conn, attempt)
+    for flaw in await schema_name.flaws(conn):
+        log.warning("%s. %s To repair it, run: %s", flaw.title, flaw.detail, flaw.repair)
     if left and (run.in_transaction(conn) or not conn.autocommit):
         log.warning("%s can't be applied in a transaction; run `awa migrate`", ", ".join(left))
         return [name for name in missing if name not in left]
@@ -58,10 +64,11 @@ async def migrate(conn: Connection, storage: Storage | None = None) -> list[str]
 
 
 async def _migrate(
-    conn: Connection, storage: Storage | None, wait_ms: int
+    conn: Connection, storage: Storage | None, is_replacement: bool, wait_ms: int
 ) -> tuple[Storage, list[str], list[str]]:
     """Run the transaction. Returns the storage, what was missing, and what still is."""
     async with conn.transaction():
+        await _run_script(conn, catalog.text("db/refuse_foreign"))
         await _run_script(conn, catalog.text("db/migrations_table"))
         found = await storage_of(conn)
         chosen = _choose_storage(storage, found)
@@ -78,6 +85,8 @@ async def _migrate(
             else:
                 left = []
             await _run_script(conn, whole)
+            if not (found or is_replacement):
+                await _run_script(conn, schema_name.refusal_of_shadowing())
         await run.value(conn, "awa.recover_after_restore")
     return chosen, missing, left
 
@@ -141,6 +150,7 @@ async def _apply_concurrently(conn: Connection, name: str, storage: Storage) -> 
 async def pending(conn: Connection, storage: Storage | None = None) -> list[str]:
     """Return what `migrate` would apply, without changing anything."""
     if not await run.value(conn, "db/schema_exists"):
+        await schema_name.check_not_foreign(conn)
         return _in_order(list(_checksums(storage or LANES)), storage or LANES)
     return await _missing(conn, _choose_storage(storage, await storage_of(conn)))
 
@@ -206,9 +216,11 @@ async def is_newer(conn: Connection) -> bool:
 
 def render_sql(storage: Storage = LANES) -> str:
     """Return the whole schema as one SQL script, for an empty database."""
-    first = [catalog.text(name) + ";" for name in ("db/migrations_table", "db/require_empty")]
+    checks = ("db/refuse_foreign", "db/migrations_table", "db/require_empty")
+    first = [catalog.text(name) + ";" for name in checks]
     plain = {name: one for name, one in catalog.migrations(storage) if not is_concurrent(one)}
-    return "\n".join(["BEGIN;", *first, _script(plain, storage, is_empty=True), "COMMIT;\n"])
+    whole, last = _script(plain, storage, is_empty=True), schema_name.refusal_of_shadowing() + ";"
+    return "\n".join(["BEGIN;", *first, whole, last, "COMMIT;\n"])
 
 
 async def _missing(conn: Connection, storage: Storage) -> list[str]:

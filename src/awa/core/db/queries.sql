@@ -172,7 +172,13 @@ SELECT set_config(s.name, '0', true) FROM pg_settings s WHERE s.name = 'transact
 -- The lock comes first, because even CREATE SCHEMA IF NOT EXISTS can fail in two transactions at
 -- once.
 SELECT pg_advisory_xact_lock(4711, 0);
-CREATE SCHEMA IF NOT EXISTS awa;
+-- IF NOT EXISTS alone would need the right to create schemas, also if this one was prepared.
+DO $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'awa') THEN
+        CREATE SCHEMA IF NOT EXISTS awa;
+    END IF;
+END $$;
 CREATE TABLE IF NOT EXISTS awa.schema_migrations (
     name           text PRIMARY KEY,
     checksum       text NOT NULL,
@@ -208,7 +214,10 @@ ON CONFLICT (name) DO UPDATE
 
 -- name: schema_exists
 -- Returns whether Awa's schema exists.
-SELECT to_regclass('awa.schema_migrations') IS NOT NULL AS found
+-- Other programs have a table of this name too.
+SELECT count(*) = 3 AS found FROM pg_catalog.pg_attribute
+ WHERE attrelid = to_regclass('awa.schema_migrations')
+   AND attname IN ('name', 'checksum', 'applied_at')
 
 
 -- name: begin_session
