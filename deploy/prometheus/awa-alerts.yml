@@ -184,7 +184,8 @@ groups:
           summary: Jobs of queue {{ $labels.queue }} failed for good
           description: >-
             They wait for a review. See the causes with: awa dlq depth --queue {{ $labels.queue }}.
-            After correcting them, run: awa dlq retry --queue {{ $labels.queue }}
+            After correcting them, run: awa bulk retry 'queue:{{ $labels.queue }}'
+            --dead-letters only
 
       - alert: AwaWorkersDeclaredDead
         expr: >-
@@ -244,5 +245,5 @@ groups:
         annotations:
           summary: Batch operations don't proceed
           description: >-
-            They are on hold, or wait for others. See: awa batch-ops list. To end a hold, run: awa
-            batch-ops release
+            They are on hold, or wait for others. See: awa bulk list. To end a hold, run: awa bulk
+            unfreeze

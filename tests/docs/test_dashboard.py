@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
+from awa.apps.commands import older
 from awa.core.telemetry.metrics import _across, registry
 from tests.docs.pages import text_of
 from tests.house.walk import ROOT
@@ -80,6 +81,11 @@ def test_metrics_and_labels_exist(expression: str) -> None:
 def test_dashboard_and_alerts_show_workers_that_cannot_run_jobs(metric: str) -> None:
     assert any(metric in target["expr"] for panel in panels() for target in panel["targets"])
     assert any(metric in rule["expr"] for rule in rules())
+
+
+def test_alerts_suggest_no_older_command() -> None:
+    advice = " ".join(rule["annotations"]["description"] for rule in rules())
+    assert [command for command in older.COMMANDS if f"awa {command}" in advice] == []
 
 
 def test_alerts_name_the_cause_and_use_existing_labels() -> None:
