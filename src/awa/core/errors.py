@@ -174,6 +174,11 @@ def invalid_fields(what: str, problems: Iterable[FieldProblem]) -> ValidationErr
     return ValidationError(f"invalid {what}: {sentences}", fields=listed)
 
 
+def install_hint(extra: str) -> str:
+    """Return how to get an extra. A package index doesn't have it, or has somebody else's."""
+    return f"add the extra awa-jobs[{extra}] from your checkout, as in docs/guide/install.md"
+
+
 def text_of(value: object) -> str:
     """Return the text of an exception or another value of the application, whose `__str__` may
     fail.

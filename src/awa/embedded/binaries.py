@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, install_hint
 
 OLDEST_MAJOR = 15
 VERSION_TIMEOUT_S = 20
@@ -26,8 +26,8 @@ SYSTEM_FOLDERS = (
     "/Applications/Postgres.app/Contents/Versions/*/bin",
 )
 HINT = (
-    "run `pip install 'awa-jobs[embedded]'`, install PostgreSQL, set AWA_POSTGRES_BIN to its bin "
-    "folder, or use an existing server with --database-url"
+    f"{install_hint('embedded')}. Or install PostgreSQL, set AWA_POSTGRES_BIN to its bin folder, "
+    "or use an existing server with --database-url"
 )
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 from uuid import uuid4
 
 from awa.core import webhooks
+from awa.core.errors import install_hint
 from awa.core.json import to_json
 from awa.core.settings import VERSION, Settings
 from awa.core.support.waiting import in_daemon_thread
@@ -95,7 +96,7 @@ async def check_receivers(settings: Settings) -> list[Finding]:
 def _send_with_apprise(url: str, message: Message | None) -> str | None:
     """Return why the URL can't be used or the message wasn't delivered. Runs in its own thread."""
     if find_spec("apprise") is None:
-        return "Apprise isn't installed; run: pip install 'awa-jobs[notify]'"
+        return f"Apprise isn't installed; {install_hint('notify')}"
     import apprise
 
     logged: list[str] = []

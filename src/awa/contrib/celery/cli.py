@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, install_hint
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 
@@ -31,7 +31,7 @@ def check(
     try:
         from awa.contrib.celery.internals.check import examine
     except ModuleNotFoundError as missing:
-        hint = "install awa-jobs[celery] in the application's environment"
+        hint = f"in the application's environment, {install_hint('celery')}"
         raise AwaError(f"the package {missing.name} is missing", hint=hint) from missing
     report = examine(application)
     out = Output(as_json=options_of(context).as_json)

@@ -12,7 +12,7 @@ from itertools import repeat
 from typing import IO, Any, Final
 from zipfile import ZipFile
 
-from awa.core.errors import ValidationError
+from awa.core.errors import ValidationError, install_hint
 from awa.core.formats.files import File
 from awa.core.lists.cells import Doubtful, Row
 from awa.core.query.listed import key_of
@@ -70,7 +70,7 @@ def sheets(file: File, data: bytes) -> dict[str, Callable[[], Iterator[Row]]]:
     try:
         import_module("openpyxl")
     except ModuleNotFoundError:
-        hint = "save it as CSV, or run: pip install 'awa-jobs[xlsx]'"
+        hint = f"save it as CSV, or {install_hint('xlsx')}"
         raise file.error("reading a spreadsheet needs the extra xlsx", hint=hint) from None
     with _as_errors_of(file):
         archive = _Archive(file, data)

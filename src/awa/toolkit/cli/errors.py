@@ -17,7 +17,7 @@ import orjson
 import typer
 
 from awa.core import errors
-from awa.core.errors import AwaError, nearest
+from awa.core.errors import AwaError, install_hint, nearest
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.terminal import escaped_json, printable
 
@@ -167,7 +167,7 @@ def _nearest(words: str, context: Any) -> str:
 def _of_missing_module(name: str) -> ErrorReport:
     is_for_server = name in {"fastapi", "uvicorn", "jinja2", "starlette"}
     extra = "server" if is_for_server else "reload" if name == "watchfiles" else None
-    hint = f"install it: pip install 'awa-jobs[{extra}]'" if extra else f"install {name}"
+    hint = install_hint(extra) if extra else f"install {name}"
     return ErrorReport("missing", f"The package {name!r} is not installed.", FAILED, hint)
 
 
