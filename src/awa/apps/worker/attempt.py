@@ -171,9 +171,8 @@ class Attempt:
         if self.progress is not None:
             return self.progress
         kept = None if self.row.metadata is None else self.row.metadata.get(PROGRESS_KEY)
-        return (
-            kept if isinstance(kept, dict) else None
-        )  # a program may have written something else there
+        # A program may have written something else there.
+        return kept if isinstance(kept, dict) else None
 
     def carried(self, outcome: str) -> dict[str, Any] | None:
         """Return the changes of the metadata that the next attempt needs, whether stored or not."""
