@@ -31,7 +31,10 @@ STOPS, MERGES, DELETES, RERUNS, RESTORES, EDITS, MOVES, TIMES = Effect
 
 
 def values(**columns: str) -> Mapping[str, str]:
-    """Return the SQL for the new values of a job `j`. The state of a deleted job is 'gone'."""
+    """Return the SQL for the new values of a job `j`. The state of a deleted job is 'gone'.
+
+    Besides its columns, there are the conditions `has_new_args` and `has_new_limit`.
+    """
     return MappingProxyType(columns)
 
 

@@ -22,6 +22,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.ties import COLUMNS
 
 SAMPLE_MAX_JOBS: Final = 5_000
+_FLAGS: Final = ("has_new_args", "has_new_limit")
 _KEPT_COLUMNS: Final = ("id", "created_at", "run_at", "tags", "metadata")
 
 
@@ -122,7 +123,7 @@ async def _read(
 
 
 def _after(change: Change) -> sql.Composable:
-    values = {name: f"j.{name}" for name in COLUMNS} | {"has_new_args": "false"}
+    values = {name: f"j.{name}" for name in COLUMNS} | dict.fromkeys(_FLAGS, "false")
     columns = ", ".join(
         f"{value} AS {n}" for n, value in (values | dict(change.spec.after)).items()
     )

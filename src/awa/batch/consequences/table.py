@@ -56,7 +56,9 @@ _RULED: Final[Cell] = (
 )
 
 _EXPIRY: Final = "awa.expiry_time(j.metadata, j.created_at)"
-_EXPIRES_FIRST: Final = f"$tie AND {_EXPIRY} <= greatest(now(), n.run_at)"
+_EXPIRES_FIRST: Final = (
+    "$tie AND awa.expiry_time(j.metadata, n.created_at) <= greatest(now(), n.run_at)"
+)
 _HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
 
 _RUNS_TWICE: Final = Case(
@@ -125,7 +127,7 @@ TABLE: Final[dict[str, Row]] = {
         MERGES: (
             irreplaceable(
                 "those that will expire before they run",
-                _EXPIRES_FIRST.replace("n.run_at", "j.run_at"),
+                f"$tie AND {_EXPIRY} <= greatest(now(), j.run_at)",
             ),
             Case(
                 "For {jobs}, the job that is kept expires earlier. If it hasn't started by then, "
@@ -185,7 +187,14 @@ TABLE: Final[dict[str, Row]] = {
             ),
         ),
         RERUNS | RESTORES: (_STALE_CALL,),
-        STOPS | DELETES | EDITS | MOVES | TIMES: CARRIES,
+        EDITS: (
+            Case(
+                "This includes {jobs} of debounced calls. Their concurrency key keeps a later call "
+                "from running beside them or before them.",
+                "n.has_new_limit AND $tie",
+            ),
+        ),
+        STOPS | DELETES | MOVES | TIMES: CARRIES,
     },
     **FLOWS,
     "duplicate": {

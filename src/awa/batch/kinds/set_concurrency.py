@@ -6,7 +6,7 @@ from pydantic import BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.sources import UNDONE_WAITING_EDITS
 from awa.core.checks import check_concurrency_limit
@@ -41,6 +41,7 @@ class SetConcurrency(EditingKind):
     verb = ("Give", "Giving", "given")
     icon = "lock"
     effect = Effect.EDITS
+    after = values(has_new_limit="%(to_limit)s::smallint IS DISTINCT FROM 1")
     undo_source = UNDONE_WAITING_EDITS
 
     limit: Annotated[Limit | None, BeforeValidator(_read_limit)] = Field(
