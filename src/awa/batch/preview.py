@@ -6,7 +6,7 @@ exact, which is why a plan token can bind a submission to them.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import zip_longest
@@ -78,6 +78,8 @@ class Part:
     seen: Preview
     change: Change
     counted: list[cases.Counted]
+    findings: Sequence[str] = ()
+    """The kind's own warnings, whose numbers can't be added to those of other databases."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
@@ -156,7 +158,8 @@ async def _preview_part(
     ]
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "batch/relatives"))
     family = await relatives.warnings(conn, operation.spec.relatives, count)
-    findings = [text for text in part.seen["warnings"] if text not in warnings]
+    findings = [text for text in part.findings if text not in warnings]
+    part = replace(part, findings=findings + family)
     if database != SOLE and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
     if report is not None:
@@ -166,21 +169,28 @@ async def _preview_part(
         cost=predicate.cost,
         costs=costs,
         requires_allow_all=operation.filter.is_empty(),
-        warnings=warnings + operation.spec.warnings() + findings + family,
+        warnings=warnings + operation.spec.warnings(),
     )
 
 
 def added_up(gathered: Gathered[Part]) -> Preview:
     """Return the preview of all databases, in the form that `parts.py` describes."""
     parts = gathered.check().results
-    previews = {name: words.added_to(p.seen, p.change, p.counted) for name, p in parts.items()}
+    previews = {name: _in_words(part.seen, {SOLE: part}) for name, part in parts.items()}
     if SOLE in parts:
         return previews[SOLE]
     seen = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
     for name, own in seen["databases"].items():
         own |= {field: previews[name][field] for field in ("consequences", "warnings")}
+    return _in_words(seen, parts)
+
+
+def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
+    """Return a preview with the consequences and the findings of these parts."""
+    findings = remarks.by_database({name: part.findings for name, part in parts.items()})
     counted = [case for part in parts.values() for case in part.counted]
-    return words.added_to(seen, next(iter(parts.values())).change, counted)
+    change = next(iter(parts.values())).change
+    return words.added_to(seen | {"warnings": seen["warnings"] + findings}, change, counted)
 
 
 def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
@@ -296,11 +306,11 @@ async def preview_candidates(
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,
-        "warnings": warnings,
+        "warnings": [],
         "plan_token": token,
         "plan_expires_at": until,
     }
-    return Part(seen, change, counted)
+    return Part(seen, change, counted, warnings)
 
 
 async def _sample(conn: Connection, change: Change, jobs: Candidates) -> list[Row]:

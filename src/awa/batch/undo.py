@@ -11,7 +11,7 @@ an operation whose items are being deleted, because retention takes the same loc
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, Unpack
 from uuid import UUID
@@ -266,10 +266,8 @@ async def _preview_part(
     )
     read = partial(run.rows, conn, "batch/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
-    warnings = spec.warnings() + await relatives.warnings(
-        conn, get(spec.op_kind).undo_relatives, count
-    )
-    return part.having(undo_of=operation["id"], warnings=warnings)
+    family = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
+    return replace(part, findings=family).having(undo_of=operation["id"], warnings=spec.warnings())
 
 
 async def _target(
