@@ -50,3 +50,35 @@ BEGIN
                 WHEN workflow_state = 'cancelled' THEN 'workflow_cancelled'
                 WHEN workflow_state = 'failed' THEN awa.closed_step_of(step.workflow_id) END;
 END $$;
+
+-- Returns the tags of a job after the changes of awa.amend_jobs.
+CREATE OR REPLACE FUNCTION awa.changed_tags(p_tags text[], p_changes jsonb) RETURNS text[]
+LANGUAGE sql IMMUTABLE
+    RETURN ARRAY(SELECT unnest(p_tags)
+                 UNION SELECT jsonb_array_elements_text(p_changes -> 'with_tags')
+                 EXCEPT SELECT jsonb_array_elements_text(p_changes -> 'without_tags'));
+
+-- Returns the jobs that may have a unique key, among those in a state.
+-- bound: the held keys; for ended jobs, finished_jobs; for completed ones, also the ring
+-- params: available (which stands for all waiting jobs), failed (also for cancelled) or completed
+CREATE OR REPLACE FUNCTION awa.jobs_with_unique_key(p_state text) RETURNS int8multirange
+LANGUAGE sql STABLE SET jit = off AS $$
+    SELECT range_agg(int8range(k.job_id, k.job_id + 1))
+      FROM (SELECT u.job_id FROM awa.unique_keys u WHERE p_state = 'available'
+            UNION ALL
+            SELECT f.job_id FROM awa.finished_jobs f
+             WHERE p_state <> 'available' AND f.unique_key IS NOT NULL
+            UNION ALL
+            SELECT r.job_id FROM awa.ready_entries r
+             WHERE p_state = 'completed' AND r.unique_key IS NOT NULL) k;
+$$;
+
+-- Returns the jobs with a concurrency key that haven't ended.
+-- bound: the admitted and the deferred jobs
+CREATE OR REPLACE FUNCTION awa.jobs_with_concurrency_key() RETURNS int8multirange
+LANGUAGE sql STABLE SET jit = off AS $$
+    SELECT range_agg(int8range(k.job_id, k.job_id + 1))
+      FROM (SELECT a.job_id FROM awa.concurrency_admissions a
+            UNION ALL
+            SELECT d.job_id FROM awa.deferred_jobs d WHERE d.concurrency_key IS NOT NULL) k;
+$$;

@@ -8,8 +8,8 @@ if TYPE_CHECKING:
     from awa.batch.approval import in_words as approval_in_words
     from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.cli.preview import outline_lines
+    from awa.batch.consequence_words import of_job as consequences_of_job
     from awa.batch.consequences.change import skipped_by_rules
-    from awa.batch.consequences.words import of_job as consequences_of_job
     from awa.batch.control import update_gauges
     from awa.batch.direct import Bulk, Result
     from awa.batch.effects import Effect
@@ -30,7 +30,7 @@ else:
             "awa.batch.cli.bulk_options": ["read_repeated"],
             "awa.batch.cli.preview": ["outline_lines"],
             "awa.batch.consequences.change": ["skipped_by_rules"],
-            "awa.batch.consequences.words": ["of_job as consequences_of_job"],
+            "awa.batch.consequence_words": ["of_job as consequences_of_job"],
             "awa.batch.effects": ["Effect"],
             "awa.batch.rows": ["Consequence"],
             "awa.batch.control": ["update_gauges"],

@@ -42,10 +42,3 @@ RELOCATED = values(
     queue="coalesce(%(to_queue)s::text, j.queue)",
     priority="coalesce(%(to_priority)s::smallint, j.priority)",
 )
-
-
-def changed_tags(changes: str) -> str:
-    """Return the SQL for the tags of a job `j` after the changes of `awa.amend_jobs`."""
-    listed = f"SELECT jsonb_array_elements_text({changes} -> '{{}}')"
-    added, removed = listed.format("with_tags"), listed.format("without_tags")
-    return f"ARRAY(SELECT unnest(j.tags) UNION {added} EXCEPT {removed})"

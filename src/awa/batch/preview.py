@@ -13,10 +13,10 @@ from itertools import zip_longest
 from typing import Any, Final, cast
 
 from awa.batch import approval, lists, plan, relatives, unchecked
+from awa.batch import consequence_counts as cases
+from awa.batch import consequence_words as words
 from awa.batch.arguments import shown_sample
 from awa.batch.candidates import Candidates, Counts, candidates, count_of, matching, unless_skipped
-from awa.batch.consequences import count as cases
-from awa.batch.consequences import words
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.parts import refuse_old_ids, total

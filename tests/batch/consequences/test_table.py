@@ -11,7 +11,7 @@ import pytest
 
 import awa
 from awa.batch import KINDS, Effect
-from awa.batch.consequences import count
+from awa.batch import consequence_counts as count
 from awa.batch.consequences.change import cases_of
 from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.undo import Undo

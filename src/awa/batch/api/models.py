@@ -253,6 +253,8 @@ class Preview(_Preview):  # type: ignore[misc, valid-type]
         {
             "total_matched": 47000,
             "noop": 0,
+            "skipped": 0,
+            "consequences": [],
             "descendants": None,
             "unchecked": 0,
             "sample": [{"id": 123, "kind": "send_email", "queue": "email", "state": "available"}],

@@ -5,7 +5,7 @@ from typing import Any
 from psycopg.types.json import Jsonb
 
 from awa.batch.changes import Changes
-from awa.batch.effects import Effect, changed_tags, values
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Tags, register
 
 
@@ -20,7 +20,7 @@ class AddTags(Kind):
     verb = ("Tag", "Tagging", "tagged")
     icon = "plus"
     effect = Effect.EDITS
-    after = values(tags=changed_tags("%(changes)s::jsonb"))
+    after = values(tags="awa.changed_tags(j.tags, %(changes)s::jsonb)")
     sql = "amend"
     undo_moves_jobs = False
 

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from pydantic import field_validator
 
-from awa.batch.effects import Effect, changed_tags, values
+from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import KINDS, UNDO, Kind, get
 from awa.batch.sources import JobSource
 from awa.core.errors import invalid_field
@@ -42,7 +42,7 @@ class Undo(Kind):
         run_at="coalesce((j.before ->> 'run_at')::timestamptz, j.run_at)",
         args="coalesce((j.before ->> 'args')::json, j.args)",
         has_new_args="j.before ? 'args'",
-        tags=changed_tags("j.before"),
+        tags="awa.changed_tags(j.tags, j.before)",
     )
 
     operation_id: str

@@ -60,17 +60,11 @@ def columns_of(alias: str) -> str:
     return ", ".join(f"{alias}.{name}" for name in COLUMNS)
 
 
-def _among(query: str) -> str:
-    """Return whether the job is in a set that is read once for all jobs."""
-    return f"j.id <@ (SELECT range_agg(int8range(x.job_id, x.job_id + 1)) FROM ({query}) x)"
-
-
-_WITH_KEY: Final = "SELECT job_id FROM awa.{} WHERE unique_key IS NOT NULL"
+# A subquery is evaluated once, and only if a job needs it.
 _MAY_HAVE_KEY: Final = (
-    "CASE WHEN j.state = 'completed' THEN "
-    + _among(f"{_WITH_KEY.format('finished_jobs')} UNION ALL {_WITH_KEY.format('ready_entries')}")
-    + f" WHEN j.state IN ('failed', 'cancelled') THEN {_among(_WITH_KEY.format('finished_jobs'))}"
-    + f" ELSE {_among('SELECT job_id FROM awa.unique_keys')} END"
+    "j.id <@ CASE WHEN j.state = 'completed' THEN (SELECT awa.jobs_with_unique_key('completed'))"
+    " WHEN j.state IN ('failed', 'cancelled') THEN (SELECT awa.jobs_with_unique_key('failed'))"
+    " ELSE (SELECT awa.jobs_with_unique_key('available')) END"
 )
 _IS_BY_ID: Final = ("ids", "ids_in")
 CANVAS: Final = "j.metadata #>> '{celery,_call,secret_canvas}'"
@@ -140,10 +134,7 @@ TIES: Final[dict[str, Tie]] = {
     "limited": Tie(
         "limited by a concurrency key",
         "(awa.stored_keys(j.id)).concurrency_key IS NOT NULL",
-        hint=_among(
-            "SELECT job_id FROM awa.concurrency_admissions"
-            " UNION ALL SELECT job_id FROM awa.deferred_jobs WHERE concurrency_key IS NOT NULL"
-        ),
+        hint="j.id <@ (SELECT awa.jobs_with_concurrency_key())",
     ),
     # An ordering key only chooses the shard, so it makes no difference in a queue with one.
     "ordered": Tie(

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from awa.batch.consequences import count
+from awa.batch import consequence_counts
+from awa.batch.consequence_counts import Counted
 from awa.batch.consequences.change import Applied, Change
-from awa.batch.consequences.count import Counted
 from awa.batch.rows import Consequence, Preview
 from awa.core.db.run import Connection
 from awa.core.units.formatting import quantity
@@ -29,7 +29,8 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
 
     Call it before the change, with a spec that has been checked.
     """
-    return [_text(case) for case in await count.of_job(conn, op_kind, spec, job_id) if case.jobs]
+    counted = await consequence_counts.of_job(conn, op_kind, spec, job_id)
+    return [_text(case) for case in counted if case.jobs]
 
 
 def _added_up(counted: Iterable[Counted]) -> list[Counted]:
