@@ -33,7 +33,7 @@ LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.closed_step_of(p_id bigint) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    step_id constant bigint := (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = p_id);
+    step_id constant bigint := (SELECT parent_step FROM awa.finished_jobs WHERE job_id = p_id);
     step record;
     workflow_state text;
 BEGIN

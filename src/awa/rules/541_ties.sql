@@ -44,7 +44,8 @@ CREATE OR REPLACE FUNCTION awa.expiry_time(p_metadata jsonb, p_created_at timest
 RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given constant jsonb := coalesce(p_metadata -> '_awa_expires', p_metadata #> '{celery,expires_s}',
+    given constant jsonb := coalesce(p_metadata -> '_awa_expires',
+                                     p_metadata #> '{celery,expires_s}',
                                      p_metadata #> '{celery,expires}');
 BEGIN
     IF awa.continues_work(p_metadata) THEN RETURN NULL; END IF;
@@ -144,12 +145,14 @@ BEGIN
         RETURN true;
     END IF;
     RETURN (SELECT (num_nonnulls(f.error_contains, f.error_fingerprint) = 0
-                    OR awa.errors_verdict(p_errors, f.error_contains, f.error_fingerprint, NULL, NULL))
+                    OR awa.errors_verdict(p_errors, f.error_contains, f.error_fingerprint,
+                                          NULL, NULL))
                AND (num_nonnulls(f.args_contains, f.args_match) = 0
                     OR awa.args_verdict(p_args, f.args_contains, f.args_match,
                                         f.large_args IS NOT NULL, most.max_bytes, most.max_values))
                AND (NOT p_filter ? 'args_in' OR awa.lists_verdict(p_filter, p_id, p_args))
-              FROM awa.rule_filter(p_filter) f, awa.predicate_limits(p_filter ->> 'args_match') most);
+              FROM awa.rule_filter(p_filter) f,
+                   awa.predicate_limits(p_filter ->> 'args_match') most);
 END $$;
 
 -- Returns those of these ties that a job has.

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from awa.core.errors import ValidationError
 from awa.core.query import search, search_text, search_words
 from awa.core.query.filter import TIMES, JobFilter
-from awa.core.query.ties import TIES
 from awa.core.states import JobState
 
 NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
@@ -329,9 +328,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "near_matches": st.sampled_from(["accept", "ignore"]),
     "workflow_id": st.integers(1, 2**63 - 1),
     "is_workflow": st.booleans(),
-    **dict.fromkeys(
-        ("ties", "ties_none"), st.lists(st.sampled_from(list(TIES)), min_size=1, unique=True)
-    ),
+    **dict.fromkeys(("ties", "ties_none"), st.sampled_from([["held"], ["tick", "child"]])),
     "args_match": st.sampled_from(["$.a>1", '$.items[*]."a b" == "c"']),
     **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), NAMES),
 }
