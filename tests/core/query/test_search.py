@@ -281,23 +281,18 @@ def test_filter_is_described_in_words() -> None:
     assert search_text.sentence({})
 
 
-NAMES = st.text(
-    st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=20
-).filter(lambda name: bool(name.strip()))
+CHARS = st.characters(exclude_categories=["Cs"], exclude_characters="\0")
+NAMES = st.text(CHARS, min_size=1, max_size=20).filter(lambda name: bool(name.strip()))
 LISTS = st.lists(NAMES, min_size=1, max_size=4)
-MOMENTS = st.datetimes(
-    timezones=st.sampled_from(
-        [UTC, timezone(timedelta(hours=5, minutes=30)), timezone(-timedelta(hours=9))]
-    )
-)
+ZONES = [UTC, timezone(timedelta(hours=5, minutes=30)), timezone(-timedelta(hours=9))]
+MOMENTS = st.datetimes(timezones=st.sampled_from(ZONES))
 JSON = st.recursive(
     st.none()
     | st.booleans()
     | st.integers(-(2**63), 2**63 - 1)
     | st.floats(allow_nan=False, allow_infinity=False)
-    | st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=9),
-    lambda inner: st.lists(inner, max_size=3)
-    | st.dictionaries(st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=9), inner, max_size=3),
+    | st.text(CHARS, max_size=9),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(CHARS, max_size=9), inner, max_size=3),
     max_leaves=8,
 ).filter(lambda value: isinstance(value, dict | list))  # fmt: skip
 FIELDS: dict[str, st.SearchStrategy[Any]] = {
