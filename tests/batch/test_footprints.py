@@ -42,6 +42,7 @@ def footprint(kind, where, spec=None):
         (("cancel", {"run_at_lt": BEFORE_JUNE}), ("reschedule", X), True),
         (("cancel", {"state": "scheduled"}), ("reschedule", X), True),
         (("cancel", X), ("reschedule", X), False),
+        (("cancel", {"ties": ["limited"]}), ("set_concurrency", X), True),
         (("move_queue", X), ("cancel", X), True),
         (("move_queue", X), ("set_priority", X), True),
         (("retry", X), ("cancel", X), True),

@@ -165,13 +165,13 @@ async def test_short_operation_ends_during_two_slow_steps(conn, pool, monkeypatc
             await released.wait()
         await scan(own, operation, *more)
 
-    def is_waiting_for_a_slow_scan():
-        asked.append(len(slow))
-        return len(runner._stepping - set(slow)) == 0 < len(runner._stepping) and may_overlap()
+    def counted(running):
+        asked.append(running)
+        return may_overlap(running)
 
     monkeypatch.setattr(steps, "scan", slow_scan)
     monkeypatch.setattr(slow_steps, "SLOW_STEP_S", 0.01)
-    monkeypatch.setattr(runner, "_may_overlap", is_waiting_for_a_slow_scan)
+    monkeypatch.setattr(runner, "_may_overlap", counted)
     await add_jobs(conn, 1)
     long_ones = [await submit(conn, "dedupe", {"kind": kind}, {"per": "args"}) for kind in "ab"]
     stop = asyncio.Event()

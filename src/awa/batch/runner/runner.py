@@ -124,9 +124,13 @@ class Runner:
             if wait_s and not stop.is_set():
                 await wait(due or stop, wait_s)
 
-    def _may_overlap(self) -> bool:
-        """Return whether other operations may continue during a slow step."""
-        return self._settings.batch_concurrency > 1 and not self._dispatch.rest
+    def _may_overlap(self, running: int) -> bool:
+        """Return whether another step may begin beside this number of slow ones.
+
+        Each must have locked its operation, or the new step could wait for the same lock.
+        """
+        are_locked = len(self._stepping) == running
+        return are_locked and self._settings.batch_concurrency > 1 and not self._dispatch.rest
 
     async def guarded_step(self, stop: asyncio.Event) -> bool:
         """Run a step, and rest for as long as the dispatch guard demands or until `stop` is set."""

@@ -32,11 +32,12 @@ class SlowSteps:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def run(
-        self, step: Callable[[], Coroutine[Any, Any, bool]], may_overlap: Callable[[], bool]
+        self, step: Callable[[], Coroutine[Any, Any, bool]], may_overlap: Callable[[int], bool]
     ) -> bool:
         """Return the result of a step, or True as soon as it is slow.
 
-        First raises the error of an earlier slow step that has failed since.
+        `may_overlap` gets the number of running steps. First raises the error of an earlier slow
+        step that has failed since.
         """
         for ended in [task for task in self._tasks if task.done()]:
             self._tasks.remove(ended)
@@ -44,7 +45,8 @@ class SlowSteps:
         task = asyncio.create_task(step())
         self._tasks.add(task)
         while not (await asyncio.wait([task], timeout=SLOW_STEP_S))[0]:
-            if may_overlap() and sum(not one.done() for one in self._tasks) <= SLOW_MAX_STEPS:
+            running = sum(not one.done() for one in self._tasks)
+            if running <= SLOW_MAX_STEPS and may_overlap(running):
                 task.add_done_callback(lambda _: self._ended.set())
                 return True
         self._tasks.remove(task)
