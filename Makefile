@@ -139,6 +139,12 @@ canonical: $(STAMP) ## After `make test`: repeat tests on the canonical storage
 variants: long ## Run `long`, and `canonical` with the newest Python
 	@python=$$(.ci/newest-python); $(MAKE) canonical PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 
+.PHONY: recording
+recording: $(STAMP)
+	site=$$($(BIN)/python -c 'import site; print(site.getsitepackages()[0])'); \
+	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
+	$(PYTEST) -p tests.selection.recording --record-sql $(ARGS)
+
 LOWEST := .cache/venv-lowest
 LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/core/db/test_{own_pool,listener}.py \
     tests/apps/client/test_function_tasks.py tests/apps/commands/test_commands.py tests/apps/server/test_server.py
