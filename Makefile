@@ -69,6 +69,10 @@ collect: $(STAMP) ## Compile the tests, so that the test processes needn't each 
 unit: $(STAMP) ## Run tests, long ones included: make unit ARGS="tests/cron -k pause"
 	$(PYTEST) $(ARGS)
 
+.PHONY: pauses
+pauses: $(STAMP) ## Run tests while random processes are stopped for a moment, to find races (ARGS)
+	$(BIN)/python -m tests.fixtures.pauses $(PYTEST) $(ARGS)
+
 .PHONY: lint
 lint: $(STAMP) ## Check style, imports and the layers of the SQL
 	$(BIN)/ruff check .
@@ -140,7 +144,7 @@ variants: long ## Run `long`, and `canonical` with the newest Python
 	@python=$$(.ci/newest-python); $(MAKE) canonical PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 
 .PHONY: recording
-recording: $(STAMP)
+recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 	site=$$($(BIN)/python -c 'import site; print(site.getsitepackages()[0])'); \
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
 	$(PYTEST) -p tests.selection.recording --record-sql $(ARGS)
@@ -156,7 +160,7 @@ lowest: $(STAMP) ## Run some tests with the lowest versions that pyproject.toml 
 	PIP_CONSTRAINT=$(CURDIR)/$(LOWEST)/constraints.txt $(BIN)/python -m pip --python $(LOWEST)/bin/python \
 	    install --quiet --no-compile -e '.[server,embedded,celery]' django django-tasks httpx hypothesis \
 	    playwright pytest pytest-asyncio pytest-timeout pytest-xdist
-	$(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS)
+	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS)
 
 .PHONY: ci
 ci: site test variants lowest ## Run everything that a change has to pass
