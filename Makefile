@@ -15,6 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-c
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
 WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+WITH_NEWEST_PYTHON = python=$$(.ci/newest-python); $(MAKE) PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 PG15_BIN ?= /usr/lib/postgresql/15/bin
 
 unexport PYTHONDONTWRITEBYTECODE
@@ -57,13 +58,17 @@ dev: $(STAMP) ## Start a server, a worker and the console with example jobs
 	$(BIN)/awa dev
 
 .PHONY: test
-test: $(STAMP) ## Check style, types and imports, and test every feature
-	@$(MAKE) --no-print-directory -j2 types lint collect
-	$(PYTEST) -m "not soak and not long" --record-sql $(ARGS)
+test: $(STAMP) ## Check style, types and imports, and run a selection of tests of every feature
+	@$(MAKE) --no-print-directory -j2 types lint collect SELECTION=only
+	$(PYTEST) -m "not soak and not long" --selection=only --record-sql $(ARGS)
+
+.PHONY: rest
+rest: collect ## Run the tests that `make test` leaves out, except those marked `long`
+	$(PYTEST) -m "not soak and not long" --selection=except --record-sql $(ARGS)
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
-	@printed=$$($(BIN)/python -m pytest --collect-only -qq) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
+	@printed=$$($(BIN)/python -m pytest --collect-only -qq $(SELECTION:%=--selection=%)) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
 
 .PHONY: unit
 unit: $(STAMP) ## Run tests, long ones included: make unit ARGS="tests/cron -k pause"
@@ -130,18 +135,23 @@ soak: $(STAMP) ## Run the long versions of the random tests
 	AWA_SOAK=1 $(PYTEST) -m soak --timeout=7200
 
 .PHONY: long
-long: $(STAMP) ## After `make test`: run the long tests and repeat all SQL, on PostgreSQL 15 (PG15_BIN)
+long: rest ## After `make test`: run `rest`; then the long tests and all SQL on PostgreSQL 15 (PG15_BIN)
 	@if [ -x $(PG15_BIN)/postgres ]; then export AWA_TEST_PG_BIN=$(PG15_BIN); \
 	else echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server."; fi; \
 	set -x; $(PYTEST) -m "(long or server) and not soak" $(ARGS)
 
 .PHONY: canonical
-canonical: $(STAMP) ## After `make test`: repeat tests on the canonical storage
+canonical: $(STAMP) ## After `make test rest`: repeat tests on the canonical storage
 	AWA_TEST_STORAGE=canonical $(PYTEST) -m "(storage or python) and not soak and not long" $(ARGS)
 
 .PHONY: variants
 variants: long ## Run `long`, and `canonical` with the newest Python
-	@python=$$(.ci/newest-python); $(MAKE) canonical PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
+	@$(WITH_NEWEST_PYTHON) canonical
+
+.PHONY: selection
+selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes as long as `make ci`
+	@$(WITH_NEWEST_PYTHON) recording
+	$(BIN)/python -m tests.selection.choose
 
 .PHONY: recording
 recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12

@@ -1,12 +1,14 @@
 """Which tests run in which pass."""
 
 import re
+from functools import cache
 from types import SimpleNamespace
 
 import pytest
 
 from tests.fixtures import passes
 from tests.house.walk import files, name_of
+from tests.selection import choose
 
 
 def test_server_pass_reaches_all_sql_several_times():
@@ -24,6 +26,34 @@ def test_storage_pass_covers_each_file_that_calls_the_storage():
     }
     chosen = passes.for_storage(reached)
     assert reached.keys() - chosen == {"one.py::claims_alike", "one.py::pauses"}
+
+
+def test_selection_names_tests_of_measured_files_and_takes_new_files_whole(tmp_path, monkeypatch):
+    monkeypatch.setattr(passes, "SELECTION", tmp_path / "chosen.txt")
+    monkeypatch.setattr(passes, "read_selection", cache(passes.read_selection.__wrapped__))
+    chosen = ["tests/a.py::one[x::y # z]", "tests/a.py::renamed", "tests/removed.py::one"]
+    left_out = ["tests/a.py::one[x]", "tests/b.py::one"]
+    passes.write_selection(chosen + left_out, chosen)
+    tests = [chosen[0], *left_out, "tests/a.py::new", "tests/new.py::one"]
+    assert list(filter(passes.is_selected, tests)) == [chosen[0], "tests/new.py::one"]
+
+
+def test_choice_prefers_cheap_tests_and_keeps_each_folder_and_required_tests():
+    def measured(name, cost_s, reached, shared=()):
+        return choose.Measured(f"{name}.py::test", cost_s, frozenset(shared), (frozenset(reached),))
+
+    tests = [
+        measured("jobs/required", 9, "a"),
+        measured("jobs/expensive", 9, "abcd"),
+        measured("jobs/in_a_browser", 0.1, "bcd", ["browser"]),
+        measured("jobs/needless", 0.1, "b"),
+        measured("jobs/wide", 1, "bcd"),
+        measured("cron/cheap", 1, "a"),
+        measured("cron/expensive", 2, "a"),
+    ]
+    selection = choose.Selection(tests, {"browser": 5})
+    choose.choose(selection, tests, tests[:1])
+    assert (selection.tests, selection.shares()) == ([tests[0], tests[4], tests[5]], [1.0])
 
 
 def test_each_pattern_of_the_python_pass_has_a_file():

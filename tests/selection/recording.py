@@ -14,8 +14,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.fixtures import passes
-
 FOLDER = Path(__file__).parents[2] / ".cache" / "selection"
 # The name of the result that has the lines which run while pytest imports the tests.
 COLLECTION = "collection"
@@ -83,6 +81,7 @@ class Recorder:
         before = _clocks()
         ran = yield
         cpu_s, wall_s = _since(before)
+        sql = dict(item.user_properties).get("sql", [])
         fixtures = (last for *_, last in item._fixtureinfo.name2fixturedefs.values())
         self._write(
             item.nodeid,
@@ -91,7 +90,7 @@ class Recorder:
             shared=[_name_of(fixture) for fixture in fixtures if fixture.scope != "function"],
             shared_costs=self._shared_costs,
             markers=[name for name in MARKERS if item.get_closest_marker(name)],
-            functions=passes.functions_in(dict(item.user_properties).get("sql", [])),
+            functions=[name for name in sql if not name.startswith("0x")],  # those are statements
         )
         return ran
 

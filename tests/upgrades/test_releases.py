@@ -17,7 +17,7 @@ from tests.upgrades.releases import FORMATS, RELEASES, ROOT, Version
 from tests.upgrades.test_blocking import tables_read_by_migrations
 
 APPLICATION = str(Path(__file__).with_name("interrupted.py"))
-# `make test` opens one release of each format.
+# One release of each format isn't long.
 CASES = [pytest.param(one, marks=[pytest.mark.long] * (one not in FORMATS)) for one in RELEASES]
 # Their rows describe the schema, or have been converted.
 REPLACED = ("schema_migrations", "schema_objects", "ended_sessions", "ring")
