@@ -23,7 +23,8 @@ MARKERS = ("long", "browser", "slow")
 def read_results() -> dict[str, dict]:
     """Return the last result of each test."""
     paths = sorted(FOLDER.glob("*.jsonl"))
-    results = (json.loads(line) for path in paths for line in path.read_text().splitlines())
+    # The last line of an interrupted run may be incomplete.
+    results = (json.loads(line) for path in paths for line in path.read_text().split("\n")[:-1])
     return {result["test"]: result for result in results}
 
 
