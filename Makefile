@@ -150,7 +150,8 @@ variants: long ## Run `long`, and `canonical` with the newest Python
 
 .PHONY: selection
 selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes as long as `make ci`
-	@$(WITH_NEWEST_PYTHON) recording
+	@# A few tests compare texts that depend on the version of Python, so failures don't stop this.
+	-@$(WITH_NEWEST_PYTHON) recording
 	$(BIN)/python -m tests.selection.choose
 
 .PHONY: recording

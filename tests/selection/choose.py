@@ -10,6 +10,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import PurePosixPath
 
 from tests.fixtures import passes
@@ -26,7 +27,7 @@ REQUIRED = (
 )
 # So are the project's rules that are cheap to check. They reach little, but often fail.
 RULES = re.compile(r"tests/house/|tests/docs/test_(links|\w*reference)|tests/upgrades/test_surface")
-RULE_MAX_S = 2.0
+RULE_MAX_S = 7.0
 # While a test waits, other processes can use the core.
 WAITING_WEIGHT = 0.05
 
@@ -48,11 +49,11 @@ class Selection:
         by_measure = zip(*(test.reached for test in everything), strict=True)
         self.totals = [len(frozenset().union(*reached)) for reached in by_measure]
         self.tests: list[Measured] = []
-        self._counts: list[Counter[str]] = [Counter() for _ in self.totals]
+        self._seen: list[set[str]] = [set() for _ in self.totals]
         self._unpaid_s = dict(shared_costs_s)
 
     def shares(self) -> list[float]:
-        return [len(seen) / total for seen, total in zip(self._counts, self.totals, strict=True)]
+        return [len(seen) / total for seen, total in zip(self._seen, self.totals, strict=True)]
 
     def cost_s(self, test: Measured) -> float:
         return test.cost_s + sum(self._unpaid_s.get(fixture, 0) for fixture in test.shared)
@@ -61,7 +62,7 @@ class Selection:
         self.tests.append(test)
         for fixture in test.shared:
             self._unpaid_s.pop(fixture, None)
-        for seen, reached in zip(self._counts, test.reached, strict=True):
+        for seen, reached in zip(self._seen, test.reached, strict=True):
             seen.update(reached)
 
     def fill(self, candidates: list[Measured], share: float) -> None:
@@ -82,8 +83,10 @@ class Selection:
 
     def drop_needless(self, candidates: list[Measured]) -> None:
         """Remove those of these tests whose code others reach too, the most expensive first."""
+        by_measure = zip(*(test.reached for test in self.tests), strict=True)
+        counts = [Counter(chain(*reached)) for reached in by_measure]
         for test in sorted(candidates, key=lambda test: -test.cost_s):
-            measures = list(zip(self._counts, test.reached, strict=True))
+            measures = list(zip(counts, test.reached, strict=True))
             if all(seen[code] > 1 for seen, reached in measures for code in reached):
                 self.tests.remove(test)
                 for seen, reached in measures:
@@ -91,8 +94,8 @@ class Selection:
 
     def _gain(self, test: Measured, share: float) -> float:
         return sum(
-            len(reached.difference(seen)) / total
-            for reached, seen, total in zip(test.reached, self._counts, self.totals, strict=True)
+            len(reached - seen) / total
+            for reached, seen, total in zip(test.reached, self._seen, self.totals, strict=True)
             if len(seen) < share * total
         )
 
@@ -114,7 +117,8 @@ def main() -> None:
     candidates = [
         test
         for test in everything
-        if results[test.name]["outcome"] == "passed" and "long" not in results[test.name]["markers"]
+        if results[test.name]["outcome"] != "skipped"
+        and "long" not in results[test.name]["markers"]
     ]
     shared_costs_s = {
         fixture: _cost_s(*cost)
@@ -147,7 +151,7 @@ def _required(candidates: list[Measured]) -> list[Measured]:
     required = [test for test in candidates if RULES.match(test.name) and test.cost_s < RULE_MAX_S]
     for pattern in REQUIRED:
         if not (matching := [test for test in candidates if re.match(pattern, test.name)]):
-            sys.exit(f"No recorded test that has passed matches {pattern}.")
+            sys.exit(f"No recorded test matches {pattern}.")
         required.append(min(matching, key=lambda test: test.cost_s))
     return required
 
