@@ -38,7 +38,7 @@ class Doubtful(str):
 
 def trimmed(cell: str) -> str:
     """Return the visible text of a cell."""
-    return cell.strip(_BLANKS)
+    return cell.strip() if cell.isascii() else cell.strip(_BLANKS)
 
 
 def text_at(row: list[str], at: int) -> str:

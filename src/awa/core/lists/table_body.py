@@ -57,24 +57,30 @@ class Body:
         above_line, above = self.reading.header or (0, [])
         heading, is_spaced = 0, True
         title, names = name_of(self.reading.title), set(map(name_of, above))
+        is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
+        is_jobs = self.reading.is_jobs  # whose kinds and queues can have any name
         for line, row in rows:
-            has_gap = line - sum(cell.count("\n") for cell in row) > above_line + 1
+            has_gap = line - "".join(row).count("\n") > above_line + 1
             is_spaced &= has_gap or not self._all.count  # an empty line follows each row
             text = text_at(row, self.at)
-            name = name_of(text) if text else None
+            number, name = number_of(text), name_of(text)
             if name and (name == title or (name in names and names == set(map(name_of, row)))):
                 if heading or has_gap or not self._continues(above, row):
                     raise self._second_table(line)
                 self.reading.skip("a repeated header", line)
-            elif self._is_total(line, row, above):
+            elif not is_jobs and self._is_total(line, number, row, above):
                 self.reading.skip("a total", line)
                 self._group = _Numbers()
-            elif not heading and self._is_heading(row, has_gap):
+            elif not (heading or number or is_jobs) and self._is_heading(row, has_gap):
                 heading, is_spaced = line, is_spaced and bool(text)
                 yield line, row[self.at] if text else ""
             elif text:
-                heading = 0 if is_spaced else heading
-                self._check(row, above_line, above, heading)
+                if heading and not is_spaced:
+                    raise self._second_table(heading)
+                heading = 0
+                if number and is_narrow:
+                    self._refuse_header(above_line, text_at(above, self.at))
+                self._note(text, number)
                 yield line, row[self.at]
             else:
                 yield line, ""
@@ -91,7 +97,7 @@ class Body:
 
     def _is_heading(self, row: list[str], has_gap: bool) -> bool:
         """Return whether a row is unlike the values above it, and set apart from them."""
-        if not self._all.count or self.column == "line" or self.reading.is_jobs:
+        if not self._all.count or self.column == "line":
             return False
         if not (text := text_at(row, self.at)):
             is_alone = width(row) == 1 and not "".join(row[self.at : self.at + 1]).strip()
@@ -104,28 +110,25 @@ class Body:
             return text.endswith(":") or (is_word and is_phrase and self._all.count > 1)
         return is_word and name_of(self.reading.title) in filter(None, map(name_of, row))
 
-    def _check(self, row: list[str], above_line: int, above: list[str], heading: int) -> None:
-        """Refuse a value if the row above it is a header, or if a heading came before it."""
-        text, before = text_at(row, self.at), text_at(above, self.at)
-        number = number_of(text)
-        if heading:
-            raise self._second_table(heading)
-        is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
-        is_word = before and not has_digit(before) and not _TOTAL_LABEL.fullmatch(before)
-        if is_narrow and is_word and number and name_of(before) != name_of(self.reading.title):
+    def _refuse_header(self, line: int, text: str) -> None:
+        """Refuse the text above a number in a single column, if it can be a header."""
+        is_word = text and not has_digit(text) and not _TOTAL_LABEL.fullmatch(text)
+        if is_word and name_of(text) != name_of(self.reading.title):
             hint = "for a header, pass its name with --column; for a value, pass --column line"
-            raise self.file.error("it can be a header or a value", line=above_line, hint=hint)
+            raise self.file.error("it can be a header or a value", line=line, hint=hint)
+
+    def _note(self, text: str, number: int) -> None:
         self._all.add(number)
         self._group.add(number)
         self._all_have_digits &= has_digit(text)
         self._any_has_spaces |= " " in text
 
-    def _is_total(self, line: int, row: list[str], above: list[str]) -> bool:
+    def _is_total(self, line: int, number: int, row: list[str], above: list[str]) -> bool:
         """Return whether to skip a row as a total. Without the option, such a row is refused."""
-        if self.reading.is_jobs or self.totals == "keep":
+        if self.totals == "keep":
             return False
-        if not (number := number_of(text := text_at(row, self.at))):
-            return self.totals == "skip" and _TOTAL_LABEL.fullmatch(text) is not None
+        if not number:
+            return self.totals == "skip" and bool(_TOTAL_LABEL.fullmatch(text_at(row, self.at)))
         if not self._looks_like_total(number, row, row if len(row) > 1 else above):
             return False
         if self.totals != "skip":
