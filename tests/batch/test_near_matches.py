@@ -194,6 +194,7 @@ async def test_the_console_shows_both_values_and_accepts_them(conn: Conn, consol
     path = "/operations/new?op_kind=cancel&check=1&q=in:n%3DADA,bo"
     assert "“ADA” (jobs have “ada”)" in (await console.client.get(path)).text
     assert "jobs have “ada”" in (await console.client.get("/jobs?q=in:n%3DADA,bo")).text
+    await console.get("/jobs", q="in:n=ADA,bo near:accept", by="kind")
     query = {"op_kind": "cancel", "check": "1", "q": "in:n=ADA,bo near:accept"}
     await console.send(await console.get("/operations/new", **query), "/operations/new")
     stored = await value(conn, "SELECT filter FROM awa.batch_operations")

@@ -1,13 +1,14 @@
 """The panels of the console's job list: the jobs by a value, and what their failures share."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from fastapi import Request
 
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, TooSlow, ValidationError
+from awa.core.query import near_matches
 from awa.core.query.masking import Mask
 from awa.core.query.narrowing import narrowed
 from awa.core.query.search import Search
@@ -46,6 +47,8 @@ async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Pa
         return panels
     try:
         async with reading_all(request, search=True) as target:
+            settled = await near_matches.settle(target, wanted.filter)
+            wanted = replace(wanted, filter=settled.filter)
             if panels.by:
                 exact = bool(query.get("exact"))
                 panels.groups = await _groups(target, wanted, panels.by, mask, exact=exact)
