@@ -15,7 +15,7 @@ from uuid import UUID
 import orjson
 
 from awa.core.pydantic_errors import refused
-from awa.core.query.masking import MASKED
+from awa.core.query.masking import is_placeholder
 
 LIST_MAX_COUNT: Final = 100_000
 # More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.
@@ -104,7 +104,7 @@ def doubt_about(text: str) -> str | None:
         return "a number such as 17.000 can mean 17 or 17000; write it without the point"
     if _ROUNDED.fullmatch(text):
         return "a spreadsheet has rounded this number; format the column as text, and fill it again"
-    if text == MASKED:
+    if is_placeholder(text):
         return "this value was hidden when it was written"
     if len(text) > VALUE_MAX_CHARS or "\n" in text:
         return f"a value has several lines, or more than {VALUE_MAX_CHARS} characters"
