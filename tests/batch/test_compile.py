@@ -117,6 +117,7 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
     statement = run.statement("runner/change").format(
         filter=predicate.sql,
         renamed=sql.SQL(""),
+        skip_reason=sql.SQL("NULL::text"),
         apply=apply,
         rows=recheck,
         alike=run.statement("runner/none_alike"),

@@ -116,7 +116,7 @@ async def test_child_that_was_cancelled_in_bulk_counts_as_waiting_for_ten_minute
         await shop.client.create_rule("cancel", {}, {"kind": "charge"})
     else:
         said = await shop.warnings("cancel", {"workflow_id": job})
-        assert "1 child of 1 workflow. A cancelled child counts as waiting for 10 min" in said
+        assert "has started. A cancelled child counts as waiting for 10 min" in said
         await shop.operate("cancel", {"workflow_id": job})
     assert await drain(shop.client) == []
     assert await shop.states("charge") == {"cancelled": 1}
@@ -135,7 +135,7 @@ async def test_undo_in_time_hides_the_cancellation_and_a_late_one_is_skipped(sho
     job = await shop.started(shop.careful)
     operation = await shop.operate("cancel", {"kind": "charge"})
     await drain(shop.client, "default", now=later(minutes=11))
-    assert "skips 1 child" in (await preview_undo(shop.conn, operation["id"]))["warnings"][-1]
+    assert (await preview_undo(shop.conn, operation["id"]))["skipped"] == 1
     assert skipped(await shop.undo(operation)) == {"workflow_continued": 1}
 
 

@@ -81,7 +81,7 @@ def _conditions() -> Iterator[str]:
             yield f"AND (r.action <> '{name}' OR {applied.when} IS NOT TRUE OR {named})"
 
 
-def _awa_keys() -> Iterator[str]:
+def _own_keys() -> Iterator[str]:
     of_ties = (key for name, tie in TIES.items() if name != "labelled" for key in tie.keys)
     yield ", ".join(map(_literal, sorted([*of_ties, *HARMLESS_KEYS])))
 
@@ -157,7 +157,7 @@ _PARTS: Final[dict[str, Callable[[], Iterator[str]]]] = {
     "numbers": _numbers,
     "changes": _changes,
     "done": _done,
-    "awa_keys": _awa_keys,
+    "awa_keys": _own_keys,
     "job_parameters": _job_parameters,
     "job_columns": _job_columns,
     "ties": _ties,

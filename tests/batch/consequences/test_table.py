@@ -24,7 +24,7 @@ from tests.rules import kit as rules
 
 WORK = {"kind": "work"}
 # These aren't in a job's metadata: attributes of Python objects, and markers inside values.
-NOT_METADATA = "cursors error fields nul omitted report reported right__ signature stored type"
+NOT_METADATA = "cursors error fields nul omitted report reported signature stored type"
 
 
 def said(seen):
@@ -53,7 +53,7 @@ def test_every_kind_describes_the_new_values_that_ties_read():
 
 def test_every_key_that_awa_writes_is_a_tie_or_harmless():
     files = [p for p in Path(awa.__file__).parent.rglob("*") if p.suffix in (".py", ".sql")]
-    written = {key for path in files for key in re.findall(r"_awa_[a-z_]+", path.read_text())}
+    written = {key for path in files for key in re.findall(r"\b_awa_[a-z_]+", path.read_text())}
     written -= {f"_awa_{name}" for name in NOT_METADATA.split()}
     assert written == {key for tie in TIES.values() for key in tie.keys} | HARMLESS_KEYS.keys()
 
@@ -189,7 +189,7 @@ async def test_operation_that_holds_its_jobs_can_leave_out_a_tie(world, runner):
     await submit(world.conn, "cancel", WORK | {"ties_none": ["held"]}, {}, hold_jobs=True)
     assert await rules.take(world) == []
     await run_to_end(runner)
-    assert await world.fetch("SELECT count(*) FROM awa.jobs WHERE state = 'cancelled'") == [3]
+    assert await world.fetch("SELECT count(*) FROM awa.jobs WHERE state = 'cancelled'") == (3,)
 
 
 @pytest.mark.parametrize("add", [add_jobs, add_scheduled])
