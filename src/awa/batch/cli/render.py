@@ -17,6 +17,7 @@ from awa.batch.operation import (
     OperationState,
     changes_in_words,
     throttle_in_words,
+    wait_in_words,
 )
 from awa.batch.parts import as_known, parts_of, stopped
 from awa.batch.short_ids import short
@@ -102,6 +103,7 @@ def operation_page(
         "approval": approval.in_words(row.get("approval")),
         "trial": trial.of_operation(row),
         "holds jobs": "until it has reached them or has ended" if row.get("hold_jobs") else None,
+        "waits": row.get("waits_for") and wait_in_words(row["waits_for"]),
         "guard": row.get("throttle") and throttle_in_words(row["throttle"]),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
@@ -316,6 +318,8 @@ def _phase_label(row: Mapping[str, Any]) -> str:
             return (
                 f"{row['op_kind']}: {state}, all operations are frozen by {row['held']['held_by']}"
             )
+        case _ if other := row.get("waits_for"):
+            return f"{row['op_kind']}: waiting for the earlier {other['op_kind']} {other['id']}"
         case _ if throttle := row["throttle"]:
             signal = throttle["signal"].replace("_", " ")
             return f"{row['op_kind']}: {throttle['action']} ({signal})"

@@ -180,8 +180,8 @@ async def operation(
 async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
     """Return the data that changes."""
     operation = as_known(await service.get(target, operation_id))
-    ahead = ("running", "scanning", "pending") if operation["state"] == "pending" else ()
-    active = await _in_states(target, ahead)
+    competing = ("running", "scanning", "pending")
+    active = await _in_states(target, competing if operation["state"] in competing else ())
     led = await service.leaders(target)
     held = await service.present_hold(target)
     events = await service.events(target, operation)
