@@ -83,9 +83,18 @@ on(form, "change", (event) => {
 on(form, "input", (event) => {
   if (isPartOfChange(event.target)) lapse();
 });
-// Hide the other changes again when one is chosen.
+
+// Choosing a change hides the others, except while the arrow keys move through them.
+const allKinds = $("#all-kinds");
+let byArrowKey = false;
+on(form, "keydown", (event) => {
+  if (event.target.name !== "op_kind") return;
+  allKinds.checked = byArrowKey = event.key.startsWith("Arrow");
+});
 on(form, "change", (event) => {
-  if (event.target.name === "op_kind") $("#all-kinds").checked = false;
+  if (event.target.name !== "op_kind") return;
+  allKinds.checked = byArrowKey;
+  byArrowKey = false;
 });
 
 // A list is added to what the form contains now.
