@@ -69,11 +69,9 @@ def within(planned: Count | None, seen: Preview) -> Preview:
         f"{seen['total_matched']:,} jobs match now, and are shown below. The plan leaves out those "
         "that arrived after its preview."
     )
-    unchanged = planned.jobs - planned.changing
-    skipped = min(seen["skipped"], unchanged)
     return seen | {
         "total_matched": planned.jobs,
-        "noop": unchanged - skipped,
-        "skipped": skipped,
+        "noop": planned.noop,
+        "skipped": planned.skipped,
         "warnings": [warning, *seen["warnings"]],
     }

@@ -53,7 +53,7 @@ def sample_lines(preview: Mapping[str, Any]) -> list[RenderableType]:
     columns: Sequence[Column] = SAMPLE_COLUMNS
     if "database" in rows[0]:
         columns = (DATABASE_COLUMN, *columns)
-    if "kept" in rows[0]:
+    if all(row.get("kept") for row in rows):
         rows, columns = _beside_kept(rows, columns)
     if "args" in rows[0]:
         columns = (*columns, Column("args", "ARGS", elastic=True))

@@ -1,0 +1,102 @@
+"""A preview leads with its consequences, in the terminal and in the console."""
+
+import asyncio
+import re
+
+import pytest
+
+from awa.batch import wording
+from awa.batch.kinds import KINDS
+from awa.dead_letters import service as dead_letters
+from tests.batch.kit import add_jobs, operate, undone
+from tests.core.query.test_causes import fail
+
+NEW = "/operations/new"
+DESTINATIONS = [
+    (name, field)
+    for name, kind in KINDS.items()
+    for field in ("queue", "kind")
+    if field in kind.model_fields
+]
+
+
+@pytest.mark.parametrize(("op_kind", "field"), DESTINATIONS)
+def test_first_sentence_says_that_jobs_move_to_a_destination(op_kind, field):
+    assert re.search(r"moved? to .*there", wording.prediction(op_kind, {field: "there"}))
+
+
+def test_terminal_shows_warnings_and_what_is_left_out_before_the_sample(awa):
+    for queue in ("a", "a", "b"):
+        awa("enqueue", "--kind", "k", "--queue", queue)
+    out = awa("bulk", "move", "kind:k", "--to", "b", "--preview").out
+    parts = ("2 jobs would be moved to b.", "has no worker", "1 job already has", "First jobs")
+    places = [out.index(part) for part in parts]
+    assert places == sorted(places)
+
+
+async def test_console_shows_warnings_and_the_button_before_the_sample(console, conn):
+    await add_jobs(conn, 2, queue="a")
+    await add_jobs(conn, 1, queue="b")
+    page = await console.get(f"{NEW}?q=kind:work&op_kind=move_queue&move_queue.queue=b&check=1")
+    parts = ("2 jobs will be", "has no worker", "1 job already has", "Move 2 jobs", "first jobs")
+    places = [page.one(id="check").text.index(part) for part in parts]
+    assert places == sorted(places)
+
+
+async def test_changes_are_grouped_and_those_without_an_undo_are_set_apart(console):
+    page = await console.get(NEW)
+    groups = {
+        group.one("legend").text: {radio.attributes["value"] for radio in group.all(type="radio")}
+        for group in page.all(class_="op-group")
+    }
+    offered = {name: kind for name, kind in KINDS.items() if not kind.source.letters}
+    assert sorted(name for names in groups.values() for name in names) == sorted(offered)
+    assert groups["Can't be undone"] == {name for name in offered if not KINDS[name].undoable}
+    assert (groups["Stop"], groups["Run again"]) == ({"cancel", "dedupe"}, {"retry", "rerun"})
+
+
+@pytest.mark.parametrize(
+    ("op_kind", "word", "other"),
+    [("cancel", "3 failed", "3 in dead letters"), ("discard", "3 in dead letters", "3 failed")],
+)
+async def test_page_has_one_word_for_the_same_jobs(console, world, op_kind, word, other):
+    await dead_letters.enable(world.conn, "default", enabled=True)
+    await fail(world, 3, "no", "failed")
+    page = await console.get(NEW, q="queue:default", op_kind=op_kind, check="1")
+    assert word in page.one(id="which").text
+    assert word in page.one(id="left-out").text
+    assert not page.says(other)
+    letters = await console.get(NEW, q="queue:default", op_kind="purge_dlq", check="1")
+    assert "failed" not in letters.one(class_="op-sample").text
+
+
+async def test_ended_operation_names_the_listed_values_that_changed_nothing(console, conn, runner):
+    await add_jobs(conn, 1, args={"order": 17})
+    listed = {"args_in": {"path": "order", "values": ["17", "404"]}}
+    operation = await operate(conn, runner, "cancel", {}, listed)
+    page = await console.get(f"/operations/{operation['id']}")
+    assert "No job for 1 value of the list: 404." in page.one(class_="notice").text
+    assert "Changed" in page.one(class_="op-accounts").text
+    assert not re.search("processed", page.text, re.IGNORECASE)
+
+    await undone(conn, runner, operation)
+    listed["args_in"]["values"] = ["17"]
+    operation = await operate(conn, runner, "cancel", {}, listed)
+    assert not (await console.get(f"/operations/{operation['id']}")).says("on the list")
+
+
+async def test_terminal_names_the_listed_values_that_changed_nothing(awa, conn, runner):
+    async def output(*words):
+        return (await asyncio.to_thread(awa, "bulk", *words)).out
+
+    await add_jobs(conn, 1, args={"order": 17})
+    listed = {"args_in": {"path": "order", "values": ["17", "404"]}}
+    operation = str((await operate(conn, runner, "cancel", {}, listed))["id"])
+    for command in ("show", "watch"):
+        assert "No job for 1 value of the list: 404." in await output(command, operation)
+    for words in (["list"], ["show", operation], ["items", operation, "--outcome", "changed"]):
+        out = await output(*words)
+        assert "changed" in out.lower()
+        assert not re.search("processed|DONE", out)
+    item = await output("items", operation, "--outcome", "processed", "--json")
+    assert '"state":"processed"' in item
