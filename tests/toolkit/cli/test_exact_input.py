@@ -35,6 +35,15 @@ def test_set_refuses_the_spellings_of_other_languages(pair: str) -> None:
         read_repeated(KINDS["edit_args"], "set", [pair])
 
 
+def test_set_takes_several_arguments_with_a_warning(caplog) -> None:
+    assert read_repeated(KINDS["edit_args"], "set", ["a=1,b=x, c=y"]) == {
+        "a": 1,
+        "b": "x",
+        "c": "y",
+    }
+    assert "separates arguments" in caplog.text
+
+
 def test_a_comma_that_may_begin_another_argument_is_refused(awa: Awa) -> None:
     ran = awa("bulk", "edit-args", "kind:a", "--set", "url=crop?w=1,h=2", "--preview")
     assert (ran.code, "repeat --set" in ran.err) == (2, True)

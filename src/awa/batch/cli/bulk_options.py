@@ -16,6 +16,7 @@ from awa.batch.kinds import Kind
 from awa.batch.kinds.edit_args import PYTHON_VALUE
 from awa.core.errors import invalid_field
 from awa.core.json import loads_strictly
+from awa.core.logs import Log
 from awa.toolkit.cli.search import complete_queue
 from awa.toolkit.cli.values import future_time, seconds, wrong
 
@@ -38,6 +39,8 @@ _FORMS: Final[dict[str, tuple[Any, str | None, str]]] = {
     "names": (list[str] | None, "OLD=NEW", "Can be repeated."),
     "object": (list[str] | None, "NAME=VALUE", "VALUE is JSON, or else text. Can be repeated."),
 }
+
+log = Log("awa.cli")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +98,7 @@ class SpecOption:
                 return self.kind.parse_form({self.field: given}).to_json()[self.field]
             case "time":
                 return future_time(given, name, now).isoformat()
-            case "object" if any(_MORE_PAIRS.search(_text_of(pair) or "") for pair in given):
+            case "object" if any(_MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(given)):
                 problem = f"{name} can set one argument to a text with a comma, or several"
                 hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
                 raise wrong(name, problem, hint)
@@ -143,9 +146,13 @@ def read_spec(kind: type[Kind], given: Mapping[str, Any], reason: str | None) ->
 
 def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
     """Return the list or object of a repeated option. Each text is read as in the kind's form,
-    except that all of `--set NAME=VALUE` after the name is one value.
+    except for the commas of `--set`, which `_pairs` explains.
     """
-    texts = map(_quoted, texts) if field == "set" else texts
+    if field == "set":
+        pairs = _pairs(given := list(texts))
+        if len(pairs) > len(given):
+            log.warning('a comma in --set separates arguments; to keep it, write NAME="a,b=1"')
+        texts = map(_quoted, pairs)
     parts = [kind.parse_form({field: text}).to_json()[field] for text in texts]
     if all(isinstance(part, list) for part in parts):
         return [item for part in parts for item in part]
@@ -153,6 +160,15 @@ def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
     if twice := [name for name, times in names.items() if times > 1]:
         raise invalid_field(field, f"names {twice[0]} twice")
     return {name: value for part in parts for name, value in part.items()}
+
+
+def _pairs(texts: Iterable[str]) -> list[str]:
+    """Split `a=1,b=2`. A value with an equals sign, such as a URL's query, keeps its commas."""
+    pairs = []
+    for text in texts:
+        pieces = re.split(r",\s*(?=[^\s=,]+\s*=)", text) if _text_of(text) else [text]
+        pairs += pieces if all(piece.count("=") == 1 for piece in pieces) else [text]
+    return pairs
 
 
 def _text_of(pair: str) -> str | None:
