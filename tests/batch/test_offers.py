@@ -22,18 +22,16 @@ def link(element, text):
 
 
 @pytest.fixture
-def ended(awa, database_url):
+def ended(database_url):
     """Two failed and three cancelled jobs, and a cancelled one in the queue `stopped`."""
 
-    async def fail_two():
+    async def end_jobs():
         async with await AsyncConnection.connect(database_url, autocommit=True) as conn:
-            await fail(await World.on(conn), 2, "no", "failed")
+            world = await World.on(conn)
+            await fail(world, 2, "no", "failed")
+            await world.cancel([*await world.enqueue(3), *await world.enqueue(1, "stopped")])
 
-    asyncio.run(fail_two())
-    for queue, jobs in {"default": "3", "stopped": "1"}.items():
-        awa("enqueue", "--kind", "k", "--queue", queue, "--repeat", jobs)
-    for job_id in "3456":
-        assert awa("job", "cancel", job_id).code == 0
+    asyncio.run(end_jobs())
 
 
 @pytest.mark.parametrize(
@@ -61,10 +59,8 @@ def test_terminal_shows_each_warning_once_with_its_search_term(awa, ended):
     assert out.count("3 cancelled jobs") == 1
     (term,) = re.findall(r"add to the search: (\S+)", out)
     out = awa("bulk", "retry", f"queue:default {term}", "--preview").out
-    assert ("2 jobs would be retried" in out, "cancelled" in out.partition("\n")[2]) == (
-        True,
-        False,
-    )
+    assert "2 jobs would be retried" in out
+    assert "cancelled jobs" not in out
 
 
 @pytest.mark.parametrize(("consents", "retried"), [(False, 2), (True, 5)])
@@ -97,7 +93,7 @@ async def test_skipped_jobs_are_left_out_and_can_be_selected(console, conn, runn
 async def test_offer_keeps_the_new_values_of_an_edit_out_of_addresses(console, conn):
     await add_jobs(conn, 2, args={"key": "old"})
     await add_jobs(conn, 1, args={"key": "broken"})
-    rule = await console.get("/rules/new", q="arg:key=broken", action="hold", check="1")
+    rule = await console.get("/rules/new", q='args:{"key":"broken"}', action="hold", check="1")
     await console.send(rule, "/rules/new")
     edit = {"q": "kind:work", "op_kind": "edit_args", "edit_args.set": '{"key": "s3cret"}'}
     page = await console.send(await console.get(NEW), "/check", 200, check="1", **edit)

@@ -28,8 +28,9 @@ def test_first_sentence_says_that_jobs_move_to_a_destination(op_kind, field):
 def test_terminal_shows_warnings_and_what_is_left_out_before_the_sample(awa):
     for queue in ("a", "a", "b"):
         awa("enqueue", "--kind", "k", "--queue", queue)
+    awa("queue", "pause", "b")
     out = awa("bulk", "move", "kind:k", "--to", "b", "--preview").out
-    parts = ("2 jobs would be moved to b.", "has no worker", "1 job already has", "First jobs")
+    parts = ("2 jobs would be moved to b.", "is paused", "1 job already has", "First jobs")
     places = [out.index(part) for part in parts]
     assert places == sorted(places)
 
@@ -75,7 +76,7 @@ async def test_ended_operation_names_the_listed_values_that_changed_nothing(cons
     listed = {"args_in": {"path": "order", "values": ["17", "404"]}}
     operation = await operate(conn, runner, "cancel", {}, listed)
     page = await console.get(f"/operations/{operation['id']}")
-    assert "No job for 1 value of the list: 404." in page.one(class_="notice").text
+    assert "No job for 1 value of the list: 404." in page.one(**{"data-part": "gates"}).text
     assert "Changed" in page.one(class_="op-accounts").text
     assert not re.search("processed", page.text, re.IGNORECASE)
 
