@@ -98,7 +98,7 @@ async def test_offer_keeps_the_new_values_of_an_edit_out_of_addresses(console, c
     edit = {"q": "kind:work", "op_kind": "edit_args", "edit_args.set": '{"key": "s3cret"}'}
     page = await console.send(await console.get(NEW), "/check", 200, check="1", **edit)
     assert page.says("3 jobs will be")
-    assert not any("s3cret" in address for address in page.links)
+    assert not any("s3cret" in address for address in page.links())
     offer = page.one(id="warnings").one("form")
     fields = {field.attributes["name"]: field.attributes["value"] for field in offer.all("input")}
     assert (await console.send(page, "/check", 200, **fields)).says("2 jobs will be")

@@ -38,7 +38,7 @@ async def ask_separately(
     more = jobs_to_change(whole) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
         return ask(out, whole, None, max_jobs), []
-    out.show(preview_page(with_limit(others, max_jobs)))
+    out.show(preview_page(with_limit(others | {"costs": whole["costs"]}, max_jobs)))
     out.warn([f"The search also matches {quantity(more)} that you will be asked about next."])
     _confirm(out, others, None, max_jobs)
     known = outline(others).warnings

@@ -13,6 +13,7 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import approval, lists, wording
 from awa.batch.api.operations import check_may_submit
+from awa.batch.effects import Effect
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.outline import leaving_out, needing_consent
 from awa.batch.pages import check as pages
@@ -140,7 +141,8 @@ async def _page(
     letters_url = _letters_url(request, operation)
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
-    if whole is not None and which["which"] is not None:
+    # The preview has the exact number, except that a dedupe counts only the duplicates.
+    if whole and which["which"] is not None and not whole.spec.effect & Effect.MERGES:
         which["which"] = replace(which["which"], eligible=Count(whole.count.jobs))
     return render(
         request,
