@@ -197,6 +197,7 @@ CREATE TABLE awa.batch_operations (
     arrived_later bigint DEFAULT 0 NOT NULL,
     unchecked bigint,
     remains jsonb,
+    waits_for jsonb,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -360,7 +361,8 @@ CREATE TABLE awa.workflow_steps (
     children int8multirange,
     function text,
     classes text,
-    compensates boolean
+    compensates boolean,
+    notes text
 );
 CREATE TABLE awa.rule_jobs (
     rule_id uuid NOT NULL,
@@ -376,6 +378,8 @@ CREATE TABLE awa.rule_jobs (
     before jsonb,
     run_at timestamp with time zone,
     value_key bigint,
+    found_seq bigint,
+    found_deferred_at timestamp with time zone,
     CONSTRAINT rule_jobs_outcome_check CHECK ((outcome = ANY (ARRAY['held'::text, 'let_through'::text, 'changed'::text, 'left_alone'::text])))
 );
 CREATE TABLE awa.rule_values (
@@ -1124,6 +1128,11 @@ CREATE TABLE awa.bypassed_locks (
     key integer NOT NULL,
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+CREATE TABLE awa.celery_cancellations (
+    job_id bigint NOT NULL,
+    kind text NOT NULL,
+    due_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
 CREATE TABLE awa.celery_chords (
     group_id text NOT NULL COLLATE pg_catalog."C",
     size integer,
@@ -1138,11 +1147,15 @@ CREATE TABLE awa.celery_jobs (
     task_id text NOT NULL COLLATE pg_catalog."C",
     check_at timestamp with time zone DEFAULT (clock_timestamp() + '2 days'::interval) NOT NULL,
     started_by uuid,
-    started_attempt integer
+    started_attempt integer,
+    reported text,
+    retry json,
+    has_continued boolean DEFAULT false NOT NULL
 );
 CREATE TABLE awa.celery_notes (
     app text NOT NULL,
-    notes text[] NOT NULL
+    notes text[] NOT NULL,
+    has_other_backend boolean DEFAULT true NOT NULL
 );
 CREATE TABLE awa.celery_parts (
     group_id text NOT NULL COLLATE pg_catalog."C",
@@ -2134,7 +2147,8 @@ CREATE TABLE awa.task_keys (
     kind text NOT NULL,
     unique_opts jsonb,
     concurrency_key text,
-    args_form jsonb
+    args_form jsonb,
+    parameters text
 );
 CREATE TABLE awa.unchecked_jobs (
     operation_id uuid NOT NULL,
@@ -2317,6 +2331,14 @@ CREATE VIEW awa.wanted_rules AS
            FROM awa.runtimes t
           WHERE ((t.state = 'alive'::text) AND (t.app = d.app) AND (('	'::text || d.version) = ANY (t.schedules)))))
   ORDER BY app, name, first_declared_at DESC;
+CREATE TABLE awa.workflow_signal_gates (
+    workflow_id bigint NOT NULL,
+    sender bigint,
+    lane_seq bigint,
+    name text NOT NULL COLLATE pg_catalog."C"
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.workflow_signal_gates REPLICA IDENTITY FULL;
 CREATE TABLE awa.workflow_signal_keys (
     workflow_id bigint NOT NULL,
     signal_id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
@@ -2331,7 +2353,8 @@ CREATE TABLE awa.workflow_values (
     bytes integer DEFAULT 0 NOT NULL,
     value json,
     error jsonb,
-    classes text
+    classes text,
+    notes text
 );
 ALTER TABLE ONLY awa.job_results ATTACH PARTITION awa.job_results_kept FOR VALUES IN ('-1');
 ALTER TABLE ONLY awa.activity
@@ -2362,6 +2385,8 @@ ALTER TABLE ONLY awa.callbacks
     ADD CONSTRAINT callbacks_pkey PRIMARY KEY (callback_id);
 ALTER TABLE ONLY awa.cancelled_children
     ADD CONSTRAINT cancelled_children_pkey PRIMARY KEY (workflow_id, job_id);
+ALTER TABLE ONLY awa.celery_cancellations
+    ADD CONSTRAINT celery_cancellations_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.celery_chords
     ADD CONSTRAINT celery_chords_pkey PRIMARY KEY (group_id);
 ALTER TABLE ONLY awa.celery_jobs
@@ -2500,6 +2525,8 @@ ALTER TABLE ONLY awa.workflow_chores
     ADD CONSTRAINT workflow_chores_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.workflow_settings
     ADD CONSTRAINT workflow_settings_pkey PRIMARY KEY (only_row);
+ALTER TABLE ONLY awa.workflow_signal_gates
+    ADD CONSTRAINT workflow_signal_gates_int8range_int8range1_int8range2_excl EXCLUDE USING gist (int8range(workflow_id, workflow_id, '[]'::text) WITH &&, int8range((hashtext(name))::bigint, (hashtext(name))::bigint, '[]'::text) WITH &&, int8range(sender, sender, '[]'::text) WITH &&);
 ALTER TABLE ONLY awa.workflow_signal_keys
     ADD CONSTRAINT workflow_signal_keys_pkey PRIMARY KEY (workflow_id, name, key);
 ALTER TABLE ONLY awa.workflow_signals
@@ -2528,6 +2555,7 @@ CREATE INDEX callbacks_applied_at_idx ON awa.callbacks USING btree (applied_at) 
 CREATE INDEX callbacks_expires_at_idx ON awa.callbacks USING btree (expires_at) WHERE (resolved_at IS NULL);
 CREATE INDEX callbacks_job_id_idx ON awa.callbacks USING btree (job_id);
 CREATE INDEX callbacks_resolved_at_idx ON awa.callbacks USING btree (resolved_at) WHERE (resolved_at IS NOT NULL);
+CREATE INDEX celery_cancellations_due_at_idx ON awa.celery_cancellations USING btree (due_at);
 CREATE INDEX celery_chords_error_job_id_idx ON awa.celery_chords USING btree (error_job_id) WHERE (error_job_id IS NOT NULL);
 CREATE INDEX celery_jobs_check_at_idx ON awa.celery_jobs USING btree (check_at);
 CREATE INDEX celery_jobs_task_id_idx ON awa.celery_jobs USING btree (task_id);
@@ -2588,6 +2616,7 @@ CREATE INDEX workflow_chores_due_at_idx ON awa.workflow_chores USING btree (due_
 CREATE INDEX workflow_chores_workflow_id_step_id_idx ON awa.workflow_chores USING btree (workflow_id, step_id);
 CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
 CREATE INDEX workflow_inbox_workflow_id_step_id_idx ON awa.workflow_inbox USING btree (workflow_id, step_id);
+CREATE INDEX workflow_signal_gates_workflow_id_idx ON awa.workflow_signal_gates USING btree (workflow_id);
 CREATE INDEX workflow_values_job_id_idx ON awa.workflow_values USING btree (job_id);
 CREATE INDEX workflow_values_step_id_idx ON awa.workflow_values USING btree (step_id) WHERE (error IS NOT NULL);
 ALTER INDEX awa.job_results_pkey ATTACH PARTITION awa.job_results_kept_pkey;
@@ -2626,6 +2655,8 @@ CREATE TRIGGER keep_past AFTER DELETE ON awa.runtimes FOR EACH ROW WHEN (((old.e
 CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.rules FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER note_approval AFTER UPDATE ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) IS DISTINCT FROM (old.approval ->> 'state'::text))) EXECUTE FUNCTION awa.note_approval();
+CREATE TRIGGER note_celery_cancelled AFTER INSERT ON awa.finished_jobs FOR EACH ROW WHEN (((new.state = 'cancelled'::text) AND (new.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
+CREATE TRIGGER note_celery_restored AFTER DELETE ON awa.finished_jobs FOR EACH ROW WHEN (((old.state = 'cancelled'::text) AND (old.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
 CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
 CREATE TRIGGER note_request AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) = 'requested'::text)) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
