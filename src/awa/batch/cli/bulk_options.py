@@ -164,7 +164,7 @@ def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
 
 def _pairs(texts: Iterable[str]) -> list[str]:
     """Split `a=1,b=2`. A value with an equals sign, such as a URL's query, keeps its commas."""
-    pairs = []
+    pairs: list[str] = []
     for text in texts:
         pieces = re.split(r",\s*(?=[^\s=,]+\s*=)", text) if _text_of(text) else [text]
         pairs += pieces if all(piece.count("=") == 1 for piece in pieces) else [text]
