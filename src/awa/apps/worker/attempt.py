@@ -30,8 +30,7 @@ from awa.workflows.threads import CURRENT_STEP
 A = TypeVar("A")
 T = TypeVar("T")
 
-# The metadata key that keeps the progress of the last attempt of an unfinished job; see
-# awa.with_progress.
+# The metadata key for the progress of an unfinished job's last attempt; see awa.with_progress.
 PROGRESS_KEY: Final = "_awa_progress"
 # How long a cancelled handler may take to end.
 UNWIND_S: Final = 1.0
