@@ -163,7 +163,9 @@ async def _find(
         error = await example_error(target, wanted.filter, [job["id"] for job in page.rows[:1]])
         is_short = cursor is None and (not page.rows or wanted.filter.ids)
         gaps = unreachable(request)
-        warnings = await remarks.about(target, wanted.filter, without=gaps) if is_short else []
+        warnings = remarks.about_spelling(wanted.filter)
+        if is_short:
+            warnings = await remarks.about(target, wanted.filter, without=gaps)
         warnings += listed.remarks
         is_empty = cursor is None and not page.rows
         hints = await history.hints(target, wanted.filter, without=gaps) if is_empty else []

@@ -14,10 +14,10 @@ from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
-from awa.core.errors import NotFound, TooSlow, nearest
+from awa.core.errors import NotFound, TooSlow, nearest, shortened
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
-from awa.core.query import exclusions
+from awa.core.query import exclusions, search_operators
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import hidden_from_filters
 
@@ -78,7 +78,7 @@ async def about(
     path = given.args_in["path"] if given.args_in else None
     of_release = await _about_release(target, given.release, without=without)
     if not (queues or kinds or given.ids or queue or path or exclusions.has_any(given)):
-        return [*of_release, *given.warnings()]
+        return [*of_release, *about_spelling(given), *given.warnings()]
 
     async def find(_: str, conn: Connection) -> _Findings:
         return _Findings(
@@ -104,7 +104,28 @@ async def about(
         *exclusions.remarks([part.idle for part in parts]),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
-    return [*of_target, *(where + remark for remark in of_filter), *of_release, *given.warnings()]
+    of_filter = [where + remark for remark in of_filter]
+    return [*of_target, *of_filter, *of_release, *about_spelling(given), *given.warnings()]
+
+
+def about_spelling(given: JobFilter) -> list[str]:
+    """Return remarks about text that may have been meant as an operator, such as `tag:a|b`."""
+    words = (given.text or "").split()
+    tags = [given.tag, given.tag_prefix, *(given.tags_any or ()), *(given.tags_all or ())]
+    names = [given.queue, given.kind, *(given.queues or ()), *(given.kinds or ()), *tags]
+    texts = [given.error_contains, given.dlq_reason]
+    advice = {word: search_operators.advice_for_word(word) for word in words}
+    advice |= {name: search_operators.advice_for_name(name) for name in names if name}
+    advice |= {text: search_operators.advice_for_error(text) for text in texts if text}
+    remarks = [
+        f"{shortened(text, 60)!r} is searched for as it is. If you meant an operator: {instead}."
+        for text, instead in advice.items()
+        if instead and " " not in text  # it was quoted
+    ]
+    if words and "values" in (given.args_in or ()):
+        free = f"{shortened(' '.join(words), 60)!r} is searched for in kinds, queues and tags."
+        remarks.append(f"{free} If it is part of an argument's value, quote that value.")
+    return remarks[:SHOWN_MAX_COUNT]
 
 
 async def _about_release(

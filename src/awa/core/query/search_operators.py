@@ -1,6 +1,7 @@
 """Recognise the operators of other query languages.
 
-A search would take them for text, and `NOT tag:vip` would select the jobs that it should spare.
+A search takes them for text. `NOT tag:vip` would select the jobs that it should spare, so it is
+refused. `tag:50%` can be just what was meant, so it only gets a warning.
 """
 
 import re
@@ -13,10 +14,12 @@ _PATTERN: Final = "the only pattern is a * at the end of a kind or tag, as in ki
 _PLAIN: Final = "write each term as field:value, without brackets, and use double quotes"
 
 NEGATIONS: Final = ("not", "no", "except", "without", "exclude", "excluding", "minus", "unless")
+_CONNECTIVES: Final = {"or": _EITHER, "xor": _EITHER, "and": _BOTH}
 _WORDS: Final = {
+    **_CONNECTIVES,
     **dict.fromkeys((*NEGATIONS, "but", "nor", "neither", "andnot", "isnt", "ne"), _EXCLUDE),
-    **dict.fromkeys(("or", "xor", "either", "in"), _EITHER),
-    **dict.fromkeys(("and", "where", "with"), _BOTH),
+    **dict.fromkeys(("either", "in"), _EITHER),
+    **dict.fromkeys(("where", "with"), _BOTH),
     **dict.fromkeys(("like", "ilike"), _PATTERN),
     **dict.fromkeys(("is", "between", "null", "to"), _PLAIN),
 }
@@ -28,19 +31,39 @@ _IN_ERRORS: Final = (
     (re.compile(r"^[~*%^]|\*$"), _PATTERN),
 )
 _IN_NAMES: Final = (
-    (re.compile(rf"^[!¬]|!=|!$|^[{_DASHES}](?!\d)|^(?:NOT$|not[:(])"), _EXCLUDE),
+    (re.compile(rf"^[!¬]|!=|^[{_DASHES}](?!\d)|^(?:NOT$|not[:(])"), _EXCLUDE),
     (re.compile(r"[|;]|^OR$"), _EITHER),
     (re.compile(r"&&|^[&+](?!\d)|^AND$"), _BOTH),
     (re.compile(r"^[~%^]|[%?$]$|^/.*/$"), _PATTERN),
     (re.compile(rf"^[(\[{{={_QUOTES}]|[<=]$|^[^(\[{{<]*[)\]}}>]$"), _PLAIN),
 )
 _IN_FREE_TEXT: Final = (
-    (re.compile(rf"!|^[{_DASHES}~^]|^(?i:not)\W"), _EXCLUDE),
+    (re.compile(rf"^[{_DASHES}~]|^(?i:not)(?:\(|\W.*:)"), _EXCLUDE),
     *_IN_NAMES,
     (re.compile(r","), _EITHER),
     (re.compile(r"&"), _BOTH),
     (re.compile(rf"^[^\w@#/.]|[(){{}}\[\]\\~\uff1a{_QUOTES}]"), _PLAIN),
 )
+
+
+def refusal_of_word(word: str) -> str | None:
+    """Return what to write instead, if a word without a field negates or connects terms."""
+    advice = advice_for_word(word)
+    connects = word.lower() in _CONNECTIVES or not any(map(str.isalnum, word))
+    return advice if connects or advice == _EXCLUDE else None
+
+
+def refusal_of_value(term: str, value: str) -> str | None:
+    """Return what to write instead, if an unquoted value negates, or hides tags to exclude."""
+    advice = advice_for_name(value) if term in {"queue", "kind", "tag", "-tag"} else None
+    if advice == _EXCLUDE or (term == "-tag" and advice in {_EITHER, _PLAIN}):
+        return advice
+    return _EXCLUDE if advice_for_error(value) == _EXCLUDE else None
+
+
+def refusal_of_argument(path: str) -> str | None:
+    """Return what to write instead, if `in:` has another comparison than `=`."""
+    return 'to compare otherwise, write match:"$.n != 17"' if path.endswith((*"!<>",)) else None
 
 
 def advice_for_word(word: str) -> str | None:
@@ -49,7 +72,7 @@ def advice_for_word(word: str) -> str | None:
 
 
 def advice_for_name(value: str) -> str | None:
-    """As `advice_for_word`, for an unquoted queue, kind, tag or value of an argument."""
+    """As `advice_for_word`, for an unquoted queue, kind or tag."""
     return _advice(_IN_NAMES, value)
 
 

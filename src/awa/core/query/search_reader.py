@@ -24,9 +24,11 @@ _NEGATED_TAG: Final = re.compile(
     rf"(?:(?:{'|'.join(operators.NEGATIONS)})\s+|[!~\-\u2010-\u2015\u2212]\s*)(tag:[\w:.,-]+)(?!\S)",
     re.IGNORECASE,
 )
-_FIELD_INSIDE: Final = re.compile(rf"(?:^|\W)(?:{'|'.join(BY_NAME)})(?:[.\[].*)?:", re.IGNORECASE)
+_FIELD_INSIDE: Final = re.compile(
+    rf"(?:^\W*|[^\w./-])(?:{'|'.join(BY_NAME)})(?:[.\[].*)?:", re.IGNORECASE
+)
 # A shell removes the quotes of error:"timed out".
-_WITH_SPACES: Final = frozenset({"error", "in", "anywhere", "-tag"})
+_WITH_SPACES: Final = frozenset({"error", "anywhere", "-tag"})
 _AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 
@@ -147,21 +149,23 @@ def _check_free_text(text: str, start: int, end: int) -> None:
         raise Unreadable(end, f"{shown!r} is not a term; write {meant[:100]}", meant)
     if written.isdecimal() or re.match(r'-\w|["$]', written):
         raise _without_name(written, end)
-    if advice := operators.advice_for_word(written):
+    is_no_text = _NOT_FREE_TEXT.search(written) or _FIELD_INSIDE.search(written[:200])
+    if advice := (operators.advice_for_word if is_no_text else operators.refusal_of_word)(written):
         literal = f"To search for the text itself, write text:{quoted(shown)}"
         raise Unreadable(end, f"{shown!r} looks like an operator; {advice}. {literal}")
-    if _NOT_FREE_TEXT.search(written) or _FIELD_INSIDE.search(written[:200]):
+    if is_no_text:
         raise _without_name(written, end)
 
 
 def _check_values(word: Word, values: tuple[Value, ...], end: int) -> None:
-    """Refuse unquoted values with an operator of another language, such as `tag:!vip`."""
+    """Refuse unquoted values whose operator would select other jobs, such as `tag:!vip`."""
     for at, value in enumerate(values):
         if value.quoted or word.takes not in {"names", "values", "text"} or word.name == "match":
             continue
-        is_pair = word.takes == "values" and at == 0
-        check = operators.advice_for_name if word.listed else operators.advice_for_error
-        advice = next(filter(None, map(check, value.text.split("=", is_pair))), None)
+        if word.takes != "values":
+            advice = operators.refusal_of_value(word.name, value.text)
+        else:  # values without a job are reported
+            advice = None if at else operators.refusal_of_argument(value.text.partition("=")[0])
         if at and is_term(value.text):
             advice = "separate terms by spaces, and values by commas: tag:a,b kind:c"
         if word.name == "release" and "," in value.text:

@@ -91,7 +91,7 @@ async def list_jobs(
             target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
         )
         warnings = listed.remarks + (
-            []
+            remarks.about_spelling(wanted)
             if page.rows or cursor
             else await remarks.about(target, wanted, without=unreachable(request))
         )

@@ -73,7 +73,11 @@ def export(
                     file.write(block)
                     bar.at(jobs.jobs)
         is_plain = jobs.jobs and not (given.reads_args or given.tags_none)
-        warnings = jobs.warnings + ([] if is_plain else await remarks.about(databases, jobs.given))
+        warnings = jobs.warnings + (
+            remarks.about_spelling(given)
+            if is_plain
+            else await remarks.about(databases, jobs.given)
+        )
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:
             result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)

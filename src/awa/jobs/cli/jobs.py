@@ -176,7 +176,9 @@ def list_jobs(
             check = near_matches.settle if before_id else near_matches.for_export
             wanted = (settled := await check(conn, chosen)).filter
             jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
-            warnings = [] if jobs and not wanted.tags_none else await remarks.about(conn, wanted)
+            warnings = remarks.about_spelling(wanted)
+            if not jobs or wanted.tags_none:
+                warnings = await remarks.about(conn, wanted)
             warnings += settled.remarks
             here: Databases = {session.out.database or SOLE: lambda: nullcontext(conn)}
             hints = [] if jobs or before_id else await history.hints(here, wanted)
