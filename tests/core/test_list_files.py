@@ -44,6 +44,10 @@ def refusal(content: str | bytes, path: str | None = "order_id", **options: str)
         "```text\n17\n007\nA-9\n```\n",
         ",order_id\n0,17\n1,007\n2,A-9\n",
         "+----+\n| order_id |\n+----+\n| 17 |\n| 007 |\n| A-9 |\n+----+\n3 rows in set (0.00 sec)\n",
+        "name:order_id\nAda:17\nBo:007\nCy:A-9\n",
+        "order_id\x01n\n17\x011\n007\x012\nA-9\x013\n",
+        "Orders\norder_id\n17\n007\nA-9\n",
+        "name,order_id\n\nAda,17\n\nBo,\n\nCy,007\n\nDi,A-9\n",
         "sep=^\nname^order_id\nAda^17\nBo^007\nCy^A-9\n",
         "Order ID,,\nCustomer,Order ID,Sum\n5,17,1\n6,007,1\n7,A-9,1\n",
         'id,args\n1,"{""order_id"": 17.000}"\n2,"{""order_id"": ""007""}"\n3,{"order_id":"A-9"}',
@@ -75,6 +79,9 @@ def test_values_are_read_from_any_table(content: str | bytes) -> None:
         ("acme\nglobex inc\n", ["acme", "globex inc"]),
         ("acme\nglobex\nweb3\n", ["acme", "globex", "web3"]),
         ("name:1\nname:2\n", ["name:1", "name:2"]),
+        ("customer_name:a\ncustomer_name:b\n", ["customer_name:a", "customer_name:b"]),
+        ("acme\n17\n18\n", ["acme", "17", "18"]),
+        ("customer_name\nacme\n17\n", ["acme", "17"]),
         ("name,customer_name\nAda,acme\n", ["acme"]),
         ('{"name": "Ada", "customer": {"name": "acme"}}', ["acme"]),
         ("17, 18, 19\n", ["17", "18", "19"]),
@@ -96,6 +103,7 @@ def test_no_value_is_lost_or_changed(content: str, values: list[str]) -> None:
         "[1,2]",
         "\ufeffid\r\n1\r\n2\r\n\r\n",
         'job_id,state,before\r\n1,processed,"{""a"":1,""b"":2}"\r\n2,skipped,\r\n',
+        "Jobs to cancel\n1\n2\n",
         "id,job_id\n8,1\n9,2\n",
         '{"job_id": 1, "state": "processed"}\n{"job_id": 2, "state": "skipped"}\n',
         '{"items": [{"id": 1}, {"id": 2}], "next_before_id": null}',
@@ -110,7 +118,6 @@ def test_ids_are_read_from_lists_and_reports(content: str) -> None:
     ("content", "path", "option", "values"),
     [
         ("Customer,Number\n5,17\n6,18\n", "order_id", {"column": "number"}, ["17", "18"]),
-        ("id\n1\n2\n", "customer.id", {"column": "id"}, ["1", "2"]),
         ("n\n17\nacme\n19\n", "n", {"column": "line"}, ["17", "acme", "19"]),
         (",Customer\nOrder,Client\n1,2\n", "customer", {"column": "client"}, ["2"]),
         ("5,17\n6,18\n", "order_id", {"column": "2"}, ["17", "18"]),
@@ -152,6 +159,13 @@ def test_a_file_with_two_readings_names_the_option_that_chooses(
             "Client\nA501\n",
             (
                 "Read 2 values from column 1, without a header. The first line counts as a value. "
+                "If it is a header, choose its name as the column."
+            ),
+        ),
+        (
+            "Client number\n501\n502\n",
+            (
+                "Read 3 values from column 1, without a header. The first line counts as a value. "
                 "If it is a header, choose its name as the column."
             ),
         ),
@@ -208,6 +222,10 @@ def test_a_spreadsheet_without_the_library_names_the_extra(monkeypatch: pytest.M
         ("order_id\n", "no values"),
         ("order_id,name\n", "no values"),
         ("order_id,order_id\n1,2\n", "columns 1 and 2"),
+        ("Number\n1001\n1002\n2\n", "line 4 .* total"),
+        ("Number\n11\n12\nKeep\n7\n", "line 4 .* header or a value"),
+        ("17\norder_id\n18\n", "line 1 .* title or a value"),
+        ("      name\norder_id  \n17     Ada\n", "line 1 .* title or a value"),
         ("1,234\n5,678\n", "several cells"),
         ("name,order_id\nAda,1\nBo, Jr.,2\n", "line 3 .* more or fewer cells"),
         ("name,order_id,n\n17,3\n", "line 2 .* more or fewer cells"),

@@ -121,6 +121,8 @@ def test_empty_cells_are_counted() -> None:
         pytest.param("order_id,n\n" + "acme,a\n" * 20 + "n,order_id\nc,7\n", id="swapped"),
         "n,order_id\na,11\nb,12\n\nKeep,\nc,7\n",
         "n,order_id\na,11\nb,12\nKeep:\nc,7\n",
+        "n,order_id\na,11\n\nKeep,\n\nc,7\n",
+        "Order number\n11\n12\n\nKeep these 2\n7\n",
         "Cancel:\n- 11\n- 12\n\nKeep:\n- 7\n",
         "order_id\n11\nKeep\norder_id\n7\n",
         "order_id\nacme\nkeep\norder_id\nglobex\n",

@@ -242,6 +242,20 @@ def short_forms():
     return shifted["spec"]["shift_seconds"]
 
 
+def literal_input():
+    def count(*words):
+        return len(run_command("job", "list", "queue:literal", *words)["items"])
+
+    given = ["--kind", "plain", "--queue", "literal", "--tag", "50%"]
+    run_command("enqueue", *given, "--args", json.dumps({"n": 17, "path": "/a/", "code": "002"}))
+    counts = list(map(count, ("tag:50%", "in:path=/a/", "in:code=001,002", "in")))
+    with TemporaryDirectory() as folder:
+        for content in "Number\n17\n18\n", "name:n\nAda:17\n":
+            (listed := Path(folder, "list.csv")).write_text(content)
+            counts.append(count("--values-from", str(listed), "--arg", "n"))
+    return counts
+
+
 async def main(names):
     client.periodic("leap day", "0 3 29 2 *", dict, {"a": None}, kind="plain", queue="schedules")
     where = {"kind": "plain", "queue": "unused", "timezone": "Europe/Berlin"}

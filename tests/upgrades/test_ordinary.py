@@ -17,9 +17,10 @@ SINCE = {
     "rules": RELEASES[2],
     "command_line": RELEASES[3],
     "short_forms": RELEASES[3],
+    "literal_input": RELEASES[3],
 }
 # Programs with input that these releases refused by mistake.
-BROKEN_IN = {"short_forms": RELEASES[4:6]}
+BROKEN_IN = dict.fromkeys(("short_forms", "literal_input"), RELEASES[4:6])
 
 
 @pytest.fixture(scope="module")

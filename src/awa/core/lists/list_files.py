@@ -20,6 +20,7 @@ FILE_MAX_CHARS: Final = 256 * 1024 * 1024
 
 _NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
 _VALUE: Final = re.compile(r"[\d@]")
+_OF_JOBS: Final = re.compile(r"(?i)(?=.*job)\D+")
 _PROTECTED: Final = re.compile(r"""^="(.*)"$|^'(?=[-=+@])""")
 _ID_WITH_PUNCTUATION: Final = re.compile(r"\W*+(\d++|\d{1,3}(?:\W\d{3})++)\W*+")
 Cells = Iterator[tuple[int, str]]
@@ -68,6 +69,7 @@ class ListReader:
             return self._of_table(reading, aligned)
         text = printouts.with_index_named(text)
         separators = [NO_SEPARATOR, *filter(text.__contains__, printouts.SEPARATORS)]
+        separators += (rare for rare in printouts.RARE_SEPARATORS if self._divides(text, rare))
         separator = max(separators, key=lambda one: self._rank(text, one))
         return self._of_table(reading, printouts.split(self.file, text, separator))
 
@@ -121,6 +123,14 @@ class ListReader:
         splits = (0, sum(len(row) > 1 for _, row in head), separator != NO_SEPARATOR)
         return max(((width(row), len(row)) for (_, row), _ in self._headers(head)), default=splits)
 
+    def _divides(self, text: str, separator: str) -> bool:
+        """Return whether a separator gives even rows, of which only the first names the column."""
+        first = text.lstrip()[:4096].partition("\n")[0]
+        if has_digit(first) or width(names := first.split(separator)) < 2 or not self._named(names):
+            return False
+        head = _head(printouts.split(self.file, text, separator, strict=False))
+        return len(head) > len(self._headers(head)) == len({len(row) for _, row in head}) == 1
+
     def _headers(self, rows: list[Row]) -> list[tuple[Row, int]]:
         """Return the cells that name the column, in the widest rows that have one."""
         named = [(row, at) for row in rows for at in self._named(row[1])]
@@ -157,7 +167,10 @@ class ListReader:
             return number - 1
         if self.column not in (None, "line"):
             raise self._ask(f"it has no column {self.column!r}", reading.names)
-        return next(at for at, cell in enumerate(first) if cell.strip())
+        at = next(at for at, cell in enumerate(first) if cell.strip())
+        if self.path is None and width(first) == 1 and _OF_JOBS.fullmatch(first[at]):
+            reading.header = reading.head[0]
+        return at
 
     def _check_title(self, reading: Reading, header: Row, at: int) -> None:
         """Refuse rows above the header that may be values, unless the column was chosen."""
@@ -167,8 +180,11 @@ class ListReader:
         if len(numbers) > 1 and not is_preamble and not number_of(self.column or ""):
             hint = f"keep only the table that is meant, or skip all above with --column {at + 1}"
             raise self.file.error("it is the header of another table", line=line, hint=hint)
+        below = next((text_at(row, at) for n, row in reading.head if n > line), "")
+        are_words = " " in below or not _VALUE.search(below)
         while self.column is None and (above := rows.get(line := line - 1)):
-            if width(above) >= width(header[1]) and len(text_at(above, at).split()) == 1:
+            is_alike = _VALUE.search(text := text_at(above, at)) or are_words
+            if is_alike and width(above) >= width(header[1]) and len(text.split()) == 1:
                 hint = f"skip it with --column {at + 1}, or read every cell with --column all"
                 raise self.file.error("it can be a title or a value", line=line, hint=hint)
 

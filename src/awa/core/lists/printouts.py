@@ -12,6 +12,7 @@ from awa.core.lists.cells import ROW_MAX_CELLS, Row
 NO_SEPARATOR: Final = "\0"
 SPACES: Final = "  "
 SEPARATORS: Final = (*"\t│|;,", SPACES)
+RARE_SEPARATORS: Final = ":^~#\x1f\x01"  # values have them too, so the header has to show them
 HEAD_ROWS: Final = 20
 CELL_MAX_CHARS: Final = 256 * 1024 * 1024
 LINE_MAX_SEPARATORS: Final = 4_000_000  # also counts those in quoted cells

@@ -50,17 +50,20 @@ class Body:
     _group: _Numbers = field(default_factory=_Numbers)
     """The rows since the last total."""
     _all_have_digits: bool = True
+    _any_has_digits: bool = False
     _any_has_spaces: bool = False
+    _has_title: bool = False
+    """True if words stand above the first number of a single column."""
 
     def cells(self, rows: Iterator[Row]) -> Iterator[tuple[int, str]]:
         """Yield the column's cell of each row that is a value. Raises ValidationError."""
         above_line, above = self.reading.header or (0, [])
-        heading, is_spaced = 0, True
+        heading, is_spaced, above_step = 0, True, 0
         title, names = name_of(self.reading.title), set(map(name_of, above))
         is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
         is_jobs = self.reading.is_jobs  # whose kinds and queues can have any name
         for line, row in rows:
-            has_gap = line - "".join(row).count("\n") > above_line + 1
+            has_gap = (step := line - "".join(row).count("\n") - above_line) > 1
             is_spaced &= has_gap or not self._all.count  # an empty line follows each row
             text = text_at(row, self.at)
             number, name = number_of(text), name_of(text)
@@ -72,19 +75,19 @@ class Body:
                 self.reading.skip("a total", line)
                 self._group = _Numbers()
             elif not (heading or number or is_jobs) and self._is_heading(row, has_gap):
-                heading, is_spaced = line, is_spaced and bool(text)
+                heading, is_spaced = line, is_spaced and (bool(text) or step == above_step)
                 yield line, row[self.at] if text else ""
             elif text:
                 if heading and not is_spaced:
                     raise self._second_table(heading)
                 heading = 0
                 if number and is_narrow:
-                    self._refuse_header(above_line, text_at(above, self.at))
+                    self._check_above(above_line, above)
                 self._note(text, number)
                 yield line, row[self.at]
             else:
                 yield line, ""
-            above_line, above = line, row
+            above_line, above, above_step = line, row, step
 
     def _continues(self, above: list[str], row: list[str]) -> bool:
         """Return whether a repeated header is all that divides two tables, as `cat` joins them."""
@@ -110,10 +113,16 @@ class Body:
             return text.endswith(":") or (is_word and is_phrase and self._all.count > 1)
         return is_word and name_of(self.reading.title) in filter(None, map(name_of, row))
 
-    def _refuse_header(self, line: int, text: str) -> None:
-        """Refuse the text above a number in a single column, if it can be a header."""
+    def _check_above(self, line: int, above: list[str]) -> None:
+        """Refuse the word above a number in a single column, if it can head another table."""
+        text = text_at(above, self.at)
         is_word = text and not has_digit(text) and not _TOTAL_LABEL.fullmatch(text)
         if is_word and name_of(text) != name_of(self.reading.title):
+            if width(above) == 1 and not self._any_has_digits:
+                # The words stay values, so none is lost, but say nothing about the rows below.
+                self._all, self._group, self._has_title = _Numbers(), _Numbers(), True
+                self._all_have_digits, self._any_has_spaces = True, False
+                return
             hint = "for a header, pass its name with --column; for a value, pass --column line"
             raise self.file.error("it can be a header or a value", line=line, hint=hint)
 
@@ -121,6 +130,7 @@ class Body:
         self._all.add(number)
         self._group.add(number)
         self._all_have_digits &= has_digit(text)
+        self._any_has_digits |= has_digit(text)
         self._any_has_spaces |= " " in text
 
     def _is_total(self, line: int, number: int, row: list[str], above: list[str]) -> bool:
@@ -145,7 +155,7 @@ class Body:
             is_bare = _TOTAL_LABEL.fullmatch(first) and not any(map(_WORD.search, others))
             return bool(is_bare) or adds_up or (seen.high > 0 and number < seen.low / 4)
         is_far = not seen.low / 4 <= number <= seen.high + NEAR
-        has_column = bool(self.reading.header or self.column)
+        has_column = bool(self.reading.header or self.column or self._has_title)
         return adds_up and seen.count > 1 and ((has_column and is_far) or not row[0].strip())
 
     def _second_table(self, line: int) -> ValidationError:
