@@ -12,7 +12,7 @@ from tests.workflows.shop import later
 async def test_timeout_waits_for_the_transaction_of_a_sender(client, conn, way):
     @client.workflow
     async def inbox():
-        return await next_message(way)
+        return await next_message(way, 0.05)  # less than the time that it waits for the sender
 
     job = await inbox.enqueue()
     async with conn.transaction():

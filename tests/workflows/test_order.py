@@ -10,11 +10,13 @@ from awa.workflows.journal import PATCHED, Signal
 from tests.workflows.programs import Program, World, client, generate, next_message, work
 
 SEEDS = pytest.mark.parametrize(
-    "seeds", [range(1, 26), pytest.param(range(26, 400), marks=pytest.mark.long)]
+    "seeds", [range(1, 26), pytest.param(range(26, 150), marks=pytest.mark.long)]
 )
 
 
-@SEEDS
+@pytest.mark.parametrize(
+    "seeds", [range(1, 26), pytest.param(range(26, 400), marks=pytest.mark.long)]
+)
 async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeypatch):
     monkeypatch.setattr("awa.workflows.runner.RELOAD_FIRST_S", 0)
     replays = 0

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -109,6 +111,18 @@ class Deadlines:
             else:
                 kept.append(event)
         return kept
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Keep the blocks' own timers from ending a wait for whose signal the workflow looks."""
+        timers = [(one.block, one.block.when()) for one in self.open if self._is_open(one)]
+        for block, _ in timers:
+            block.reschedule(None)
+        try:
+            yield
+        finally:
+            for block, when_s in timers:
+                block.reschedule(when_s)
 
     def schedule(self, replay: Replay) -> None:
         """Leave each block only the rest of its time, because steps are about to run in it."""

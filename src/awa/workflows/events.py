@@ -282,7 +282,11 @@ class Events:
             return False
         gives_up = wait is None or wait.ends_receives(replay)
         if gives_up and replay.may_look and replay.listening.must_look(due_s):
-            return bool(await replay.listening.look(replay))
+            if replay.listening.is_held(replay):
+                return False
+            with self.deadlines.paused():
+                await self.branches.guarded(replay.listening.look(replay))
+            return not replay.listening.is_held(replay)
         if wait is None:
             assert deadline is not None
             replay.passed_s = max(replay.passed_s, due_s)

@@ -47,20 +47,21 @@ class Listening:
         """Return whether a timer has to wait for `look`."""
         return not all(self.has_looked(name, due_s) for name in self.names)
 
-    async def look(self, replay: Replay) -> bool:
-        """Add the latest signals to the journal. Returns False while a sender hasn't committed."""
+    def is_held(self, replay: Replay) -> bool:
+        """Return whether timers have to wait, because a sender hasn't committed."""
+        return bool(max(replay.clock(), replay.due_s) < self.held_until_s)
+
+    async def look(self, replay: Replay) -> None:
+        """Add the latest signals to the journal, or hold the timers."""
         now_s, names = max(replay.clock(), replay.due_s), list(self.names)
-        if now_s < self.held_until_s:
-            return False
         if (signals := await replay.host.look(names, known_signals(replay), None)) is None:
-            self.held_until_s = now_s + LOOK_AGAIN_S
-            return False
+            self.held_until_s = max(replay.clock(), replay.due_s) + LOOK_AGAIN_S
+            return
         self._looked_s |= dict.fromkeys(names, now_s)
         if signals:
             replay.journal.signals = sorted([*replay.journal.signals, *signals])
             for wait in replay.events.parked:
                 replay.events.reconsider(wait)
-        return True
 
     async def close(self, replay: Replay) -> None:
         """Refuse the signals that an ended replay has given up. If one has come in the meantime, or
