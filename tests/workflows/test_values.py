@@ -17,7 +17,7 @@ import pytest
 import awa
 from awa.testing import drain, run_job
 
-ID, NOON = uuid4(), datetime(2030, 1, 1, 12, tzinfo=ZoneInfo("Europe/Berlin"))
+ID, NOON = UUID(int=7), datetime(2030, 1, 1, 12, tzinfo=ZoneInfo("Europe/Berlin"))
 
 
 class Status(StrEnum):
