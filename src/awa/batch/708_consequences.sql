@@ -82,3 +82,27 @@ LANGUAGE sql STABLE SET jit = off AS $$
             UNION ALL
             SELECT d.job_id FROM awa.deferred_jobs d WHERE d.concurrency_key IS NOT NULL) k;
 $$;
+
+-- Returns the waiting jobs with an ordering key, and some that have ended.
+-- bound: the ring and the deferred jobs
+CREATE OR REPLACE FUNCTION awa.jobs_with_ordering_key() RETURNS int8multirange
+LANGUAGE sql STABLE SET jit = off AS $$
+    SELECT range_agg(int8range(k.job_id, k.job_id + 1))
+      FROM (SELECT r.job_id FROM awa.ready_entries r WHERE r.route_shard IS NOT NULL
+            UNION ALL
+            SELECT d.job_id FROM awa.deferred_jobs d WHERE d.route_shard IS NOT NULL) k;
+$$;
+
+-- Returns the jobs that a dedupe has kept in the place of duplicates that are still cancelled.
+-- index: batch_operation_items and finished_jobs primary keys
+-- bound: the operations, and the items of the dedupes among them
+CREATE OR REPLACE FUNCTION awa.jobs_kept_by_dedupes() RETURNS int8multirange
+LANGUAGE sql STABLE SET jit = off AS $$
+    SELECT range_agg(int8range(i.kept_id, i.kept_id + 1))
+      FROM awa.batch_operations o
+     CROSS JOIN LATERAL (SELECT x.job_id, (x.before -> 'duplicate_of')::bigint AS kept_id
+                           FROM awa.batch_operation_items x
+                          WHERE x.operation_id = o.id AND x.state = 'processed' OFFSET 0) i
+     WHERE o.op_kind = 'dedupe' AND i.kept_id IS NOT NULL
+       AND (SELECT f.state FROM awa.finished_jobs f WHERE f.job_id = i.job_id) = 'cancelled';
+$$;

@@ -13,7 +13,7 @@ from psycopg import sql
 
 from awa.batch.candidates import Candidates, Counts, matching
 from awa.batch.consequences.change import Applied, Change, Group
-from awa.batch.effects import Effect
+from awa.batch.effects import CIRCUMSTANCES, Effect
 from awa.batch.kinds.base import get
 from awa.batch.plan import Count
 from awa.core.db import run
@@ -22,7 +22,6 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.ties import COLUMNS
 
 SAMPLE_MAX_JOBS: Final = 5_000
-_FLAGS: Final = ("has_new_args", "has_new_limit")
 _KEPT_COLUMNS: Final = ("id", "created_at", "run_at", "tags", "metadata")
 
 
@@ -123,7 +122,7 @@ async def _read(
 
 
 def _after(change: Change) -> sql.Composable:
-    values = {name: f"j.{name}" for name in COLUMNS} | dict.fromkeys(_FLAGS, "false")
+    values = {name: f"j.{name}" for name in COLUMNS} | dict(CIRCUMSTANCES)
     columns = ", ".join(
         f"{value} AS {n}" for n, value in (values | dict(change.spec.after)).items()
     )

@@ -33,11 +33,15 @@ STOPS, MERGES, DELETES, RERUNS, RESTORES, EDITS, MOVES, TIMES = Effect
 def values(**columns: str) -> Mapping[str, str]:
     """Return the SQL for the new values of a job `j`. The state of a deleted job is 'gone'.
 
-    Besides its columns, there are the conditions `has_new_args` and `has_new_limit`.
+    Besides its columns, there are the `CIRCUMSTANCES`.
     """
     return MappingProxyType(columns)
 
 
+CIRCUMSTANCES = values(
+    has_new_args="false", has_new_limit="false", is_replaced="false", spread_s="0::float8"
+)
+"""What the table has to know about a change besides the new values, with the defaults."""
 RELOCATED = values(
     queue="coalesce(%(to_queue)s::text, j.queue)",
     priority="coalesce(%(to_priority)s::smallint, j.priority)",

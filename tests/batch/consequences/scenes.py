@@ -315,8 +315,6 @@ class Limited(Plain):
 
 
 class Ordered(Plain):
-    dedupe_must_keep = None
-
     def options(self, place):
         return {"ordering_key": f"account-{place.n}"}
 

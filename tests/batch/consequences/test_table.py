@@ -17,8 +17,10 @@ from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.undo import Undo
 from awa.batch.preview import preview
 from awa.batch.submit import submit
+from awa.batch.undo import preview_undo
 from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.actions import ACTIONS
+from awa.testing import drain
 from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, undone, value
 from tests.rules import kit as rules
 
@@ -215,3 +217,48 @@ async def test_change_of_a_single_job_logs_its_consequences(database_url, caplog
             await client.move_job(held.id, "default")
             await client.retry(later.id)
     assert ("releases 1 job" in caplog.text, "runs 1 job early" in caplog.text) == (True, True)
+
+
+async def test_spread_past_the_expiry_is_announced(conn):
+    await conn.execute("""SELECT awa.enqueue('work', metadata => '{"_awa_expires": 600}')""")
+    for spread_s, expected in ((60, []), (7_200, [("expiring", 1, None)])):
+        spec = {"shift_seconds": 1, "spread_seconds": spread_s}
+        assert said(await preview(conn, "reschedule", WORK, spec)) == expected
+
+
+async def test_stopping_the_job_that_a_dedupe_has_kept_is_announced(conn, runner):
+    (first,) = await add_jobs(conn, 1)
+    await operate(conn, runner, "cancel", {}, WORK)
+    retry = await operate(conn, runner, "retry", {}, {"ids": [first]})
+    await add_jobs(conn, 1)
+    dedupe = await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)
+    for seen in (await preview_undo(conn, retry["id"]), await preview(conn, "cancel", WORK, {})):
+        assert said(seen) == [("duplicate", 1, None)]
+    await undone(conn, runner, dedupe)
+    assert said(await preview(conn, "cancel", WORK, {})) == []
+
+
+async def test_dedupe_of_equal_delayed_calls_has_no_warning(conn):
+    call = """SELECT awa.enqueue('work', run_at => now() + '1 h', metadata => '{"_awa_expires": 9000}')"""
+    await conn.execute(call)
+    await conn.execute(call)
+    assert (await preview(conn, "dedupe", WORK, {"per": "kind"}))["warnings"] == []
+
+
+async def test_edit_of_a_debounced_call_and_retry_after_errbacks_are_announced(database_url, conn):
+    async with awa.AsyncClient(database_url) as client:
+
+        @client.task(kind="index", debounce=awa.Debounce(key="p-{n}", seconds=600))
+        async def index(n: int): ...
+
+        @client.task(dict, kind="work")
+        async def work(job):
+            raise awa.TerminalError("declined")
+
+        await index.enqueue(7)
+        canvas = {"secret_canvas": '{"errbacks":[{"task":"refund"}]}'}
+        await client.insert({}, kind="work", metadata={"celery": {"_call": canvas}})
+        await drain(client)
+    edit = await preview(conn, "edit_args", {"kind": "index"}, {"set": {"n": 8}})
+    assert said(edit) == [("debounced", 1, None)]
+    assert said(await preview(conn, "retry", WORK, {})) == [("chained", 1, None)]

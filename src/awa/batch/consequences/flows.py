@@ -13,10 +13,11 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
-from awa.core.query.ties import HAS_OPAQUE_BODY, TIES
+from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
 
 _OPAQUE: Final = f"({HAS_OPAQUE_BODY}) IS TRUE"
+_HAS_RUN_ERRBACKS: Final = f"""j.state = 'failed' AND strpos({CANVAS}, '"errbacks":') > 0"""
 _UNREADABLE: Final = "Awa can't read the Celery messages of {jobs}. If they are part of chains, "
 _CHAIN_ENDS: Final[Cell] = (
     Case(
@@ -68,6 +69,13 @@ FLOWS: Final[dict[str, Row]] = {
                 "This also repeats the later tasks and callbacks of the Celery chains of {jobs}.",
                 f"{COMPLETED} AND NOT {_OPAQUE}",
                 needs_consent=True,
+            ),
+            Case(
+                "The Celery errbacks of {jobs} may have reacted to the failure already, for "
+                "example with a refund.",
+                _HAS_RUN_ERRBACKS,
+                hint=_HAS_RUN_ERRBACKS,
+                has_search=False,
             ),
             Case(_UNREADABLE + "their later tasks run again.", f"{COMPLETED} AND {_OPAQUE}"),
         ),

@@ -55,6 +55,8 @@ _RULED: Final[Cell] = (
     _meets("hold"),
 )
 
+# Equal calls with a delay or a relative expiry get times that differ by moments.
+_SAME_TIME: Final = "interval '1 minute'"
 _EXPIRY: Final = "awa.expiry_time(j.metadata, j.created_at)"
 _EXPIRES_FIRST: Final = (
     "$tie AND awa.expiry_time(j.metadata, n.created_at) <= greatest(now(), n.run_at)"
@@ -63,6 +65,13 @@ _HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
 
 _RUNS_TWICE: Final = Case(
     "This brings back {jobs} whose work was left to another job, so that work may be done twice."
+)
+_IS_KEPT: Final = "j.id <@ (SELECT awa.jobs_kept_by_dedupes())"
+_KEPT_ENDS: Final = Case(
+    "A dedupe has kept {jobs} to do the work of cancelled duplicates, so that work is lost too.",
+    f"NOT {ENDED} AND NOT n.is_replaced AND {_IS_KEPT}",
+    hint=_IS_KEPT,
+    has_search=False,
 )
 _STALE_CALL: Final = Case(
     "This includes {jobs} of debounced calls. If a later call has run since, the older arguments "
@@ -112,7 +121,7 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "For {jobs}, the job that is kept is due earlier, so nothing will run at the later "
                 "time.",
-                "$tie AND j.run_at > k.run_at",
+                f"$tie AND j.run_at > k.run_at + {_SAME_TIME}",
             ),
         ),
         RERUNS: (
@@ -132,7 +141,8 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "For {jobs}, the job that is kept expires earlier. If it hasn't started by then, "
                 "the work is lost.",
-                f"awa.expiry_time(k.metadata, k.created_at) < coalesce({_EXPIRY}, 'infinity')",
+                f"awa.expiry_time(k.metadata, k.created_at) + {_SAME_TIME}"
+                f" < coalesce({_EXPIRY}, 'infinity')",
             ),
         ),
         RERUNS: (
@@ -152,6 +162,12 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "{jobs} will expire before the new time, and won't run.",
                 _EXPIRES_FIRST,
+                in_rules=False,
+            ),
+            Case(
+                "Because of the spread, {jobs} can expire before the new time, and then won't run.",
+                f"$tie AND {_EXPIRY} > greatest(now(), n.run_at) AND {_EXPIRY}"
+                " <= greatest(now(), n.run_at) + make_interval(secs => n.spread_s)",
                 in_rules=False,
             ),
             Case("{jobs} can expire while held, and then won't run.", in_rules=True),
@@ -193,6 +209,11 @@ TABLE: Final[dict[str, Row]] = {
                 "from running beside them or before them.",
                 "n.has_new_limit AND $tie",
             ),
+            Case(
+                "This edits {jobs} of debounced calls. A later call with the same key as before "
+                "the edit can replace the edited arguments.",
+                f"n.has_new_args AND NOT {ENDED} AND $tie",
+            ),
         ),
         STOPS | DELETES | MOVES | TIMES: CARRIES,
     },
@@ -208,7 +229,8 @@ TABLE: Final[dict[str, Row]] = {
             replace(_RUNS_TWICE, if_named=True),
         ),
         RESTORES: (_RUNS_TWICE,),
-        STOPS | MERGES | DELETES | EDITS | MOVES | TIMES: CARRIES,
+        STOPS | DELETES: (_KEPT_ENDS,),
+        MERGES | EDITS | MOVES | TIMES: CARRIES,
     },
     "cancelled": {
         RERUNS: (
@@ -232,6 +254,13 @@ TABLE: Final[dict[str, Row]] = {
     },
     "ordered": {
         RERUNS | MOVES: (_RESHARDED,),
-        STOPS | MERGES | DELETES | RESTORES | EDITS | TIMES: CARRIES,
+        MERGES: (
+            Case(
+                "This cancels {jobs} with an ordering key. If other jobs with that key lie between "
+                "a duplicate and the job that is kept, their work is done in another order.",
+                hint="j.id <@ (SELECT awa.jobs_with_ordering_key())",
+            ),
+        ),
+        STOPS | DELETES | RESTORES | EDITS | TIMES: CARRIES,
     },
 }

@@ -35,7 +35,7 @@ class Dedupe(Kind):
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "copy"
     effect = Effect.STOPS | Effect.MERGES
-    after = values(state="'cancelled'")
+    after = values(state="'cancelled'", is_replaced="true")
     source = DUPLICATES
     has_noops = False
     leads_to_runs = False

@@ -32,6 +32,8 @@ class Erase(Kind):
     relatives: ClassVar[Sentences] = {
         "workflows": "The children of {workflows} aren't erased: select these first, with "
         "workflow:ID. Children that still wait are cancelled.",
+        "on_cancel": "The workflows and their descendants have recorded {on_cancel} with "
+        "awa.on_cancel. Those of an erased workflow are never enqueued.",
     }
 
     def params(self) -> dict[str, Any]:

@@ -35,7 +35,8 @@ class Reschedule(Kind):
     effect = Effect.TIMES
     after = values(
         run_at="coalesce(%(to_run_at)s::timestamptz,"
-        " greatest(j.run_at, now()) + make_interval(secs => %(shift_s)s::float8))"
+        " greatest(j.run_at, now()) + make_interval(secs => %(shift_s)s::float8))",
+        spread_s="%(spread_s)s::float8",
     )
     sql = "reschedule"
     holds_by_default = True

@@ -51,8 +51,8 @@ class Retry(Kind):
     offers_dead_letters = True
     descendants = "revived"
     relatives: ClassVar[Sentences] = {
-        "failed": "The selected workflows continue from their journals, after {failed} that failed "
-        "or were cancelled run again.",
+        "failed": "The selected workflows continue from their journals. Before that, {failed} that "
+        "didn't complete will run again.",
         "letters": "The dead letter queue has {letters} of the selected workflows. Retry them "
         "first, or their workflows see the failure again.",
     }
