@@ -35,13 +35,10 @@ def test_set_refuses_the_spellings_of_other_languages(pair: str) -> None:
         read_repeated(KINDS["edit_args"], "set", [pair])
 
 
-def test_set_takes_several_arguments_with_a_warning(caplog) -> None:
-    assert read_repeated(KINDS["edit_args"], "set", ["a=1,b=x, c=y"]) == {
-        "a": 1,
-        "b": "x",
-        "c": "y",
-    }
-    assert "separates arguments" in caplog.text
+def test_set_takes_several_arguments_with_a_warning(awa: Awa, caplog) -> None:
+    ran = awa("--json", "bulk", "edit-args", "kind:a", "--set", "a=1,b=x, c=y", "--preview")
+    assert ran.document["spec"] == {"set": {"a": 1, "b": "x", "c": "y"}}
+    assert "separates arguments" in ran.err + caplog.text
 
 
 def test_a_comma_that_may_begin_another_argument_is_refused(awa: Awa) -> None:

@@ -103,7 +103,10 @@ class SpecOption:
                 hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
                 raise wrong(name, problem, hint)
             case "array" | "names" | "object":
-                return read_repeated(self.kind, self.field, given)
+                texts = _pairs(given) if self.field == "set" else given
+                if len(texts) > len(given):
+                    log.warning('a comma in --set separates arguments; to keep it, write A="a,b=1"')
+                return read_repeated(self.kind, self.field, texts)
         return given
 
     def write(self, value: Any) -> Any:
@@ -146,13 +149,9 @@ def read_spec(kind: type[Kind], given: Mapping[str, Any], reason: str | None) ->
 
 def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
     """Return the list or object of a repeated option. Each text is read as in the kind's form,
-    except for the commas of `--set`, which `_pairs` explains.
+    except that all of `--set NAME=VALUE` after the name is one value.
     """
-    if field == "set":
-        pairs = _pairs(given := list(texts))
-        if len(pairs) > len(given):
-            log.warning('a comma in --set separates arguments; to keep it, write NAME="a,b=1"')
-        texts = map(_quoted, pairs)
+    texts = map(_quoted, texts) if field == "set" else texts
     parts = [kind.parse_form({field: text}).to_json()[field] for text in texts]
     if all(isinstance(part, list) for part in parts):
         return [item for part in parts for item in part]
