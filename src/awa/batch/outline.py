@@ -101,7 +101,7 @@ def _for_later(preview: Mapping[str, Any]) -> str:
 def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
     """Yield sentences about the jobs that need no change, and those that can't be changed."""
     if noop := preview["noop"]:
-        yield wording.unchanged(preview.get("spec") or {}, noop)
+        yield wording.unchanged(preview.get("op_kind"), preview.get("spec") or {}, noop)
     ineligible = preview.get("ineligible", {})
     if ineligible is None:
         yield "Jobs that match but can't be changed. Counting them would take too long."

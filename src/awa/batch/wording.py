@@ -130,9 +130,11 @@ def effects(spec: Kind, jobs: int) -> list[str]:
     return known
 
 
-def unchanged(spec: Row, jobs: int) -> str:
+def unchanged(op_kind: str | None, spec: Row, jobs: int) -> str:
     """Return why some jobs of a preview need no change."""
     have, lack = ("has", "lacks") if jobs == 1 else ("have", "lack")
+    if op_kind == "remove_tags":
+        return f"{number_of_jobs(jobs)} {lack} the tags to remove."
     if not (steps := [step for step in ("rename", "remove") if spec.get(step)]):
         return f"{number_of_jobs(jobs)} already {have} these values."
     values = f", and {have} the values to set" if spec.get("set") else ""

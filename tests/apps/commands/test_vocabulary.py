@@ -23,6 +23,8 @@ EXEMPT = (
     "toolkit/fleet.py",
     "dead_letters/cli.py",
     "migrations/",
+    "kinds/coverage.py",
+    "401_kind_traits.sql",
 )
 SHOWN = {
     path: command

@@ -125,7 +125,8 @@ async def test_unique_keys_follow_and_conflicts_leave_the_job(
     await publish_keys(conn, tasks)
     first = await holders(conn, {"bucket": "a"}, unique_opts=unique)
     second = await holders(conn, {"bucket": "b"}, unique_opts=unique)
-    assert (await preview(conn, "edit_args", WORK, NEW))["warnings"] == []
+    seen = await preview(conn, "edit_args", WORK, NEW)
+    assert (seen["skipped"], len(seen["warnings"])) == (1, 1)
     done = await operate(conn, runner, "edit_args", NEW, WORK)
     assert done["totals"] == {"processed": {"changed": 1}, "errored": {"unique_conflict": 1}}
     assert await holders(conn, {"bucket": "new"}, unique_opts=unique) == first

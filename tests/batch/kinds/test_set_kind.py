@@ -24,7 +24,8 @@ ARGS = {"n": 1, "note": "a"}
 
 
 async def findings(conn, where, spec):
-    always, *others = (await preview(conn, "set_kind", where, spec))["warnings"]
+    seen = await preview(conn, "set_kind", where, spec)
+    always, *others = seen["warnings"][len(seen["consequences"]) :]
     assert "keep their queue" in always
     return others
 

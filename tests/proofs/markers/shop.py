@@ -61,7 +61,7 @@ def replaced(self, way):
     raise self.replace(group(log_in.s(secret(way)), app=app))
 
 
-@app.task(name="forward")
+@app.task(name="call_back")
 def forward(callback):
     pass
 
