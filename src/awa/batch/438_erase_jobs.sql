@@ -70,7 +70,7 @@ BEGIN
            AND EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = o.id)
          GROUP BY 1
     LOOP
-        keys := ARRAY(SELECT awa.arg_key(j.args, report.path) FROM awa.job_places j
+        keys := ARRAY(SELECT awa.listed_key(j.args, report.path) FROM awa.job_places j
                        WHERE j.id = ANY (p_ids));
         DELETE FROM awa.unmatched_values u
          WHERE u.operation_id = ANY (report.operations) AND u.value = ANY (keys);

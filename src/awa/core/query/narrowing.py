@@ -40,7 +40,9 @@ def _candidates(search: Search, by: str, value: Value) -> Iterator[str]:
         yield search.having(by, word(by, value))
     else:
         listed = search.filter.args_in
-        if isinstance(value, str) and (listed is None or listed["path"] == name):
+        # For `in:`, these two texts are the same as the booleans.
+        is_text = isinstance(value, str) and value not in ("true", "false")
+        if is_text and (listed is None or listed["path"] == name):
             with suppress(ValidationError):
                 yield search.having("in", write({"args_in": {"path": name, "values": [value]}}))
         yield f"{search.text} {word('match', _predicate(name, value))}"
