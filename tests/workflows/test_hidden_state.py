@@ -8,6 +8,7 @@ import pytest
 import awa
 from awa.testing import drain, run_job
 from tests.fixtures.waiting import eventually
+from tests.workflows.shop import later
 from tests.workflows.test_changes import App
 
 
@@ -56,6 +57,52 @@ async def test_branch_may_change_what_the_step_of_another_has_got(client):
 
     await client.start(["default"])
     assert await client.result(await flow.enqueue(), timeout=60) == [0, 1, 2]
+
+
+async def test_object_that_a_step_moves_stays_the_same_object(client):
+    def reverse(carts: list) -> None:
+        carts.reverse()
+
+    @client.workflow
+    async def flow():
+        cart = {"total": 2}
+        await awa.step(reverse, carts := [cart, {"total": 1}])
+        cart["total"] += 10
+        await awa.sleep(1)
+        return carts
+
+    job = await flow.enqueue()
+    await drain(client, now=later(minutes=1))
+    assert await client.result(job, timeout=0) == [{"total": 1}, {"total": 12}]
+
+
+async def test_steps_may_append_to_one_list_side_by_side(client):
+    async def early(lines: list) -> None:
+        lines.append("a1")
+        await eventually(lambda: ended)
+        lines.append("a2")
+
+    async def late(lines: list) -> None:
+        lines += ["b1", "b2"]
+
+    @client.task
+    async def nothing() -> None:
+        pass
+
+    async def branch(lines):
+        await awa.step(late, lines)
+        ended.append(True)
+
+    @client.workflow
+    async def flow():
+        lines = []
+        await awa.gather(awa.step(early, lines), branch(lines))
+        await nothing.run()
+        return lines
+
+    ended = []
+    await client.start(["default"])
+    assert await client.result(await flow.enqueue(), timeout=60) == ["a1", "b1", "b2", "a2"]
 
 
 async def test_follow_up_that_would_be_lost_is_refused(offline):

@@ -39,7 +39,10 @@ class Annotation:
     def __init__(self, schema: Any) -> None:
         nodes = list(_nodes(schema))
         self.names = {node["cls"].__name__ for node in nodes if node["type"] in _CLASSES}
-        self.has_factories = any(
+        self.has_private = any(
+            getattr(node.get("cls"), "__private_attributes__", None) for node in nodes
+        )
+        self.has_factories = self.has_private or any(
             node.get("default_factory") not in _CONSTANT_FACTORIES for node in nodes
         )
         self.has_any = any(

@@ -5,14 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Protocol
 
-from awa.core.arguments.details import restore
 from awa.core.tasks.task import Task
 from awa.workflows.defaults import with_defaults
 from awa.workflows.errors import WorkflowError
 from awa.workflows.exact import EXACT_HINT
 from awa.workflows.journal import Entry
+from awa.workflows.private import restored
 from awa.workflows.replay import Replay
-from awa.workflows.typed import build
 from awa.workflows.values import ClassChanged, Reader, task_reader
 
 
@@ -37,7 +36,7 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
         value = with_defaults(
             replay, call.key, reader, text, partial(reader.read_as, classes=classes)
         )
-        return restore(value, journal.details.get(job_id), build)
+        return restored(value, journal.details.get(job_id))
     except ClassChanged as problem:
         remedy = f"annotate {call.task.kind} with the class that it returns; {EXACT_HINT}"
         replay.refuse(f"the result of step {call.key} can't be restored: {problem}", remedy)

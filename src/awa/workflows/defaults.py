@@ -11,9 +11,10 @@ from typing import Any
 
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.details import details_of, restore
+from awa.core.arguments.details import details_of
 from awa.workflows.exact import is_same
 from awa.workflows.journal import OUTCOME, Entry, as_notes
+from awa.workflows.private import differences, private_of, restored
 from awa.workflows.replay import Replay
 from awa.workflows.values import Reader, argument_annotation
 
@@ -40,15 +41,21 @@ def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any)
     while (entry := entries.get(key := next(keys))) is not None:
         _add(document, from_json(entry.value or "[]"))
         recorded.append(entry.noted("details"))
-    value = reduce(restore, recorded, read(to_json(document) if recorded else text))
+    source = to_json(document) if recorded else text
+    value, details, kept = reduce(restored, recorded, read(source)), {}, []
     write = partial(adapter.serializer.to_json, by_alias=True, round_trip=True, warnings=False)
     with suppress(ValueError):  # a default that JSON doesn't restore can't be kept
         if missing := list(_missing(document, from_json(write(value)), [])):
             _add(document, missing)
             if is_same(value, again := read(to_json(document))):
-                notes = as_notes(details=details_of(value, again))
-                entry = Entry(key, "handled", value=to_json(missing), notes=notes)
-                entries[key] = replay.new[key] = entry
+                details, kept = details_of(value, again), missing
+    if private_of(value):
+        again = reduce(restored, recorded, read(source))
+        if private := differences(value, private_of(again)):
+            details["private"] = private
+    if kept or details:
+        entry = Entry(key, "handled", value=to_json(kept), notes=as_notes(details=details))
+        entries[key] = replay.new[key] = entry
     return value
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from types import FunctionType
 from typing import Any, Final, Protocol, TypeVar, cast
 
-from awa.core.arguments.details import Details, restore
+from awa.core.arguments.details import Details
 from awa.core.context import CURRENT_REPLAY
 from awa.core.errors import text_of
 from awa.core.outcome import Decision, TerminalError, decision_in
@@ -34,10 +34,10 @@ from awa.workflows.identity import (
     with_objects,
 )
 from awa.workflows.journal import OUTCOME, Entry, as_notes, read_job, write_job
+from awa.workflows.private import restored
 from awa.workflows.replay import Host, Replay, current_replay
 from awa.workflows.step_errors import lost, read_error, write_error
 from awa.workflows.threads import CURRENT_STEP, outlast, still_running
-from awa.workflows.typed import build
 from awa.workflows.unreached import NEW_NAME
 from awa.workflows.values import are_scalars, combined, digest_of, unwrapped
 from awa.workflows.wait import RECORDED_S
@@ -168,7 +168,7 @@ class Step(Call[T_co]):
             return self.reader.read_step(text, entry.classes)
         read = partial(self.reader.read_step, classes=entry.classes)
         value = with_defaults(replay, self.key, self.reader, text, read)
-        return restore(value, entry.noted("details"), build)
+        return restored(value, entry.noted("details"))
 
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
         """Do what the workflow has seen of the step besides its outcome."""

@@ -32,6 +32,7 @@ from awa.workflows.annotation import Annotation
 from awa.workflows.definition import Workflow
 from awa.workflows.exact import classes_of, has_classes, in_zone, is_same
 from awa.workflows.payloads import fields_by_key, unknown_keys
+from awa.workflows.private import differences, private_of, put_private
 from awa.workflows.typed import build
 
 CACHED_MAX_FUNCTIONS: Final = 2_048
@@ -181,7 +182,12 @@ class Reader:
     def _stored(self, value: object, text: bytes, classes: str | None, builder: Any) -> Stored:
         read = self.read_as(text, classes)
         details = details_of(value, read, builder or None)
-        return Stored(text, classes, details or None, restore(read, details, build))
+        read = restore(read, details, build)
+        may_have_private = self.annotation.has_private or builder
+        if may_have_private and (private := differences(value, private_of(read))):
+            details["private"] = private
+            put_private(read, private)
+        return Stored(text, classes, details or None, read)
 
     def _changed(self, name: str) -> ClassChanged:
         how = f"as {self._name}" if self._is_typed else "without a return annotation"
