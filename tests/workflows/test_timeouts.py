@@ -2,12 +2,13 @@
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
 
 import awa
-from awa.apps.worker.event_loop import HandlerExecutor
+from awa.apps.worker.event_loop import watch_threads
 from awa.testing import drain, run_job
 from tests.fixtures.waiting import eventually
 from tests.workflows.shop import later, open_shop
@@ -102,6 +103,9 @@ class Bank:
     async def charge_in_thread(self) -> None:
         await asyncio.to_thread(self.charge)
 
+    async def charge_in_pool(self) -> None:
+        await asyncio.get_running_loop().run_in_executor(ThreadPoolExecutor(1), self.charge)
+
     async def refund(self) -> None:
         self.effects.append("refund")
 
@@ -109,10 +113,10 @@ class Bank:
         await eventually(self.began.is_set)
 
 
-@pytest.mark.parametrize("way", ["race", "finally", "to_thread", "option", "block"])
+@pytest.mark.parametrize("way", ["race", "finally", "to_thread", "pool", "option", "block"])
 async def test_refund_waits_for_the_thread_of_its_charge(client, caplog, way):
     bank = Bank()
-    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
+    watch_threads(asyncio.get_running_loop())
 
     async def charge_and_refund():
         try:
@@ -130,6 +134,7 @@ async def test_refund_waits_for_the_thread_of_its_charge(client, caplog, way):
         "race": lambda: awa.first(awa.step(bank.charge), awa.step(bank.has_begun)),
         "finally": lambda: awa.first(charge_and_refund(), awa.step(bank.has_begun)),
         "to_thread": lambda: awa.first(awa.step(bank.charge_in_thread), awa.step(bank.has_begun)),
+        "pool": lambda: awa.first(awa.step(bank.charge_in_pool), awa.step(bank.has_begun)),
         "option": lambda: awa.step.options(timeout=0.1, max_attempts=1)(bank.charge),
         "block": in_block,
     }

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime
+from functools import partial
 from time import monotonic
 from typing import Final
 from uuid import uuid4
@@ -20,6 +21,7 @@ from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.threads import Threads
 from awa.apps.worker.workflows import journals_in
 from awa.core.checks import QUEUE_DEFAULT, check_queue
+from awa.core.db import run
 from awa.core.engine import runtimes
 from awa.core.engine.claim import claim
 from awa.core.engine.duties import promote
@@ -88,7 +90,9 @@ async def _next(
 ) -> Attempt | None:
     """Claim a job from the first queue that has one."""
     async with client.connection() as conn:
-        while await do_chores(conn, now, settings=client.settings):
+        chores = partial(do_chores, conn, now, settings=client.settings)
+        hurry = partial(run.count, conn, "workflows/hurry_chores")
+        while await chores() or (await hurry() and await chores()):
             pass
         await advance_unread(conn, now)
         await promote(conn, now=now)

@@ -5,7 +5,8 @@ LANGUAGE sql STABLE
 
 -- Returns the children of a step that count as failed, with their last error. The others count as
 -- waiting: while the leader is about to restore or retry them, while a retried descendant hasn't
--- ended, and while there is time for an undo.
+-- ended, while the losers of their own races are being stopped, and while there is time for an
+-- undo.
 -- index: finished_jobs_failed_children; for each failure the primary keys of workflow_steps and
 --        cancelled_children, and workflow_chores (workflow_id, step_id)
 -- bound: the failed and cancelled children of the step
@@ -22,6 +23,9 @@ BEGIN ATOMIC
                      WHERE c.workflow_id = (SELECT s.workflow_id FROM awa.workflow_steps s
                                              WHERE s.id = p_step)
                        AND c.step_id = p_step AND c.action IN ('restore', 'retry', 'await'))
+                THEN false
+                WHEN EXISTS (SELECT FROM awa.workflow_chores c
+                              WHERE c.workflow_id = f.job_id AND c.action = 'abandon' OFFSET 0)
                 THEN false
                 WHEN f.state = 'failed' THEN true
                 ELSE NOT EXISTS (

@@ -91,16 +91,20 @@ BEGIN
     RETURN busy;
 END $$;
 
--- Returns whether all children of an awaited step have ended, or an awaited signal has arrived.
+-- Returns whether all children of an awaited step have ended, or an awaited signal has arrived. A
+-- workflow that awaits the end of losers awaits nothing else.
 -- index: workflow_steps (workflow_id, key), workflow_inbox (workflow_id, step_id); those of
---        awa.failed_children and awa.unreceived_signals
+--        awa.failed_children and awa.unreceived_signals; workflow_chores (workflow_id, step_id)
 -- bound: the awaited steps and their failures
 -- params: the workflow, its metadata _awa_awaits (which any program can write), the time
 CREATE OR REPLACE FUNCTION awa.can_continue(p_id bigint, p_awaits jsonb, p_now timestamptz)
 RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF EXISTS (
+    IF p_awaits ? 'losers' THEN
+        RETURN NOT EXISTS (SELECT FROM awa.workflow_chores c
+                            WHERE c.workflow_id = p_id AND c.action = 'abandon');
+    ELSIF EXISTS (
         SELECT FROM jsonb_path_query(p_awaits, '$.steps[*]') k
          CROSS JOIN LATERAL (SELECT x.id FROM awa.workflow_steps x
                               WHERE x.workflow_id = p_id AND x.key = k #>> '{}' OFFSET 0) s

@@ -1,6 +1,7 @@
 -- Returns all that the replays of these workflows need, from one snapshot. `type` is that of an
 -- entry, or one of these:
 --   open       step `id` has children that haven't ended
+--   stopping   step `id` was given up, and its children can still have an effect
 --   result     child `number` of step `id` has returned `value`
 --   failure    child `number` of step `id` has failed; `value` has its state and error
 --   pending    signal `id`, named `key`, was sent at `time_s` and hasn't been received; `compensates`
@@ -56,6 +57,9 @@ BEGIN
                 WHERE k.left_ <= (SELECT count(*) FROM awa.failed_children(k.step_id, now_))
                OFFSET 0) f ON true
         UNION ALL
+        SELECT 'stopping', c.step_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+          FROM awa.workflow_chores c WHERE c.workflow_id = w.id AND c.action = 'abandon'
+        UNION ALL
         SELECT 'pending', g.id, g.name, NULL, date_part('epoch', g.sent_at), g.payload::text, NULL,
                NULL, NULL, g.classes, g.was_skipped, NULL
           FROM awa.kept_signals(w.id) g) r;
@@ -71,7 +75,7 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY SELECT j.workflow_id, j.type, j.id, j.key, j.number, j.time_s, j.value,
                         j.child_count, j.children, j.function, j.classes, j.compensates
-                   FROM awa.journal_rows(p_ids, p_max_bytes, p_now) j;
+                   FROM awa.journal_rows(p_ids, p_max_bytes, p_now) j WHERE j.type <> 'stopping';
 END $$;
 
 -- As awa.journal_rows, for the workers of schema 30, which know neither rounds nor kept signals.
@@ -84,5 +88,5 @@ LANGUAGE sql STABLE AS $$
            j.children
       FROM awa.journal_rows(p_ids, p_max_bytes, p_now) j
      WHERE CASE j.type WHEN 'handled' THEN j.key !~ E'^#\\d+!$'
-                       WHEN 'pending' THEN NOT j.compensates ELSE true END;
+                       WHEN 'pending' THEN NOT j.compensates ELSE j.type <> 'stopping' END;
 $$;

@@ -1,5 +1,5 @@
 -- Does a part of the chores that are due. Returns how many chores and children it has dealt with.
--- It waits for no lock, except in awa.cancel_losers.
+-- It waits for no lock.
 -- moves: those of awa.cancel_children and awa.revive_children
 -- index: both of workflow_chores
 -- bound: p_limit chores, p_limit children, and that of awa.delete_journals
@@ -109,7 +109,7 @@ END $$;
 
 -- Removes examined children from their chores, and ends the empty chores. Returns how many children
 -- it has removed.
--- index: workflow_chores primary key
+-- index: the primary keys of workflow_chores, finished_jobs and workflow_steps
 -- params: arrays of equal length: chore, child, whether the child stays for another pass
 CREATE OR REPLACE FUNCTION awa.advance_chores(p_chores bigint[], p_ids bigint[], p_stays boolean[])
 RETURNS int
@@ -140,7 +140,14 @@ BEGIN
         RETURNING c.workflow_id, c.action
     ), woken AS (  -- the failures that remain count from now on
         INSERT INTO awa.workflow_inbox (workflow_id)
-        SELECT DISTINCT e.workflow_id FROM ended e WHERE e.action <> 'cancel'
+        SELECT e.workflow_id FROM ended e WHERE e.action <> 'cancel'
+        UNION
+        SELECT s.workflow_id FROM ended e
+         CROSS JOIN LATERAL (SELECT x.parent_step FROM awa.finished_jobs x
+                              WHERE x.job_id = e.workflow_id OFFSET 0) f
+         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
+                              WHERE x.id = f.parent_step OFFSET 0) s
+         WHERE e.action = 'abandon'
     )
     SELECT coalesce(sum(p.jobs), 0) INTO done FROM parts p;
     RETURN done;

@@ -48,24 +48,29 @@ BEGIN
     RETURN cardinality(workflows) - cardinality(busy);
 END $$;
 
--- Cancels the children of steps that have lost a race. Returns those to examine again.
--- moves: available | scheduled | retryable | waiting_external | running -> cancelled
--- index: those of awa.cancel_running, awa.lock_waiting_set and awa.cancel_many
--- bound: the given rows
--- It waits for the claims of running children, so the caller must not have locked jobs yet.
+-- Cancels the waiting children of steps that have lost a race, and asks the running ones to stop.
+-- Returns those to examine again, because they or their descendants can still have an effect.
+-- moves: available | scheduled | retryable | waiting_external -> cancelled
+-- index: those of awa.lock_waiting_set, awa.cancel_many, awa.with_journal and awa.is_winding_down
+-- bound: the given rows, and the entries of their descendants
+-- The worker ends the attempt of a running one, because only it knows when the handler has ended.
 CREATE OR REPLACE FUNCTION awa.cancel_losers(p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    reason constant text := 'its workflow no longer waits for it';
     locked record;
+    active bigint[];
 BEGIN
-    PERFORM awa.cancel_running(p_ids, reason);
     SELECT * INTO locked FROM awa.lock_waiting_set(p_ids, NULL, NULL, NULL);
     IF cardinality(locked.ids) > 0 THEN
-        PERFORM awa.cancel_waiting(locked.ids, locked.lanes, locked.seqs, locked.slots, reason);
+        PERFORM awa.cancel_waiting(locked.ids, locked.lanes, locked.seqs, locked.slots,
+                                   'its workflow no longer waits for it');
     END IF;
-    RETURN ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
-                  WHERE e.reason IN ('claimed', 'locked'));
+    PERFORM awa.ask_to_stop(ARRAY(SELECT a.lane_seq FROM awa.running_attempts(locked.rest) a));
+    active := ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
+                     WHERE e.reason IN ('claimed', 'locked'));
+    -- A new statement, so that it sees the chores of a workflow that has just ended.
+    RETURN active || ARRAY(SELECT w FROM unnest(awa.with_journal(p_ids)) w
+                            WHERE awa.is_winding_down(w));
 END $$;
 
 -- Counts the jobs of awa.on_cancel that cancelling these workflows and their descendants enqueues.

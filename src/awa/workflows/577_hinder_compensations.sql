@@ -1,31 +1,36 @@
--- Postpones the compensations of workflows whose descendants are still being cancelled, or whose
--- steps or descendants still run, because a refund must not come before its charge. Returns the
--- other ones of these locked chores.
--- index: workflow_chores primary key and (workflow_id, step_id); workflow_steps (workflow_id, key);
---        runtimes primary key; those of awa.descendants
--- bound: the entries of these workflows and their descendants
-CREATE OR REPLACE FUNCTION awa.unhindered_compensations(p_chores bigint[]) RETURNS bigint[]
-LANGUAGE sql VOLATILE AS $$
-    WITH hindered AS (
-        SELECT c.id, max(o.due_at) AS due_at FROM awa.workflow_chores c
-         CROSS JOIN LATERAL unnest(awa.descendants(c.workflow_id) + int8multirange(
-                                       int8range(c.workflow_id, c.workflow_id + 1))) r
-         CROSS JOIN LATERAL (SELECT x.due_at FROM awa.workflow_chores x
+-- Returns whether descendants of an ended workflow are still being cancelled, or whether its steps
+-- or those of a descendant still run.
+-- index: workflow_chores (workflow_id, step_id); workflow_steps (workflow_id, key); runtimes
+--        primary key; those of awa.descendants
+-- bound: the entries of the workflow and its descendants
+CREATE OR REPLACE FUNCTION awa.is_winding_down(p_workflow bigint) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT EXISTS (
+        SELECT FROM unnest(awa.descendants(p_workflow)
+                           + int8multirange(int8range(p_workflow, p_workflow + 1))) r
+         CROSS JOIN LATERAL (SELECT FROM awa.workflow_chores x
                               WHERE x.workflow_id >= lower(r) AND x.workflow_id < upper(r)
-                                AND x.action = 'cancel'
+                                AND x.action IN ('cancel', 'abandon')
                              UNION ALL
-                             SELECT clock_timestamp() + least(
-                                        interval '0.1 s' + (now() - c.added_at) / 10, '2 s')
-                               FROM awa.workflow_steps s
+                             SELECT FROM awa.workflow_steps s
                               WHERE s.workflow_id >= lower(r) AND s.workflow_id < upper(r)
                                 AND CASE WHEN s.type = 'handled' AND s.function = 'awa.step' THEN
                                     (SELECT x.state = 'alive' FROM awa.runtimes x
                                       WHERE x.id = (s.value #>> '{}')::uuid) END
-                             OFFSET 0) o
-         WHERE c.id = ANY (p_chores) GROUP BY c.id
-    ), postponed AS (
-        UPDATE awa.workflow_chores c SET due_at = h.due_at + interval '1 microsecond'
-          FROM hindered h WHERE c.id = h.id AND c.id = ANY (p_chores)
+                             OFFSET 0) o);
+$$;
+
+-- Postpones the compensations of workflows that are winding down, because a refund must not come
+-- before its charge. Returns the other ones of these locked chores.
+-- index: workflow_chores primary key; those of awa.is_winding_down
+-- bound: the entries of these workflows and their descendants
+CREATE OR REPLACE FUNCTION awa.unhindered_compensations(p_chores bigint[]) RETURNS bigint[]
+LANGUAGE sql VOLATILE AS $$
+    WITH postponed AS (
+        UPDATE awa.workflow_chores c
+           SET due_at = clock_timestamp()
+                        + least(interval '0.1 s' + (now() - c.added_at) / 10, '2 s')
+         WHERE c.id = ANY (p_chores) AND awa.is_winding_down(c.workflow_id) RETURNING c.id
     )
-    SELECT ARRAY(SELECT unnest(p_chores) EXCEPT SELECT h.id FROM hindered h);
+    SELECT ARRAY(SELECT unnest(p_chores) EXCEPT SELECT p.id FROM postponed p);
 $$;

@@ -12,7 +12,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, Final
 
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, Conflict
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.outcome import DELAY_MAX_S, Cancel, RetryAfter, Snooze, TerminalError, decision_in
@@ -22,7 +22,7 @@ from awa.core.units.formatting import quantity
 from awa.workflows.children import NOT_DETERMINISTIC
 from awa.workflows.continuation import Continued
 from awa.workflows.defaults import keep_arguments
-from awa.workflows.definition import AWAITS_KEY, Workflow
+from awa.workflows.definition import AWAITS_KEY, UNAWAITED, Workflow
 from awa.workflows.errors import WorkflowChanged
 from awa.workflows.inline import Step
 from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
@@ -81,7 +81,9 @@ class _Attempt:
         followers, reports = attempt.followers, (attempt.changes, attempt.progress)
         while True:
             before = set(self._recorded)
-            replay = await self._replay(is_probed=is_probed)
+            if (journal := await self.load()).stopping_steps:
+                return self._wait_for_losers(journal)
+            replay = await self._replay(journal, is_probed=is_probed)
             if replay.outcome == "probed":
                 is_probed, (attempt.changes, attempt.progress) = True, reports
             elif replay.outcome in ("returned", "continued"):
@@ -99,9 +101,9 @@ class _Attempt:
             self._job.args.update(deepcopy(args) or self._read_args())
             attempt.followers = followers
 
-    async def _replay(self, *, is_probed: bool) -> Replay:
+    async def _replay(self, journal: Journal, *, is_probed: bool) -> Replay:
         """Replay, and record the new entries. Raises the error of the replay."""
-        replay = self._new_replay(await self.load(), host=self, is_probed=is_probed)
+        replay = self._new_replay(journal, host=self, is_probed=is_probed)
         await run_replay(replay)
         if replay.is_doubtful:
             missed_keys = await missed_calls(partial(self._trial, await self.load()))
@@ -207,6 +209,8 @@ class _Attempt:
 
     async def record(self, entries: Sequence[Entry]) -> None:
         if entries:
+            if self._attempt.why == UNAWAITED:
+                raise Conflict(f"job {self._job.id} has lost a race, and starts nothing more")
             self._latest_signal = await self._store.record(self._owner, entries)
             self._note_recorded(entries)
 
@@ -271,6 +275,12 @@ class _Attempt:
             message = "job %d (%s) has completed without running step %s; add the missing `await`"
             log.warning(message, self._job.id, self._job.kind, key)
         return replay.result
+
+    def _wait_for_losers(self, journal: Journal) -> Snooze:
+        """Wait for the children that were given up, so that no refund comes before its charge."""
+        keys = [key for key, entry in journal.entries.items() if entry.id in journal.stopping_steps]
+        self._note({AWAITS_KEY: {"steps": keys, "losers": True}})
+        return Snooze(min(max(self._due_s - self._clock(), 0.0) + WAIT_MAX_S, DELAY_MAX_S))
 
     def _wait(self, replay: Replay) -> Snooze:
         awaits: dict[str, Any] = {}

@@ -155,6 +155,7 @@ class _Children(Wait):
         else:
             given_up = Entry(self.key + OUTCOME, "handled", value="[]", function=FIRST)
             replay.given_up.append(given_up)
+            replay.has_losers |= given_up.key not in replay.journal.entries
 
     def note_awaited(self, replay: Replay) -> None:
         replay.awaited_steps[self.key] = None

@@ -22,6 +22,8 @@ AWAITS_KEY: Final = "_awa_awaits"
 PARENT_KEY: Final = "_awa_parent"  # of a child: the id of its workflow
 # Of a job of `on_cancel` and its descendants: the id of the cancelled workflow.
 COMPENSATES_KEY: Final = "_awa_compensates"
+# Why a worker stops a child that has lost a race or timed out.
+UNAWAITED: Final = "no longer awaited"
 CONTINUED_KEY: Final = "_awa_continued"  # how often the workflow has continued as new
 
 

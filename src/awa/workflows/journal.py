@@ -64,6 +64,11 @@ class Entry:
         return self.type == "handled" and _ROUND.fullmatch(self.key) is not None
 
     @property
+    def cancels_children(self) -> bool:
+        """True if it gives up the children of another entry."""
+        return self.type == "handled" and self.function == FIRST
+
+    @property
     def is_progress(self) -> bool:
         """True if recording it gives the workflow its attempts back."""
         return self.type not in ("handled", "rejected")
@@ -113,6 +118,7 @@ class Journal:
 
     entries: dict[str, Entry] = field(default_factory=dict)
     open_steps: set[int] = field(default_factory=set)
+    stopping_steps: set[int] = field(default_factory=set)  # given up, but their children may run
     results: dict[int, str | bytes] = field(default_factory=dict)  # by child
     classes: dict[int, str] = field(default_factory=dict)  # by child; see `exact`
     details: dict[int, Any] = field(default_factory=dict)  # by child; see `arguments.details`
@@ -175,6 +181,8 @@ async def load_journals(
             journal.add_result(number, value, more[1], more[3])
         elif kind == "open":
             journal.open_steps.add(row_id)
+        elif kind == "stopping":
+            journal.stopping_steps.add(row_id)
         elif kind == "failure":
             journal.failures.setdefault(row_id, {})[number] = from_json(value)
         elif kind == "pending":

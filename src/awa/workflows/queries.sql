@@ -62,6 +62,22 @@ SELECT ARRAY(SELECT f.job_id FROM awa.finished_jobs f
               WHERE f.job_id = ANY (%(ids)b::bigint[]) AND nullif(f.state, 'cancelled') IS NULL)
 
 
+-- name: losers
+-- Returns those of these children that their workflow has given up.
+-- index: workflow_chores (workflow_id, step_id)
+-- params: arrays of equal length: ids, workflows
+SELECT ARRAY(SELECT u.id FROM unnest(%(ids)b::bigint[], %(workflows)b::bigint[]) u(id, workflow_id)
+              WHERE EXISTS (SELECT FROM awa.workflow_chores c
+                             WHERE c.workflow_id = u.workflow_id AND c.action = 'abandon'
+                               AND c.children @> u.id OFFSET 0))
+
+
+-- name: hurry_chores
+-- Makes the chores due that wait for cancellations, for a test that doesn't wait for another pass.
+-- index: none; a test has few chores
+UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action IN ('abandon', 'compensate')
+
+
 -- name: advance
 -- Wakes the workflows that can continue after a worker has ended attempts.
 -- params: ids

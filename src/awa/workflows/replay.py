@@ -34,6 +34,7 @@ from awa.workflows.errors import (
 from awa.workflows.events import EXPIRED, Events
 from awa.workflows.journal import OUTCOME, Entry, Journal, Signal
 from awa.workflows.listening import Listening
+from awa.workflows.losers import new_losers, stop_for_losers
 from awa.workflows.unreached import Unavailable, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
@@ -122,7 +123,7 @@ class Replay:
         # Entries that cancel children. They count once the workflow goes on without them.
         self.given_up: list[Entry] = []
         self.unreached = Unreached(journal.entries.values(), workflow.removed)
-        self.has_added = self.has_on_cancel = self.has_enqueued = False
+        self.has_added = self.has_on_cancel = self.has_enqueued = self.has_losers = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
@@ -238,11 +239,14 @@ class Replay:
             self._raise_again()
         if self._dropped:
             self._refuse_dropped()
+        losers = new_losers(self, is_call=bool(step)) if self.has_losers else ()
         if unhandled := self.branches.current.unhandled:
             self.branch.unhandled = []
             for entry in unhandled:
                 if entry.key not in self.journal.entries and entry.type != EXPIRED:
                     self.add(entry)
+        if losers:
+            stop_for_losers(self, losers)
 
     def _raise_again(self) -> None:
         """Keep `finally` blocks from starting anything while the workflow unwinds."""

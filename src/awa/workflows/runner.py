@@ -101,7 +101,7 @@ def _prepare_retry(replay: Replay, root: Branch, error: TerminalError) -> None:
             replay.new[key] = Entry(key, "timeout", value=UNHANDLED)
         elif entry.type == "failed_step" and key + OUTCOME not in known:
             replay.new[key + OUTCOME] = Entry(key + OUTCOME, "handled", value=UNHANDLED)
-        elif entry.type == "handled" and entry.function == FIRST:
+        elif entry.cancels_children:
             # Under another key, it cancels the losers of a race without keeping a retry from them.
             own = f"{key}{len(known)}"
             replay.new[own] = Entry(own, "handled", value="[]", function=FIRST)
@@ -147,8 +147,20 @@ class _Runner:
                     break
         # What has begun is recorded, so that it doesn't run again.
         while replay.running:
-            await replay.branches.guarded(asyncio.wait(replay.running))
+            await replay.branches.guarded(self._outlast_steps())
             self._collect()
+
+    async def _outlast_steps(self) -> None:
+        """Wait for the running steps. After a stop for losers, those are cancelled meanwhile, and
+        timeouts still interrupt the steps.
+        """
+        replay = self._replay
+        is_restart = replay.outcome == "stopped" and replay.error is None
+        if replay.has_losers and is_restart and replay.host and replay.before_probe is None:
+            while replay.events.deliver_timeout():
+                pass
+            await replay.record(replay.host)
+        await asyncio.wait(replay.running)
 
     async def _advance(self) -> bool:
         """Take the next step towards an event. Returns False if the workflow has to wait."""

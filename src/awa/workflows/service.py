@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any, Final
 
@@ -76,6 +76,12 @@ async def cancelled(conn: Connection, workflow_ids: Collection[int]) -> set[int]
     """Return those of these workflows that are cancelled."""
     params = {"ids": int8_array(list(workflow_ids))}
     return set(await run.value(conn, "workflows/cancelled", params))
+
+
+async def losers(conn: Connection, parents: Mapping[int, int]) -> set[int]:
+    """Return the children that have lost a race or timed out. `parents` has their workflows."""
+    params = {"ids": int8_array(list(parents)), "workflows": int8_array(list(parents.values()))}
+    return set(await run.value(conn, "workflows/losers", params))
 
 
 async def advance(conn: Connection, workflow_ids: Collection[int]) -> None:

@@ -45,6 +45,7 @@ class StopReason(StrEnum):
     DEADLINE = "deadline"
     LOST = "lost"  # this runtime was declared dead
     SHUTDOWN = "shutdown"
+    UNAWAITED = "no longer awaited"  # by its workflow; it stays open until its handler has ended
 
 
 class Writes(Protocol):
@@ -129,9 +130,8 @@ class Attempt:
 
     def is_lost(self, cancel_grace_s: float) -> bool:
         """Return whether the attempt has ended and its handler has outlived the grace period."""
-        if not self.ended or self.why is None:
-            return False
-        return monotonic() - self.stopped_s > cancel_grace_s + UNWIND_S
+        is_stopped = self.ended and self.why is not None
+        return is_stopped and monotonic() - self.stopped_s > cancel_grace_s + UNWIND_S
 
     def is_open(self) -> bool:
         """Return whether the database hasn't recorded the end of this attempt yet."""

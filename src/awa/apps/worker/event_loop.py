@@ -58,8 +58,23 @@ async def _cancel_other_tasks() -> set[asyncio.Task[Any]]:
 
 
 async def _with_executor(main: Coroutine[Any, Any, T]) -> T:
-    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
+    watch_threads(asyncio.get_running_loop())
     return await main
+
+
+def watch_threads(loop: Any) -> None:
+    """Give a loop its executor. Steps also learn of their calls in other pools of threads, such as
+    that of Django's `sync_to_async`.
+    """
+    loop.set_default_executor(HandlerExecutor())
+    run_unwatched = loop.run_in_executor
+
+    def run_in_executor(executor: object, func: Callable[..., Any], *args: Any) -> Any:
+        if type(executor) is ThreadPoolExecutor:  # another class may have to pickle the call
+            return run_unwatched(executor, watched(partial(func, *args)))
+        return run_unwatched(executor, func, *args)
+
+    loop.run_in_executor = run_in_executor
 
 
 class HandlerExecutor(ThreadPoolExecutor):

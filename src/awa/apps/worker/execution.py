@@ -51,6 +51,9 @@ from awa.workflows.definition import PARENT_KEY
 
 # How long the child of a cancelled workflow waits after it has stopped early.
 UNWANTED_S: Final = 10.0
+_UNAWAITED: Final = AttemptResult(
+    "cancelled", error={"error": "its workflow no longer waits for it", "kind": "Cancelled"}
+)
 _NO_ATTEMPT_LEFT: Final = {
     "error": "the handler returned RetryAfter in the last attempt",
     "kind": "RetryAfter",
@@ -96,9 +99,8 @@ async def run_attempt(
         # The garbage collector closes an abandoned attempt in another context.
         if current is not None and CURRENT_JOB.get(None) is job:
             CURRENT_JOB.reset(current)
-    if attempt.is_unwanted and attempt.saw_stop and attempt.why is None:
-        # It may have returned early, so an undo must not find a result. The leader cancels it.
-        return AttemptResult("snoozed", delay_s=UNWANTED_S), monotonic() - began_s
+    if (attempt.why is not None or attempt.is_unwanted) and (ending := _unwanted(attempt)):
+        return ending, monotonic() - began_s
     if task is None:
         if isinstance(result, UnknownJobKind):
             return return_job(attempt.row, result), monotonic() - began_s
@@ -110,6 +112,16 @@ async def run_attempt(
     return _ended(attempt, task, job, result), monotonic() - began_s
 
 
+def _unwanted(attempt: Attempt) -> AttemptResult | None:
+    """Return how a child ends whose result its workflow must not get."""
+    if attempt.why is StopReason.UNAWAITED:
+        return _UNAWAITED
+    if attempt.is_unwanted and attempt.saw_stop and attempt.why is None:
+        # It may have returned early, so an undo must not find a result. The leader cancels it.
+        return AttemptResult("snoozed", delay_s=UNWANTED_S)
+    return None
+
+
 def _call(
     attempt: Attempt,
     task: Task[Any],
@@ -118,6 +130,8 @@ def _call(
     job: Job[Any],
 ) -> Awaitable[object]:
     """Call the first middleware, or the handler if there is none left."""
+    if attempt.why is not None and attempt.why is StopReason.UNAWAITED:
+        refuse_start(attempt)
     if middleware:
         return middleware[0](job, partial(_call, attempt, task, threads, middleware[1:]))
     if task.in_process and attempt.ledger.run_in_process is not None:
@@ -300,6 +314,8 @@ def _stopped(attempt: Attempt, cancelled: asyncio.CancelledError) -> AttemptResu
             return _too_long(attempt)  # already ended by past_deadline
         case StopReason.CANCELLED | StopReason.LOST:
             return AttemptResult("cancelled")  # already ended by the database, which ignores this
+        case StopReason.UNAWAITED:
+            return _UNAWAITED
         case None:
             return _failed(cancelled, message="the handler raised CancelledError")
 

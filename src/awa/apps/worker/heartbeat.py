@@ -139,7 +139,7 @@ class Heartbeat:
                 await run.count(conn, "engine/note_stopping", {"id": ledger.runtime_id})
                 self._reported_stopping = ledger.runtime_id
             await self._report_trouble(conn, ledger.runtime_id)
-            await note_unwanted(conn, older)
+            await note_unwanted(conn, older, self._worker.settings.cancel_grace_s)
         if ledger.dead:
             return
         await self._answered(ledger, older, reports, response)

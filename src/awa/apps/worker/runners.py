@@ -25,6 +25,7 @@ from awa.core.logs import Log
 from awa.core.query.job_secrets import JobSecrets
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry.job_logs import watch_logs
+from awa.workflows.definition import PARENT_KEY
 
 # A runner yields to the event loop after this time without a pause.
 YIELD_AFTER_S: Final = 0.01
@@ -139,7 +140,7 @@ class Runners:
                     attempt, self._tasks, self._threads, me, self._on_start
                 )
                 if attempt.ledger.thread_calls:
-                    await _wait_for_threads(attempt)
+                    await _wait_for_threads(attempt, ending)
             except (Exception, asyncio.CancelledError) as problem:
                 if not attempt.ended:
                     log.exception("running job %d failed unexpectedly", attempt.row.job_id)
@@ -159,8 +160,12 @@ class Runners:
             self._waking = False
 
 
-async def _wait_for_threads(attempt: Attempt) -> None:
-    """Keep the slot taken while a thread still works for a stopped attempt."""
-    while attempt.ended and (thread_id := attempt.calling_thread()) is not None:
+async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:
+    """Keep the slot taken while a thread still works for a stopped attempt. A child doesn't fail
+    before, because its workflow may go on to undo the thread's work.
+    """
+    is_child = PARENT_KEY in (attempt.row.metadata or ())
+    is_stopped = attempt.ended or (is_child and ending.error is not None)
+    while is_stopped and (thread_id := attempt.calling_thread()) is not None:
         attempt.thread_id = thread_id
         await asyncio.sleep(THREAD_CHECK_S)

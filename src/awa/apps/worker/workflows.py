@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager
 from datetime import datetime
 from functools import partial
 
-from awa.apps.worker.attempt import Attempt
+from awa.apps.worker.attempt import Attempt, StopReason
+from awa.apps.worker.cancellation import stop
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
@@ -16,7 +17,7 @@ from awa.core.logs import Log
 from awa.core.tasks.task import Tasks
 from awa.jobs.client import Transaction
 from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
-from awa.workflows.service import advance, cancelled
+from awa.workflows.service import advance, cancelled, losers
 from awa.workflows.store import DatabaseStore
 
 log = Log("awa.worker")
@@ -55,11 +56,14 @@ async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
             log.warning("waking workflows failed and is left to the leader: %s", problem)
 
 
-async def note_unwanted(conn: Connection, attempts: Iterable[Attempt]) -> None:
-    """Tell the children of cancelled workflows that they should stop."""
+async def note_unwanted(conn: Connection, attempts: Iterable[Attempt], grace_s: float) -> None:
+    """Tell the children of cancelled workflows that they should stop, and stop losers of races."""
     if parents := {attempt: parent for attempt in attempts if (parent := _parent_of(attempt))}:
         ended = await cancelled(conn, set(parents.values()))
+        lost = await losers(conn, {child.row.job_id: parent for child, parent in parents.items()})
         for attempt, parent in parents.items():
+            if attempt.row.job_id in lost and attempt.why is None and not attempt.ended:
+                stop(attempt, StopReason.UNAWAITED, grace_s)
             # One that has seen it may be stopping, even if the cancellation was undone since.
             attempt.is_unwanted = parent in ended or (attempt.is_unwanted and attempt.saw_stop)
 
