@@ -16,7 +16,9 @@ STATE = "SELECT state FROM awa.rule_values"
 PROBE_NOW = "UPDATE awa.rule_values SET due_at = now() WHERE state = 'open' RETURNING 1"
 
 
-@app.task(name="charge", autoretry_for=(OSError,), max_retries=2, default_retry_delay=3600)
+@app.task(
+    name="charge", shared=False, autoretry_for=(OSError,), max_retries=2, default_retry_delay=3600
+)
 def charge(path):
     with open(path, encoding="utf-8") as answer:  # noqa: PTH123
         return answer.read()

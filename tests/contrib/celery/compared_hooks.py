@@ -95,7 +95,7 @@ def acting_errback(request, problem, traceback):
     act("errback", acting_errback, request.id, request.kwargs)
 
 
-@app.task(name="charge", base=Acting, bind=True)
+@app.task(name="charge", shared=False, base=Acting, bind=True)
 def charge(self, ends="succeed", after="task_postrun", **_):
     if self.request.retries:  # on Redis, a late state of the first run would replace the result
         wait_for_note(f"{self.request.id} 0", after)

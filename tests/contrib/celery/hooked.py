@@ -52,8 +52,10 @@ def _charge(self, ends="succeed", **_):
     return [1]
 
 
-charge = app.task(name="charge", base=Misbehaving, bind=True)(_charge)
-charge_late = app.task(name="charge_late", base=Misbehaving, bind=True, acks_late=True)(_charge)
+charge = app.task(name="charge", shared=False, base=Misbehaving, bind=True)(_charge)
+charge_late = app.task(
+    name="charge_late", shared=False, base=Misbehaving, bind=True, acks_late=True
+)(_charge)
 
 
 @app.task(name="retry_quietly", bind=True)

@@ -50,7 +50,9 @@ async def test_migration_holds_its_locks_for_two_statements_and_the_commit(conn,
 
     monkeypatch.setattr(psycopg.AsyncCursor, "execute", noted)
     await migrate(conn)
-    assert "db/take_locks" in sent[-3]
+    # The check of the search path has a transaction of its own, after the commit.
+    checked = next(place for place, query in enumerate(sent) if "db/only_built_in" in query)
+    assert "db/take_locks" in sent[checked - 3]
 
 
 @pytest.mark.parametrize(
