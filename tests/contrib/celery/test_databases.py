@@ -2,7 +2,7 @@
 
 import json
 import pickle
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import psycopg
@@ -17,7 +17,7 @@ from awa.contrib.celery.database import database_of
 from awa.contrib.celery.internals import transport
 from awa.contrib.celery.internals.tracing import Call, Tracer
 from awa.contrib.django import apps
-from tests.contrib.celery.conftest import WAIT_S
+from awa.testing import drain
 from tests.contrib.celery.shop import add, app, routed
 
 
@@ -150,15 +150,16 @@ def test_the_length_of_a_queue_counts_its_due_jobs(idle):
         assert (app.control.purge(), queue.qsize()) == (3, 0)
 
 
-async def test_delay_is_refused_in_the_body_of_a_workflow(idle):
+async def test_delay_in_the_body_of_a_workflow_is_refused_in_a_replay(idle):
     async with awa.AsyncClient(idle.url) as client:
 
         @client.workflow
         async def order() -> None:
             routed.delay("ada", "secret")
+            await awa.sleep(0.5)
 
         job = await order.enqueue()
-        await client.start([("default", 1)])
-        ended = await client.wait_job(job.id, timeout=WAIT_S)
+        await drain(client, now=datetime.now(UTC) + timedelta(hours=1))
+        ended = await client.get_job(job.id)
     assert "would publish a Celery task again" in ended.errors[-1]["error"]
-    assert "routed" not in kinds(idle.url)
+    assert kinds(idle.url).count("routed") <= 1
