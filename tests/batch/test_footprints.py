@@ -43,7 +43,15 @@ def footprint(kind, where, spec=None):
         (("cancel", {"state": "scheduled"}), ("reschedule", X), True),
         (("cancel", X), ("reschedule", X), False),
         (("cancel", {"ties": ["limited"]}), ("set_concurrency", X), True),
-        (("move_queue", X), ("cancel", X), True),
+        (("move_queue", X), ("cancel", X), False),
+        (("move_queue", X), ("cancel", A), True),
+        (("undo move_queue", X), ("cancel", X), False),
+        (("edit_args", X), ("discard", X), False),
+        (("edit_args", X | {"state": "cancelled"}), ("cancel", X), True),
+        (("add_tags", X), ("dedupe", X), True),
+        (("cancel", X), ("dedupe", X), True),
+        (("rerun", X), ("erase", {"ids": [1]}), True),
+        (("erase", {"state": "available"}), ("cancel", X), True),
         (("move_queue", X), ("set_priority", X), True),
         (("retry", X), ("cancel", X), True),
         (("retry", X | {"state": "failed"}), ("cancel", X), False),
@@ -92,6 +100,17 @@ def test_later_operation_disturbs_only_those_that_read_what_it_changes(earlier, 
 )
 def test_earlier_operation_feeds_only_those_that_select_its_results(earlier, later, feeds):
     assert footprint(*earlier).can_feed(footprint(*later)) is feeds
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_only_changes_that_can_start_jobs_outrun_others(kind):
+    starting = {"move_queue", "set_priority", "set_kind", "set_concurrency", "reschedule"}
+    starting |= {"retry", "retry_from_dlq"}
+    releasing = starting | {"edit_args", "add_tags", "remove_tags"}
+    later, earlier = footprint(kind, X), footprint("erase", X)
+    assert later.can_outrun(earlier) is (kind in starting)
+    assert later.can_outrun(earlier, with_holds=True) is (kind in releasing)
+    assert not later.can_outrun(footprint("erase", {"kind": "y"}), with_holds=True)
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -72,7 +72,8 @@ async def test_jobs_decide_whether_two_tags_have_something_in_common(
     if is_undo:
         done = await operate(conn, runner, "cancel", {}, {"tag": "bob"})
     await stalled(conn, runner, "move_queue", {"tag": "ada"}, {"queue": "b"}, state=state)
-    request = undo(conn, done["id"]) if is_undo else submit(conn, "cancel", {"tag": "bob"}, {})
+    urgent = ("set_priority", {"tag": "bob"}, {"priority": 1})
+    request = undo(conn, done["id"]) if is_undo else submit(conn, *urgent)
     # A scan that has ended doesn't take the restored jobs.
     waits = overlaps and not (is_undo and state == "running")
     assert bool(await awaited_by(conn, runner, await request)) is waits
@@ -149,7 +150,7 @@ async def test_operation_waits_if_there_are_too_many_others_to_compare(conn, run
     monkeypatch.setattr(order, "COMPARED_MAX_OPERATIONS", 1)
     await add_jobs(conn, 1, tags=["c"])
     first, _ = [await stalled(conn, runner, "cancel", {"tag": tag}, {}) for tag in "ab"]
-    later = await submit(conn, "cancel", {"tag": "c"}, {})
+    later = await submit(conn, "move_queue", {"tag": "c"}, {"queue": "b"})
     assert await awaited_by(conn, runner, later) == str(first["id"])
 
 

@@ -3,15 +3,20 @@
 A footprint has the columns by which an operation selects jobs, and those that it changes. The first
 are derived from the SQL of the filter's fields, the others from the kind's `changes`. Each tag
 counts as a column of its own.
+
+Workers go on meanwhile, and a job that has run is lost to every repair. So a change that can let
+jobs start sooner must not pass an operation that selects them, and a stop should pass if it can.
 """
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Final, Self
 
 from awa.batch.changes import DEAD_LETTER, GONE
 from awa.batch.kinds import Kind
+from awa.batch.kinds.reschedule import Reschedule
 from awa.batch.plan import ParsedOperation
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
@@ -32,6 +37,9 @@ TAG_FIELDS: Final = ("tag", "tags_any", "tags_all", "tags_none")
 ANY_TAG: Final = "tag:*"
 # Of two changes to these columns, the second doesn't replace the first.
 NOT_OVERWRITTEN: Final = frozenset({"state", "finalized_at", "errors", "tags"})
+# These decide when a job starts. Its arguments and tags only decide whether a rule holds it.
+START_COLUMNS: Final = frozenset({"state", "kind", "queue", "priority", "concurrency_key"})
+HELD_COLUMNS: Final = START_COLUMNS | {"args", "tags"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +54,10 @@ class Footprint:
     """The columns that decide in other ways. None: any."""
     writes: Mapping[str, Values | None] = field(default_factory=dict)
     """The new values of each column. None: unknown."""
+    postpones: bool = False
+    """True if it only makes every job due later."""
+    due_at: datetime | None = None
+    """If it only sets a due time: that time."""
 
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
@@ -62,7 +74,10 @@ class Footprint:
         # A kind that compares jobs with each other may read any column.
         reads = None if spec.jobs.comparison else frozenset({"id"}).union(*columns)
         conditions = {name: given[name] for name in given.keys() - LISTING_FIELDS["state"]}
-        return cls(conditions, wants, reads, _writes(spec))
+        footprint = cls(conditions, wants, reads, _writes(spec))
+        if isinstance(spec, Reschedule):
+            return replace(footprint, postpones=(spec.shift_seconds or 0) > 0, due_at=spec.run_at)
+        return footprint
 
     @classmethod
     def unknown(cls) -> Self:
@@ -82,17 +97,35 @@ class Footprint:
         conditions = self._conditions_without(frozenset(self.writes))
         for column, name in (("kind", "kinds"), ("queue", "queues")):
             conditions |= {name: list(wants[column])} if column in wants else {}
-        return replace(self, conditions=conditions, wants=wants, reads=None, writes=writes)
+        return type(self)(conditions, wants, None, writes)
 
     @property
     def stops_jobs(self) -> bool:
         """True if no job runs after the change."""
         return _within(self.writes.get("state"), frozenset({JobState.CANCELLED, GONE}))
 
+    @property
+    def prevents_runs(self) -> bool:
+        """True if it stops jobs that can start as long as it hasn't reached them."""
+        return self.stops_jobs and bool(self.wants.get("state", WAITING_STATES) & WAITING_STATES)
+
+    def can_outrun(self, earlier: "Footprint", *, with_holds: bool = False) -> bool:
+        """Return whether this operation can let a job start that an earlier one selects.
+
+        `with_holds`: a rule holds jobs, which an edit can release.
+        """
+        states = self.writes.get("state", self.wants.get("state"))
+        if self.postpones or (states is not None and not states & WAITING_STATES):
+            return False
+        columns = HELD_COLUMNS if with_holds else START_COLUMNS
+        return bool(columns & self.writes.keys()) and self._can_change_jobs_of(earlier)
+
     def can_disturb(self, earlier: "Footprint") -> bool:
         """Return whether this operation can change what an earlier one selects, or make a change
-        that the earlier one would overwrite.
+        that the earlier one would overwrite. A stop that makes the earlier one needless doesn't.
         """
+        if self._supersedes(earlier):
+            return False
         overwritten = (self.writes.keys() & earlier.writes.keys()) - NOT_OVERWRITTEN
         meets = overwritten or self._admitting(earlier) or self._can_remove(earlier)
         return bool(meets) and not self._is_apart(earlier)
@@ -112,14 +145,37 @@ class Footprint:
         )
         return bool(self._admitting(later)) and not is_unrelated and not self._is_apart(later)
 
-    def filter_around(self, later: "Footprint") -> JobFilter:
-        """Return a filter for the jobs that this operation selects before or after another one."""
-        admitting = later._admitting(self) - {"id"}
+    def filter_around(
+        self, others: Iterable["Footprint"], among: "Footprint | None" = None
+    ) -> JobFilter:
+        """Return a filter for the jobs that this operation selects before or after the others.
+
+        With `among`, it may leave out the jobs whose state that operation doesn't change.
+        """
+        admitting = frozenset[str]().union(*(other._admitting(self) for other in others))
+        if "id" in admitting:  # a copy doesn't have the past of its original
+            admitting = admitting - {"id"} | {"errors", "metadata"}
         conditions = self._conditions_without(admitting)
-        if "state" not in admitting and "state" in self.wants:
-            states = self.wants["state"]
+        states = None if "state" in admitting else self.wants.get("state")
+        if states is None and among is not None and "state" in among.wants:
+            states = _with_waiting(among.wants["state"])
+        if states is not None:
             conditions["states"] = [JobState.FAILED if s == DEAD_LETTER else s for s in states]
         return JobFilter.model_construct(_fields_set=set(conditions), **conditions)
+
+    def _supersedes(self, earlier: "Footprint") -> bool:
+        """Return whether this operation stops their common jobs in either order."""
+        if not self.stops_jobs or self.reads is None or "id" in earlier.writes:
+            return False
+        states = earlier.wants.get("state")
+        if states is None or not states & self.wants["state"]:
+            return False  # the earlier one can only select what this one produces
+        if earlier.stops_jobs:
+            return earlier.reads is not None and earlier.writes["state"] == self.writes["state"]
+        only_edits = "state" not in earlier.writes or (
+            _within(earlier.writes["state"], WAITING_STATES) and states <= WAITING_STATES
+        )
+        return only_edits and not earlier._can_remove(self)
 
     def _admitting(self, other: "Footprint") -> frozenset[str]:
         """Return the changed columns that can bring a job into the other's selection."""
@@ -134,13 +190,14 @@ class Footprint:
 
     def _can_remove(self, other: "Footprint") -> bool:
         """Return whether the change can take a job out of the other's selection."""
-        shared = self.wants.keys() & other.wants.keys()
-        if "id" in self.writes or not all(self.wants[one] & other.wants[one] for one in shared):
-            return False
-        return any(
+        return self._can_change_jobs_of(other) and any(
             other._reads(column) or other._may_refuse(column, new)
             for column, new in self.writes.items()
         )
+
+    def _can_change_jobs_of(self, other: "Footprint") -> bool:
+        shared = self.wants.keys() & other.wants.keys()
+        return "id" not in self.writes and all(self.wants[c] & other.wants[c] for c in shared)
 
     def _is_apart(self, other: "Footprint") -> bool:
         """Return whether a column proves that no job belongs to both, before or after."""

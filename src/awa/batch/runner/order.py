@@ -1,14 +1,15 @@
 """Keep an operation behind earlier ones where the order decides the result.
 
 Before its scan, it waits for those that can make jobs match it. Before each chunk, it waits for
-those that it can disturb, if they select a job of that chunk. A job can have any two tags, so often
-only the jobs themselves show that two operations have nothing in common.
+those that it can disturb or outrun, if they select a job of that chunk. A job can have any two
+tags, so often only the jobs themselves show that two operations have nothing in common.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, TypedDict
 from uuid import UUID
 
+from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch import approval
@@ -16,14 +17,25 @@ from awa.batch.operation import BatchOperation, OperationState, operation_from_r
 from awa.batch.plan import ParsedOperation
 from awa.batch.runner.footprint import Footprint
 from awa.core.db import run
+from awa.core.db.errors import Failure, classify
 from awa.core.db.run import Connection
-from awa.core.errors import ValidationError
+from awa.core.errors import AwaError, ValidationError
+from awa.core.logs import Log
+from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
+
+log = Log("awa.operations")
 
 # With more operations to compare a chunk with, it waits until there are fewer.
 COMPARED_MAX_OPERATIONS: Final = 32
 REMEMBERED_MAX_OPERATIONS: Final = 200
 UNDOS_MAX_DEPTH: Final = 20
+# If it takes longer to show that an earlier operation adds no job, the later one waits.
+SEARCH_MAX_MS: Final = 10_000
+STOP_WARNING: Final = (
+    "Its jobs can start while it waits. To prevent that, submit it with hold_jobs, or give it a "
+    "higher priority."
+)
 
 
 class Earlier(TypedDict):
@@ -51,7 +63,9 @@ class Order:
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
             if footprint.can_feed(own):
-                return await _wait_for(conn, operation, other)
+                around = own.filter_around((ahead for _, ahead in others), among=footprint)
+                if await _may_change_any(conn, other, around):
+                    return await _wait_for(conn, operation, own, other)
         return False
 
     async def waits_to_change(
@@ -61,14 +75,24 @@ class Order:
         if not operation.pending:
             return False
         own, others = await self._with_footprints(conn, operation, earlier)
-        disturbed = (
-            (other, footprint) for other, footprint in others if own.can_disturb(footprint)
+        is_held = any(own.can_outrun(other, with_holds=True) for _, other in others) and bool(
+            await run.value(conn, "runner/has_holds", {"id": operation.id})
         )
-        chunk = {"id": operation.id, "after": operation.cursor.get("after", 0), "rows": rows}
-        for compared, (other, footprint) in enumerate(disturbed):
-            is_too_many = compared >= COMPARED_MAX_OPERATIONS
-            if is_too_many or await _selects_any(conn, other, footprint, own, chunk):
-                return await _wait_for(conn, operation, other)
+        after, compared = operation.cursor.get("after", 0), 0
+        params = {"id": operation.id, "after": after, "rows": rows, "due_at": own.due_at}
+        for position, (other, footprint) in enumerate(others):
+            chunk: sql.Composable = run.statement("runner/next_jobs")
+            if not own.can_disturb(footprint):
+                if not own.can_outrun(footprint, with_holds=is_held):
+                    continue
+                if own.due_at is not None:
+                    chunk = run.statement("runner/due_later").format(chunk=chunk)
+            feeding = (ahead for _, ahead in others[position + 1 :] if ahead.can_feed(footprint))
+            around = footprint.filter_around([own, *feeding])
+            compared += 1
+            is_too_many = compared > COMPARED_MAX_OPERATIONS
+            if is_too_many or await _selects_any(conn, other, around, chunk, params):
+                return await _wait_for(conn, operation, own, other)
         return False
 
     async def _with_footprints(
@@ -120,22 +144,50 @@ async def _footprint(
 
 
 async def _selects_any(
-    conn: Connection, other: Earlier, footprint: Footprint, own: Footprint, chunk: dict[str, object]
+    conn: Connection,
+    other: Earlier,
+    around: JobFilter,
+    chunk: sql.Composable,
+    params: Mapping[str, object],
 ) -> bool:
     """Return whether an earlier operation has listed a job of the chunk, or still may."""
-    holes = {"chunk": run.statement("runner/next_jobs")}
     if other["state"] == OperationState.RUNNING:
-        statement = run.statement("runner/has_listed").format(**holes)
-        params = {"other": UUID(other["id"])}
+        statement = run.statement("runner/has_listed").format(chunk=chunk)
+        more = {"other": UUID(other["id"])}
     else:
-        predicate = compile_filter(footprint.filter_around(own))
-        statement = run.statement("runner/may_list").format(**holes, filter=predicate.sql)
-        params = predicate.params
-    (row,) = await run.rows_of(conn, statement, chunk | params)
+        predicate = compile_filter(around)
+        statement = run.statement("runner/may_list").format(chunk=chunk, filter=predicate.sql)
+        more = predicate.params
+    (row,) = await run.rows_of(conn, statement, {**params, **more})
     return bool(row["selects"])
 
 
-async def _wait_for(conn: Connection, operation: BatchOperation, other: Earlier) -> bool:
+async def _may_change_any(conn: Connection, other: Earlier, around: JobFilter) -> bool:
+    """Return False if an earlier operation's pending items show that none matches the filter."""
+    if other["state"] != OperationState.RUNNING:
+        return True
+    predicate = compile_filter(around)
+    statement = run.statement("runner/has_listed_match").format(filter=predicate.sql)
+    params = predicate.params | {"other": UUID(other["id"])}
+    try:
+        async with conn.transaction(force_rollback=True):  # restores the settings
+            await run.row(conn, "batch/by_any_plan")
+            await run.row(conn, "batch/bounds", {"statement_ms": SEARCH_MAX_MS})
+            (row,) = await run.rows_of(conn, statement, params)
+    except AwaError as error:
+        if classify(error) is Failure.TRY_AGAIN:
+            return True
+        raise
+    return bool(row["selects"])
+
+
+async def _wait_for(
+    conn: Connection, operation: BatchOperation, own: Footprint, other: Earlier
+) -> bool:
     awaited = {"id": other["id"], "op_kind": other["op_kind"], "state": other["state"]}
+    if own.prevents_runs and not operation.hold_jobs and operation.undo_of is None:
+        awaited["warning"] = STOP_WARNING
+        message = "operation %s waits for the earlier %s operation %s. %s"
+        log.warning(message, operation.id, other["op_kind"], other["id"], STOP_WARNING)
     await run.count(conn, "runner/wait_for", {"id": operation.id, "other": Jsonb(awaited)})
     return True

@@ -1,3 +1,12 @@
+-- name: due_later
+-- Returns the jobs of the {chunk} that a new due time brings forward.
+-- index: that of awa.job_places
+-- bound: the jobs of the chunk
+-- params: due_at, and those of {chunk}
+SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk})) OFFSET 0) j
+ WHERE j.run_at > %(due_at)s
+
+
 -- name: end_waits
 -- Ends the waits for operations that have changed their state, or now have a lower priority.
 -- index: the partial index of active operations, batch_operations primary key
@@ -14,6 +23,15 @@ UPDATE awa.batch_operations b SET waits_for = NULL
           FOR NO KEY UPDATE SKIP LOCKED))
 
 
+-- name: has_holds
+-- Returns whether a rule holds jobs, other than that of the operation's own hold_jobs.
+-- index: rules (created_at, id) WHERE ended_at IS NULL
+-- bound: the active rules
+-- params: id
+SELECT EXISTS (SELECT FROM awa.rules r
+                WHERE r.ended_at IS NULL AND r.action = 'hold' AND r.id <> %(id)s)
+
+
 -- name: has_listed
 -- Returns whether another operation has yet to change a job of the {chunk}.
 -- index: batch_operation_items primary key
@@ -22,6 +40,18 @@ UPDATE awa.batch_operations b SET waits_for = NULL
 SELECT EXISTS (SELECT FROM awa.batch_operation_items k
                 WHERE k.operation_id = %(other)s AND k.job_id = ANY (ARRAY({chunk}))
                   AND k.state = 'pending') AS selects
+
+
+-- name: has_listed_match
+-- Returns whether another operation has yet to change a job that matches a filter.
+-- index: those of the filter, batch_operation_items primary key
+-- bound: a search with the filter, and the caller's time limit
+-- params: other (id), and those of the filter
+-- Begins with the jobs, because a look-up of each item of a long operation would take much longer.
+SELECT EXISTS (SELECT FROM (SELECT j.id FROM awa.jobs j WHERE {filter} OFFSET 0) m
+                WHERE EXISTS (SELECT FROM awa.batch_operation_items k
+                               WHERE k.operation_id = %(other)s AND k.job_id = m.id
+                                 AND k.state = 'pending' OFFSET 0)) AS selects
 
 
 -- name: may_list
@@ -53,6 +83,6 @@ SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])
 
 -- name: wait_for
 -- Makes the locked operation wait for another one, until runner/end_waits ends that.
--- params: id, other (its id, op_kind and state)
+-- params: id, other (its id, op_kind and state, and perhaps a warning)
 UPDATE awa.batch_operations SET waits_for = %(other)s, updated_at = clock_timestamp()
  WHERE id = %(id)s
