@@ -3,95 +3,137 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
-from functools import cached_property
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final, TypeAlias
 
 from awa.core.arguments.details import fields_of, is_model, with_part
 from awa.core.job import Job
 from awa.workflows.private import differences, private_of, put_private
 from awa.workflows.typed import typed_if_exact, untyped
-from awa.workflows.unreached import Unavailable
 from awa.workflows.values import digest_of
+
+# By the id of a container and a key: the id of the entry whose change was repeated last, the member
+# that it has left there, and the container, which keeps its id that way.
+Repeated: TypeAlias = dict[tuple[int, Any], tuple[int, object, object]]
+_Path: TypeAlias = tuple[Any, ...]
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _ABSENT: Final = object()
-_MOVED: Final = "(moved)"  # in place of a class, it precedes where a member was before
+_NEW: Final = "+"  # begins the path of an object that the step has made
 
 
 class Snapshot:
-    """The members of all lists, dicts, sets, dataclasses and models in a value, by their path."""
+    """The members of all lists, dicts, sets, dataclasses and models in a value, by their path.
 
-    def __init__(self, value: object) -> None:
+    Unless it `is_as_called`, another branch has changed the value, and a replay has other paths.
+    """
+
+    def __init__(self, value: object, *, is_as_called: bool = True) -> None:
         self._value, self._private = value, private_of(value)
-        self._held = {path: held for path, *held in _containers(value, (), ())}
+        self._objects = {path: held for path, *held in _objects(value, (), ())}
+        self._is_as_called = is_as_called
+        self._noted_by_others: dict[int, dict[Any, None]] = {}  # keys, by their container's id
 
-    def changes(self) -> list[Any]:
+    def changes(self, others: Iterable[Snapshot] = ()) -> list[Any]:
         """Return for each changed container its path, the removed keys, and the new members.
 
-        A member that can't be stored is null. Raises ValueError for such a key. Private attributes
-        come last, without a path.
+        `others` belong to steps that still run. These changes may be theirs and may not last, so
+        they record the same keys. Raises ValueError for a key that can't be stored. Private
+        attributes come last, without a path.
         """
         changes: list[Any] = []
-        for path, (container, before) in self._held.items():
+        others = list(others)
+        paths = {id(held): path for path, (held, _) in self._objects.items()}
+        for path, (container, before) in self._objects.items():
+            if before is None or isinstance(container, tuple):
+                continue
             now = _members(container) or {}
-            removed = [_typed_key(key) for key in before if key not in now]
-            added = [
-                [_typed_key(key), self._stored(member)]
-                for key, member in now.items()
-                if not _is_unchanged(before.get(key, _ABSENT), member)
-            ]
-            if removed or added:
+            changed = dict.fromkeys(
+                key
+                for key in before | now
+                if not _is_unchanged(before.get(key, _ABSENT), now.get(key, _ABSENT))
+            )
+            for other in others if changed else ():
+                other._noted_by_others.setdefault(id(container), {}).update(changed)
+            if keys := changed | self._noted_by_others.get(id(container), {}):
+                removed = [_typed_key(key) for key in keys if key not in now]
+                added = [
+                    [_typed_key(key), *self._stored(now[key], (_NEW, len(changes), number), paths)]
+                    for number, key in enumerate(key for key in now if key in keys)
+                ]
                 changes.append([path, removed, added])
         if private := differences(self._value, self._private):
             changes.append([None, [], private])
         return changes
 
-    def apply(self, changes: list[Any], lost: Callable[[], object]) -> None:
-        """Repeat changes, except where another branch has made its own since the snapshot.
+    def _stored(self, member: object, path: _Path, paths: dict[int, _Path]) -> list[Any]:
+        """Return a member, or null if it can't be stored, and links to the known objects in it."""
+        links: list[Any] = []
+        made: dict[int, _Path] = {}
+        linked: _Path | None = None
+        for inner, held, members in _objects(member, (), ()):
+            if linked is not None and inner[: len(linked)] == linked:
+                continue
+            if (target := paths.get(id(held)) or made.get(id(held))) is None:
+                made[id(held)] = (*path, *inner)
+            elif self._is_as_called or target[0] == _NEW:
+                links.append([linked := inner, target])
+            elif members is not None:  # a copy would miss later changes
+                return [None]
+        if linked == ():
+            return [None, *links]
+        if (typed := typed_if_exact(member)) is None:
+            return [None]
+        paths |= made
+        return [typed, *links]
+
+    def apply(
+        self, changes: list[Any], lost: Callable[[], object], entry_id: int, repeated: Repeated
+    ) -> None:
+        """Repeat changes, except where a later step or the code of another branch has made its own.
 
         Raises ValueError.
         """
-        for path, removed, added in changes:
+        known = {path: held for path, (held, _) in self._objects.items()}
+        for place, (path, removed, added) in enumerate(changes):
             if path is None:
                 put_private(self._value, added)
                 continue
-            if (held := self._held.get(tuple(path))) is None:
+            container, before = self._objects.get(tuple(path), (None, None))
+            if before is None:
                 raise ValueError("its arguments lack an object that it has changed")
-            container, before = held
-            now = _members(container) or {}
-            for key in reversed([untyped(key) for key in removed]):
-                if key in now and _is_unchanged(before.get(key, _ABSENT), now[key]):
+            now, is_list = _members(container) or {}, isinstance(container, list | deque)
+            gone = [untyped(key) for key in removed]
+            members = dict.fromkeys(sorted(gone, reverse=True) if is_list else gone, _ABSENT)
+            for number, (key, *stored) in enumerate(added):
+                members[untyped(key)] = _read(stored, (_NEW, place, number), known, lost)
+            for key, member in members.items():
+                was, current = before.get(key, _ABSENT), now.get(key, _ABSENT)
+                last_id, left, _ = repeated.get((id(container), key), (0, was, None))
+                is_left_by_steps = _is_unchanged(was, current) or _is_unchanged(left, current)
+                if last_id > entry_id or not is_left_by_steps:
+                    continue
+                if member is not _ABSENT:
+                    while is_list and len(container) < key:  # a step that ends later fills it
+                        repeated[id(container), len(container)] = 0, (gap := lost()), container
+                        container.append(gap)
+                    _put(container, key, member)
+                elif key in now:
                     _remove(container, key)
-            for typed_key, member in added:
-                key = untyped(typed_key)
-                if isinstance(container, list | deque):  # a step that ends later has these members
-                    container.extend(lost() for _ in range(len(container), key))
-                current = now.get(key, _ABSENT)
-                if type(current) is Unavailable or _is_unchanged(before.get(key, _ABSENT), current):
-                    _put(container, key, lost() if member is None else self._read(member))
+                repeated[id(container), key] = entry_id, member, container
 
-    @cached_property
-    def _places(self) -> dict[int, tuple[Any, Any]]:
-        return {
-            id(member): (path, key)
-            for path, (_, before) in self._held.items()
-            for key, member in before.items()
-            if type(member) not in _SCALARS and type(key) in (str, int)
-        }
 
-    def _stored(self, member: object) -> Any:
-        """Return a member's JSON value. One that has only moved has to stay the same object."""
-        place = self._places.get(id(member))
-        return typed_if_exact(member) if place is None else [_MOVED, place]
-
-    def _read(self, stored: list[Any]) -> Any:
-        if stored[0] != _MOVED:
-            return untyped(stored)
-        path, key = stored[1]
-        if (held := self._held.get(tuple(path))) is None or key not in held[1]:
+def _read(stored: list[Any], path: _Path, known: dict[_Path, Any], lost: Callable[[], Any]) -> Any:
+    """Return a new member with the known objects in it, and add its own objects to those."""
+    typed, *links = stored
+    member = lost() if typed is None else untyped(typed)
+    if typed is not None:
+        known |= {inner: held for inner, held, _ in _objects(member, path, ())}
+    for inner, target in links:
+        if tuple(target) not in known:
             raise ValueError("its arguments lack an object that it has moved")
-        return held[1][key]
+        member = _with_object(member, inner, known[tuple(target)])
+    return member
 
 
 def _members(value: Any) -> dict[Any, Any] | None:
@@ -104,15 +146,28 @@ def _members(value: Any) -> dict[Any, Any] | None:
     return None if isinstance(value, Job) else fields_of(value)
 
 
-def _containers(value: Any, path: tuple[Any, ...], around: tuple[int, ...]) -> Iterator[Any]:
-    if id(value) in around or (members := _members(value)) is None:
+def _objects(value: Any, path: _Path, around: tuple[int, ...]) -> Iterator[Any]:
+    """Yield each object in a value with its path and, if it is a container, its members."""
+    if type(value) in _SCALARS or id(value) in around:
         return
-    if not isinstance(value, tuple):
-        yield path, value, members
-    for key, member in members.items():
+    yield path, value, (members := _members(value))
+    for key, member in (members or {}).items():
         if type(member) not in _SCALARS:
-            name = key if type(key) in (str, int) else digest_of(key).hex()
-            yield from _containers(member, (*path, name), (*around, id(value)))
+            yield from _objects(member, (*path, _name(key)), (*around, id(value)))
+
+
+def _name(key: Any) -> Any:
+    return key if type(key) in (str, int) else digest_of(key).hex()
+
+
+def _with_object(value: Any, path: list[Any], held: object) -> Any:
+    if not path:
+        return held
+    members = _members(value) or {}
+    key = path[0] if path[0] in members else {_name(key): key for key in members}.get(path[0])
+    if key not in members:
+        raise ValueError("a class in its arguments has lost a field")
+    return with_part(value, key, _with_object(members[key], path[1:], held))
 
 
 def _is_unchanged(before: object, now: object) -> bool:

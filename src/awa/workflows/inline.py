@@ -39,7 +39,7 @@ from awa.workflows.replay import Host, Replay, current_replay
 from awa.workflows.step_errors import lost, read_error, write_error
 from awa.workflows.threads import CURRENT_STEP, outlast, still_running
 from awa.workflows.unreached import NEW_NAME
-from awa.workflows.values import are_scalars, combined, digest_of, unwrapped
+from awa.workflows.values import are_scalars, call_digest, unwrapped
 from awa.workflows.wait import RECORDED_S
 
 T_co = TypeVar("T_co", covariant=True)
@@ -99,7 +99,7 @@ class Step(Call[T_co]):
         self.takes_transaction = found.takes_transaction
         self.function: Callable[..., Any] = function
         self.args, self.kwargs, self._options = args, kwargs, options
-        self._digest = combined([digest_of((args, kwargs) if kwargs else args)])
+        self._digest = call_digest(args, kwargs)
         self._has_objects = not are_scalars(args) or not are_scalars(kwargs.values())
         if self._has_objects:
             self._identity = with_objects(self._identity, (*args, *kwargs.values()))
@@ -174,7 +174,9 @@ class Step(Call[T_co]):
         """Do what the workflow has seen of the step besides its outcome."""
         self._arguments = None
         what = f"a value that step {self.key} has put into its arguments"
-        arguments.apply(entry.noted("changes") or [], partial(lost, what))
+        arguments.apply(
+            entry.noted("changes") or [], partial(lost, what), entry.id, replay.repeated
+        )
         if (followers := entry.noted("followers")) and replay.host is not None:
             replay.host.add_followers([read_job(text) for text in followers])
 
@@ -313,7 +315,8 @@ class Step(Call[T_co]):
 
     async def _call(self, replay: Replay, host: Host, entry: Entry, *transaction: object) -> None:
         if self._has_objects and self._arguments is None:
-            self._arguments = Snapshot((self.args, self.kwargs))
+            is_as_called = not replay.running or call_digest(self.args, self.kwargs) == self._digest
+            self._arguments = Snapshot((self.args, self.kwargs), is_as_called=is_as_called)
         if self.is_async:
             work = self.function(*transaction, *self.args, **self.kwargs)
         else:
@@ -345,8 +348,9 @@ class Step(Call[T_co]):
             entry.notes = self._notes(replay, details)
 
     def _notes(self, replay: Replay, details: Details | None) -> str | None:
+        others = (step._arguments for step in replay.running.values() if step is not self)
         try:
-            changes = self._arguments and self._arguments.changes()
+            changes = self._arguments and self._arguments.changes(filter(None, others))
         except ValueError as problem:
             what = f"step {self.key} has changed its arguments in a way that can't be stored"
             replay.refuse(f"{what}: {problem}", "change a copy")

@@ -57,6 +57,11 @@ def combined(digests: Sequence[bytes]) -> int:
     return int.from_bytes(blake2b(b"".join(digests), digest_size=8).digest(), signed=True)
 
 
+def call_digest(args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> int:
+    """Return the digest of a step's arguments, as it is stored."""
+    return combined([digest_of((args, kwargs) if kwargs else args)])
+
+
 def is_opaque(value: object) -> bool:
     """Return whether a digest leaves this value out."""
     return _canonical(value) is ...
