@@ -1,6 +1,7 @@
 """Code that has lost a patch stops, and added calls are told from those that replace others."""
 
 import sys
+from contextlib import suppress
 from types import FunctionType, ModuleType
 
 import pytest
@@ -126,10 +127,63 @@ async def other_arguments(app):
     await app.mail.run(await awa.step(str))
 
 
+class Declined(awa.TerminalError):
+    pass
+
+
+async def tolerated(app):
+    with suppress(awa.TerminalError):
+        await awa.step(is_fraud)
+    if app.job is not None:
+        await charge(app)
+
+
+async def extended(app):
+    def limits() -> dict[str, tuple[int, bool]]:  # pydantic hasn't seen this type yet
+        return {}
+
+    risk = await awa.step(is_fraud)
+    await awa.step(limits)
+    if risk:
+        await app.mail.options(step="audit").run("audit")
+    await charge(app)
+
+
+async def second_choice(app):
+    if not await awa.step(is_fraud):
+        await charge(app)
+
+
+async def skipped_by_error(app):
+    with suppress(Declined):
+        await unused(app)
+
+
+def is_paid(result):
+    return result.paid is True
+
+
+async def by_identity(app):
+    if not is_paid(await awa.step(dict)):
+        await charge(app)
+
+
+async def by_class(app):
+    if not isinstance(await awa.step(dict), dict):
+        await charge(app)
+
+
+async def by_key(app):
+    if await awa.step(str) not in {"paid", "free"}:
+        await charge(app)
+
+
 @pytest.mark.parametrize(
     ("body", "is_safe"),
-    [(body, True) for body in (unused, condition, passed_on, optional, polled)]
-    + [(body, False) for body in (renamed, switched, fallback, other_arguments)],
+    [(body, True) for body in (unused, passed_on, tolerated, extended)]
+    + [(body, False) for body in (renamed, switched, fallback, other_arguments)]
+    + [(body, False) for body in (condition, optional, polled, second_choice, skipped_by_error)]
+    + [(body, False) for body in (by_identity, by_class, by_key)],
 )
 async def test_strict_check_accepts_only_added_calls(app, client, body, is_safe):
     await app.start(charge)

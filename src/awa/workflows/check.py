@@ -15,6 +15,7 @@ from awa.core.fleet.gather import Borrow
 from awa.core.job import job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.tasks.task import Task, Tasks
+from awa.workflows.additions import endangered_calls
 from awa.workflows.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, Journal, load_journals
@@ -121,17 +122,22 @@ async def _replay(
         async with asyncio.timeout(REPLAY_MAX_S):
             await run_replay(replay)
             missed = replay.before_probe[0] if replay.before_probe else replay.unreached.missed()
-            if missed and (replay.outcome != "stopped" or replay.is_doubtful):
-                missed = await missed_calls(lambda: new_replay(journal.copy()))
+            reason, is_open = "", replay.outcome != "stopped" or replay.is_doubtful
+            if replay.is_doubtful:  # as a worker decides it
+                evident = await missed_calls(lambda: new_replay(journal.copy()))
+                if set(evident).isdisjoint(replay.unreached.suspects()):
+                    replay.error = None
+            if missed and is_open:
+                missed, reason = await endangered_calls(lambda: new_replay(journal.copy()))
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
-    if replay.is_doubtful and set(missed).isdisjoint(replay.unreached.suspects()):
-        replay.error = None
     has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
-    return list(_remarks(replay, missed, has_begun=has_begun))
+    return list(_remarks(replay, missed, reason, has_begun=has_begun))
 
 
-def _remarks(replay: Replay, missed: list[str], *, has_begun: bool) -> Iterator[Remark]:
+def _remarks(
+    replay: Replay, missed: list[str], reason: str, *, has_begun: bool
+) -> Iterator[Remark]:
     if (error := replay.error) is not None and decision_in(error) is None:
         detail, hint = f"{type(error).__name__}: {text_of(error)}", getattr(error, "hint", None)
         if replay.outcome == "stopped":
@@ -146,7 +152,7 @@ def _remarks(replay: Replay, missed: list[str], *, has_begun: bool) -> Iterator[
         yield Remark("would_fail", detail=detail)
     steps = [step.new_entry() for step in replay.steps]
     new = replay.before_probe[1] if replay.before_probe else [*replay.new.values(), *steps]
-    yield from (Remark("not_reached", key) for key in missed)
+    yield from (Remark("not_reached", key, reason) for key in missed)
     for key, call in replay.unreached.taken_over.items():
         yield Remark("not_reached", key, f"its result goes to {call}")
     if has_begun:  # every workflow starts its first steps

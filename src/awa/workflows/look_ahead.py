@@ -7,7 +7,7 @@ replays once for each way in which its conditions can turn out. No step runs.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Any, Final
 
 from awa.core.outcome import TerminalError
 from awa.workflows.errors import WorkflowChanged
@@ -33,7 +33,7 @@ class _Way:
     def __call__(self, is_new_effect: bool) -> object:
         self.effects += is_new_effect
         self.later_effects += is_new_effect and self.asked > 0
-        return None if self.returns_none else _StandIn(self)
+        return None if self.returns_none else StandIn(self)
 
     def answer(self) -> bool:
         """Decide a condition. Further answers alternate, so that loops end."""
@@ -43,20 +43,20 @@ class _Way:
         return self.answers[self.asked - 1]
 
 
-class _StandIn:
+class StandIn:
     """A value that allows almost everything."""
 
     __slots__ = ("_way",)
 
-    def __init__(self, way: _Way) -> None:
+    def __init__(self, way: Any) -> None:
         self._way = way
 
-    def __getattr__(self, name: str) -> _StandIn:
+    def __getattr__(self, name: str) -> StandIn:
         if name.startswith("_"):  # libraries look for their protocols
             raise AttributeError(name)
         return self
 
-    def __iter__(self) -> Iterator[_StandIn]:
+    def __iter__(self) -> Iterator[StandIn]:
         return iter([self] * len(self))
 
     def __len__(self) -> int:
@@ -70,9 +70,9 @@ class _StandIn:
 
 
 for _name in _CONDITIONS.split():
-    setattr(_StandIn, f"__{_name}__", lambda self, *other: self._way.answer())
+    setattr(StandIn, f"__{_name}__", lambda self, *other: self._way.answer())
 for _name in _DERIVED.split():
-    setattr(_StandIn, f"__{_name}__", lambda self, *args, **kwargs: self)
+    setattr(StandIn, f"__{_name}__", lambda self, *args, **kwargs: self)
 
 
 async def missed_calls(new_replay: Callable[[], Replay]) -> list[str]:
@@ -84,7 +84,7 @@ async def missed_calls(new_replay: Callable[[], Replay]) -> list[str]:
     while untried:
         given = untried.pop()
         replay = await _replay(new_replay, way := _Way(list(given)))
-        missed, error = _missed(replay), replay.branches.root.error
+        missed, error = missed_in(replay), replay.branches.root.error
         has_crashed = isinstance(error, Exception) and not isinstance(error, TerminalError)
         if missed and way.later_effects and not has_crashed:
             return missed
@@ -93,7 +93,7 @@ async def missed_calls(new_replay: Callable[[], Replay]) -> list[str]:
         places = range(len(given), min(way.asked, VARIED_MAX_CONDITIONS))
         untried += [[*way.answers[:place], not way.answers[place]] for place in places]
     if all(misses):  # no stand-in can pass `is None`
-        missed = _missed(await _replay(new_replay, way := _Way([], returns_none=True)))
+        missed = missed_in(await _replay(new_replay, way := _Way([], returns_none=True)))
         misses += [missed] if way.effects >= effects else []
     return min(misses, key=len)
 
@@ -104,6 +104,7 @@ async def _replay(new_replay: Callable[[], Replay], way: _Way) -> Replay:
     return await run_replay(replay)
 
 
-def _missed(replay: Replay) -> list[str]:
+def missed_in(replay: Replay) -> list[str]:
+    """Return the keys of the recorded calls that a replay hasn't made as they were recorded."""
     unfit = [replay.error.step] if isinstance(replay.error, WorkflowChanged) else []
     return list(dict.fromkeys([*replay.unreached.missed(), *unfit]))
