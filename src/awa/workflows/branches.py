@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator, Hashable, Sequence
+from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
@@ -43,6 +43,7 @@ class Branch:
     awaited: Any = None  # a group, a future or waits
     open_waits: int = 0
     throw: BaseException | None = None  # at its next turn
+    signal: str | None = None  # the name of the one that it has received, until it asks for another
     has_begun: bool = False
     has_ended: bool = False
     result: Any = None
@@ -52,6 +53,20 @@ class Branch:
         """Count a call with this name."""
         self.counts[name] = number = self.counts.get(name, 0) + 1
         return number
+
+    def lineage(self) -> Iterator[Branch]:
+        """Yield this branch and those that it is part of."""
+        yield self
+        if self.group is not None:
+            yield from self.group.parent.lineage()
+
+    def waits(self) -> Iterator[Any]:
+        """Yield the calls that it or its branches wait for."""
+        if isinstance(self.awaited, Group):
+            for inner in self.awaited.branches:
+                yield from inner.waits()
+        elif type(self.awaited) is list:
+            yield from self.awaited
 
 
 @dataclass(slots=True, eq=False)

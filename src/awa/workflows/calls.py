@@ -77,7 +77,7 @@ class Call(Wait, Generic[T_co]):
 class _Sleep(Call[None]):
     """The digest of its entry is its duration in milliseconds."""
 
-    __slots__ = ("_seconds", "_until_s", "rivals")
+    __slots__ = ("_seconds", "_until_s")
 
     def __init__(self, duration: float | timedelta, step: str | None) -> None:
         replay = current_replay("awa.sleep")
@@ -87,7 +87,6 @@ class _Sleep(Call[None]):
         except ValidationError as problem:
             replay.refuse(f"a sleep has an invalid name: {problem}", "correct the call")
         self._seconds = seconds_of(replay, self.key, duration)
-        self.rivals: Sequence[Wait] = ()  # the receives in a race that it is the timeout of
         self._until_s: float | None = None
 
     async def _result(self, replay: Replay) -> None:
@@ -109,19 +108,16 @@ class _Sleep(Call[None]):
     def ends_receives(self, replay: Replay) -> bool:
         return bool(replay.open_races and replay.listening.names)
 
-    def preceded_by(self, replay: Replay) -> Wait | None:
-        ready = [rival for rival in self.rivals if rival.waiters and rival.has_signal(replay)]
-        return min(ready, key=lambda rival: rival.due_s(replay) or 0, default=None)
+    def is_timer(self, replay: Replay) -> bool:
+        return True
 
 
 def set_timeouts(calls: Sequence[object]) -> None:
     """Make the sleeps in a race the timeout of its receives, so that a late signal wins."""
-    receives = [call for call in calls if isinstance(call, _Receive)]
-    for call in calls if receives else ():
-        if isinstance(call, _Sleep):
-            call.rivals = receives
-            for rival in receives:
-                rival.has_timer = True
+    if any(isinstance(call, _Sleep) for call in calls):
+        for call in calls:
+            if isinstance(call, _Receive):
+                call.has_timer = True
 
 
 def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[None, None, None]:
@@ -154,6 +150,7 @@ class _Receive(Call[T_co]):
         "_until_s",
         "has_timer",
     )
+    is_receive = True
 
     def __init__(self, name: str, payload_type: Any, timeout: float | timedelta | None) -> None:
         replay = current_replay("awa.receive")
@@ -173,6 +170,8 @@ class _Receive(Call[T_co]):
             replay.refuse(f"step {self.key} can't receive a signal: {problem}", remedy)
 
     async def _result(self, replay: Replay) -> T_co:
+        for branch in replay.branch.lineage():
+            branch.signal = None
         if not self.has_ended and not self.waiters:
             self._skip_unhandled(replay)
             began = replay.find(self.key, "receive")
@@ -197,6 +196,7 @@ class _Receive(Call[T_co]):
         except ValueError as problem:
             hint = "deploy code that accepts the payload"
             replay.changed(self.key, f"has a payload that can't be read, because {problem}", hint)
+        replay.branch.signal = self._name
         return payload
 
     def _begin(self, replay: Replay) -> None:
@@ -241,6 +241,9 @@ class _Receive(Call[T_co]):
         if signal is None:
             return self._until_s
         return min(signal.sent_at_s, replay.clock(), self._until_s or inf)
+
+    def is_timer(self, replay: Replay) -> bool:
+        return self._end is None and self._signal(replay) is None
 
     def has_signal(self, replay: Replay) -> bool:
         return self._end is None and self._signal(replay) is not None

@@ -15,6 +15,7 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from awa.core.outcome import TerminalError, decision_in
 from awa.workflows.branches import Branch
 from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
@@ -23,6 +24,8 @@ Replay: TypeAlias = Any  # which is built on this module
 
 # It follows the place of an `asyncio.timeout` block, and precedes the block's depth.
 TIMEOUT: Final = "~timeout"
+# Stands for a timeout, until the workflow goes on or its attempt fails.
+EXPIRED: Final = "expired"
 
 
 class Deadline(NamedTuple):
@@ -58,6 +61,12 @@ class Deadlines:
         # With the time of its own timer, which shows whether the application has rescheduled it.
         self._known: dict[asyncio.Timeout, tuple[Deadline, float | None]] = {}
         self._numbers = count()
+        self.has_expired = False
+        # Each try of a block begins at the wait that has ended the previous one.
+        self._starts: dict[asyncio.Timeout, set[str]] = defaultdict(set)
+        self._tries: dict[
+            str, int
+        ] = {}  # of blocks that have expired in a wait, by `forgiving` key
 
     def note(self, replay: Replay, branch: Branch, place: str, *, records: bool) -> None:
         """Find the ends of the blocks around a suspended branch. `records` adds new ones."""
@@ -65,6 +74,7 @@ class Deadlines:
             when_s = block.when()
             if when_s is None or block.expired() or self._is_known(block):
                 continue
+            self._starts[block].add(place)
             key = f"{place}{TIMEOUT}{depth}{OUTCOME}"
             if restarts := self._restarts[place]:
                 key = f"{key}{restarts}{OUTCOME}"
@@ -94,11 +104,37 @@ class Deadlines:
             heappop(self.open)
         return self.open[0] if self.open else None
 
-    def forgiving(self, event: str, block: asyncio.Timeout, entry_type: str) -> Entry:
+    def forgiving(self, event: str, block: asyncio.Timeout, branch: Branch) -> Entry:
         """Return the entry that takes an expiry back, and gives the block its whole time again."""
         place = self._known[block][0].place if block in self._known else None
         key = f"{event}{OUTCOME}{self._forgiven[event] + 1}"
-        return Entry(key, entry_type, value=json.dumps(place))
+        self.has_expired = True
+        if not any(wait.is_step for wait in branch.waits()):
+            self._tries[key] = 1 + sum(self._restarts[at] for at in {place, *self._starts[block]})
+        return Entry(key, EXPIRED, value=json.dumps(place))
+
+    def make_final(self, branch: Branch) -> None:
+        """Keep the expiries that have cancelled this branch, because it makes calls to clean up."""
+        for outer in branch.lineage():
+            for cause in (outer, outer.group.winner if outer.group else None):
+                if cause is not None:
+                    cause.unhandled = [entry for entry in cause.unhandled if entry.type != EXPIRED]
+
+    def limit_tries(self, replay: Replay, root: Branch) -> None:
+        """Give a block only as many tries as the workflow has attempts, until it has failed.
+
+        Progress gives a workflow its attempts back, so a loop that polls would never fail.
+        """
+        error = root.error
+        if not self._tries or replay.host is None or not isinstance(error, Exception):
+            return
+        if isinstance(error, TerminalError) or decision_in(error) is not None:
+            return
+        row = replay.job._attempt.row
+        attempt = 1 if any(entry.is_progress for entry in replay.new.values()) else row.attempt
+        if attempt < row.max_attempts:
+            spent = {key for key, tries in self._tries.items() if tries % row.max_attempts == 0}
+            root.unhandled = [entry for entry in root.unhandled if entry.key not in spent]
 
     def without_forgiven(self, events: list[str]) -> list[str]:
         """Return the recorded order without the expiries that were taken back."""

@@ -15,18 +15,17 @@ from typing import Any, Final, TypeAlias
 
 from pydantic_core import to_json
 
-from awa.workflows.branches import Branch, Branches, Group
-from awa.workflows.deadlines import TIMEOUT, Deadline, Deadlines
+from awa.workflows.branches import Branch, Branches
+from awa.workflows.deadlines import TIMEOUT, Deadlines
 from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
+from awa.workflows.listening import signalled, signalled_rival, warn_of_lost_signal
 from awa.workflows.wait import ENDED_S, RECORDED_S, Wait
 
 Replay: TypeAlias = Any  # which is built on this module
 
 # In a round, it precedes the key of a call that returned without giving up its turn.
 _AT_ONCE: Final = "="
-# Stands for a timeout that has interrupted a step, until the workflow goes on or its attempt fails.
-EXPIRED: Final = "expired"
 
 
 class Events:
@@ -71,6 +70,8 @@ class Events:
         if not waits:
             return True
         branch, key = self.branches.current, waits[0].key
+        if self.deadlines.has_expired:
+            self.deadlines.make_final(branch)
         if self.deadlines.places or self._replay.due_s:
             await self._show_timeouts(f"{branch.path}>{key}", waits[0])
         is_interrupted = self._timeouts and f"{branch.path}>{key}" in self._timeouts
@@ -138,6 +139,8 @@ class Events:
                 self.reconsider(wait)
 
     def _note_unparked(self, branch: Branch) -> None:
+        if not self.is_replaying:
+            warn_of_lost_signal(self._replay, branch)
         for wait in branch.awaited:
             if branch in wait.waiters:
                 wait.waiters.remove(branch)
@@ -234,9 +237,8 @@ class Events:
         if (branch, timeout) in self.branches.expired:
             self.branches.expired.remove((branch, timeout))
         self._replay.note_failure([])
-        if _runs_step(branch):
-            event = f"{_place(branch)}{TIMEOUT}{timeouts_in(branch.body).index(timeout)}"
-            branch.unhandled.append(self.deadlines.forgiving(event, timeout, EXPIRED))
+        event = f"{_place(branch)}{TIMEOUT}{timeouts_in(branch.body).index(timeout)}"
+        branch.unhandled.append(self.deadlines.forgiving(event, timeout, branch))
         self.cause_s = inf
         self.branches.cancel(branch)
         branch.unhandled += self._replay.take_given_up()
@@ -258,7 +260,7 @@ class Events:
             due_s, _, _, wait = self._due[0]
             now_due_s = wait.due_s(self._replay) if wait in self.parked else None
             if now_due_s is not None and now_due_s <= max(due_s, until_s):
-                rival = wait.preceded_by(self._replay)
+                rival = signalled_rival(self._replay, wait)
                 return due_s, wait if rival is None else rival
             heappop(self._due)
             if wait in self.parked:
@@ -277,7 +279,7 @@ class Events:
         if (due := self._next_due(until_s if deadline is None else deadline.end_s)) is not None:
             due_s, wait = due
         elif deadline is not None:
-            due_s, wait = deadline.end_s, _signalled(replay, deadline)
+            due_s, wait = deadline.end_s, signalled(replay, [deadline.branch])
         else:
             return False
         gives_up = wait is None or wait.ends_receives(replay)
@@ -296,6 +298,8 @@ class Events:
             heappop(self._due)
         is_new = len(self.branches.open) > 1
         self.cause_s = replay.clock() if due_s == ENDED_S else due_s
+        if wait.is_timer(replay):
+            self.cause_s = inf
         if self._deliver(wait, is_new=is_new):
             self._has_advanced, self.is_replaying = self._has_advanced or is_new, False
         return True
@@ -350,20 +354,6 @@ class Events:
         events, self._round = self._round, []
         self._rounds, self._is_unordered = self._rounds + 1, False
         return Entry(f"#{self._rounds}{OUTCOME}", "handled", value=to_json(events))
-
-
-def _signalled(replay: Replay, deadline: Deadline) -> Wait | None:
-    """Return the receive that a block is the timeout of, if its signal has come after all."""
-    branch = deadline.branch
-    is_first = type(branch.awaited) is list and _place(branch) == deadline.place
-    return branch.awaited[0] if is_first and branch.awaited[0].has_signal(replay) else None
-
-
-def _runs_step(branch: Branch) -> bool:
-    """Return whether a branch, or one of its branches, waits for an inline step."""
-    if isinstance(branch.awaited, Group):
-        return any(map(_runs_step, branch.awaited.branches))
-    return type(branch.awaited) is list and branch.awaited[0].is_step
 
 
 def _place(branch: Branch) -> str:

@@ -203,6 +203,7 @@ async def _first(replay: Replay, key: str, items: list[Any]) -> tuple[int, Any]:
         if branch.error is not None and (branch is group.winner or not is_cancelled):
             raise branch.error
     replay.enter(key)
+    replay.branch.signal = group.winner.signal or replay.branch.signal
     return index, group.winner.result
 
 

@@ -6,13 +6,21 @@ again before a timer ends a `receive`, and once more if it then ends, which refu
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import takewhile
 from math import inf
 from typing import Any, Final, TypeAlias
+
+from awa.core.logs import Log
+from awa.workflows.branches import Branch
+from awa.workflows.wait import Wait
 
 Replay: TypeAlias = Any  # which is built on this module
 
 # While a sender's transaction is open, the workflow looks again after this time. A commit wakes it.
 LOOK_AGAIN_S: Final = 1.0
+
+log = Log("awa.worker")
 
 
 class Listening:
@@ -78,6 +86,44 @@ class Listening:
         replay.replay_at_s = 0.0
         if signals is None:
             self.held_until_s = max(replay.clock(), replay.due_s) + LOOK_AGAIN_S
+
+
+def signalled(replay: Replay, branches: Iterable[Branch]) -> Wait | None:
+    """Return the receive with the oldest signal in the branches that a timer may cancel. It comes
+    before the timer even if the signal is late, because its sender was told that it is accepted.
+    """
+    if not any(signal.name in replay.listening.names for signal in replay.journal.signals):
+        return None
+    waits = (wait for branch in branches for wait in branch.waits())
+    ready: list[Wait] = [wait for wait in waits if wait.waiters and wait.has_signal(replay)]
+    return min(ready, key=lambda wait: wait.due_s(replay) or 0, default=None)
+
+
+def signalled_rival(replay: Replay, wait: Wait) -> Wait | None:
+    """Return the receive that comes before this call, if that is a timer in a race."""
+    if not replay.open_races or not wait.is_timer(replay):
+        return None
+    rivals = (
+        rival
+        for waiter in wait.waiters
+        for outer in waiter.lineage()
+        if outer.group is not None and outer.group.is_race
+        for rival in outer.group.branches
+        if rival is not outer
+    )
+    return signalled(replay, rivals)
+
+
+def warn_of_lost_signal(replay: Replay, branch: Branch) -> None:
+    """Warn if a branch is cancelled between receiving a signal and asking for the next."""
+    cancelled = takewhile(lambda outer: outer.throw is not None, branch.lineage())
+    name = next((outer.signal for outer in cancelled if outer.signal), None)
+    if name is not None and replay.may_look and not branch.awaited[0].is_receive:
+        message = (
+            "job %d (%s) cancels step %s, so its signal %r may not be handled; to handle each "
+            "signal, put only awa.receive into the race or the timeout"
+        )
+        log.warning(message, replay.job.id, replay.job.kind, branch.parked_at, name)
 
 
 def known_signals(replay: Replay) -> list[int]:

@@ -24,6 +24,7 @@ from awa.core.outcome import Decision
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Tasks
 from awa.workflows.branches import Branch
+from awa.workflows.deadlines import EXPIRED
 from awa.workflows.definition import Workflow
 from awa.workflows.errors import (
     Stopped,
@@ -31,7 +32,7 @@ from awa.workflows.errors import (
     WorkflowChanged,
     WorkflowError,
 )
-from awa.workflows.events import EXPIRED, Events
+from awa.workflows.events import Events
 from awa.workflows.journal import OUTCOME, Entry, Journal, Signal
 from awa.workflows.listening import Listening
 from awa.workflows.losers import new_losers, stop_for_losers
@@ -220,10 +221,13 @@ class Replay:
             self._refuse_dropped()
             self.unawaited.clear()
             raise
-        # A function that asks for another attempt hasn't gone on after its timeouts.
-        expired = [entry for entry in self.branch.unhandled if entry.type == EXPIRED]
+        # A function that asks for another attempt hasn't gone on after its timeouts, unless they
+        # cancel children.
+        unhandled = self.branch.unhandled
+        expired = [entry for entry in unhandled if entry.type == EXPIRED]
+        has_losers = any(entry.cancels_children for entry in unhandled)
         self.enter()
-        if expired and isinstance(result, Decision):
+        if expired and isinstance(result, Decision) and not has_losers:
             self.branch.unhandled += expired
         return result
 

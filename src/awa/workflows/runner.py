@@ -16,8 +16,8 @@ from awa.core.context import CURRENT_REPLAY
 from awa.core.outcome import TerminalError
 from awa.workflows.branches import Branch, Group
 from awa.workflows.children import time_children
+from awa.workflows.deadlines import EXPIRED
 from awa.workflows.errors import Continuing, Stopped, Suspended, WaitFailed, WorkflowChanged
-from awa.workflows.events import EXPIRED
 from awa.workflows.inline import Step
 from awa.workflows.journal import FIRST, OUTCOME, Entry
 from awa.workflows.probe import probe
@@ -70,7 +70,8 @@ def _conclude(replay: Replay, root: Branch) -> None:
         if (deadline := replay.events.deadlines.first()) is not None:
             replay.wake_at(deadline.end_s)
         return
-    # The next attempt calls a step again whose timeout has ended this one.
+    # The next attempt goes on in a block whose timeout has ended this one.
+    replay.events.deadlines.limit_tries(replay, root)
     for entry in root.unhandled:
         if entry.type == EXPIRED:
             replay.new[entry.key] = replace(entry, type="handled")

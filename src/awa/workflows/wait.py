@@ -19,6 +19,7 @@ class Wait:
 
     __slots__ = ("has_ended", "is_guessed", "key", "waiters")
     is_step: ClassVar[bool] = False
+    is_receive: ClassVar[bool] = False
 
     def __init__(self, key: str) -> None:
         self.key = key
@@ -46,9 +47,9 @@ class Wait:
         """Return whether it is a timer that may keep a `receive` from getting its signal."""
         return False
 
-    def preceded_by(self, replay: Replay) -> Wait | None:
-        """Return a call that wins against this timer, even if it has ended later."""
-        return None
+    def is_timer(self, replay: Replay) -> bool:
+        """Return whether it would end only because its time is up."""
+        return False
 
     def has_signal(self, replay: Replay) -> bool:
         """Return whether it is a `receive` that can take a signal."""
