@@ -184,3 +184,14 @@ async def test_retry_waits_if_the_comparison_takes_too_long(conn, runner, monkey
     monkeypatch.setattr(order.run, "rows_of", slow)
     later = await submit(conn, "retry", QUEUE, {})
     assert await awaited_by(conn, runner, later) == str(earlier["id"])
+
+
+@STATES
+async def test_dedupe_waits_for_a_stop_of_the_job_that_it_would_keep(conn, runner, state):
+    await add_jobs(conn, 1, tags=["bad"])
+    await add_jobs(conn, 1)
+    earlier = await stalled(conn, runner, "cancel", {"tag": "bad"}, {}, state=state)
+    later = await submit(conn, "dedupe", WORK, {"per": "kind"})
+    assert await awaited_by(conn, runner, later) == str(earlier["id"])
+    await finish(conn, runner, earlier)
+    assert await jobs_by(conn, "state") == {"cancelled": 1, "available": 1}

@@ -238,8 +238,8 @@ def wait_in_words(waits_for: Mapping[str, str]) -> str:
     return (
         f"Waiting for the earlier {waits_for['op_kind']} operation {waits_for['id']}, because "
         "their order can change the result. To go first, raise this operation's priority or pause "
-        "the other one."
-    )
+        f"the other one. {waits_for.get('warning', '')}"
+    ).rstrip()
 
 
 def changes_in_words(changes: Mapping[str, Any] | None) -> str:

@@ -47,7 +47,8 @@ class OperationSummary(Result):
         "`since`",
     ]
     waits_for: Annotated[
-        dict[str, str] | None, "the `id`, `op_kind` and `state` of an operation that must go first"
+        dict[str, str] | None,
+        "the `id`, `op_kind` and `state` of an operation that must go first, and any `warning`",
     ]
     trial: Annotated[_Object | None, "its `state`, the ids of the `sample`, and their results"]
     approval: Annotated[

@@ -319,7 +319,10 @@ def _phase_label(row: Mapping[str, Any]) -> str:
                 f"{row['op_kind']}: {state}, all operations are frozen by {row['held']['held_by']}"
             )
         case _ if other := row.get("waits_for"):
-            return f"{row['op_kind']}: waiting for the earlier {other['op_kind']} {other['id']}"
+            risk = "; its jobs can start meanwhile" if "warning" in other else ""
+            return (
+                f"{row['op_kind']}: waiting for the earlier {other['op_kind']} {other['id']}{risk}"
+            )
         case _ if throttle := row["throttle"]:
             signal = throttle["signal"].replace("_", " ")
             return f"{row['op_kind']}: {throttle['action']} ({signal})"

@@ -13,6 +13,8 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch import approval
+from awa.batch.effects import Effect
+from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.plan import ParsedOperation
 from awa.batch.runner.footprint import Footprint
@@ -56,13 +58,16 @@ class Order:
     async def waits_to_begin(
         self, conn: Connection, operation: BatchOperation, earlier: Sequence[Earlier]
     ) -> bool:
-        """Make a pending operation wait if an earlier one can add to its jobs."""
+        """Make a pending operation wait if an earlier one can add to its jobs, or can stop the job
+        that it would keep in the place of duplicates.
+        """
         is_fixed = operation.confirmed is not None or operation.undo_of is not None
-        if is_fixed or approval.is_requested(operation.approval):
+        merges = Effect.MERGES in KINDS.get(operation.op_kind, Kind).effect
+        if (is_fixed and not merges) or approval.is_requested(operation.approval):
             return False
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
-            if footprint.can_feed(own):
+            if (merges and footprint.stops_jobs) or (not is_fixed and footprint.can_feed(own)):
                 around = own.filter_around((ahead for _, ahead in others), among=footprint)
                 if await _may_change_any(conn, other, around):
                     return await _wait_for(conn, operation, own, other)
