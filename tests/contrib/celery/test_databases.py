@@ -2,7 +2,7 @@
 
 import json
 import pickle
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import psycopg
@@ -156,10 +156,12 @@ async def test_delay_in_the_body_of_a_workflow_is_refused_in_a_replay(idle):
         @client.workflow
         async def order() -> None:
             routed.delay("ada", "secret")
-            await awa.sleep(0.5)
+            await awa.receive("paid")
 
         job = await order.enqueue()
-        await drain(client, now=datetime.now(UTC) + timedelta(hours=1))
+        await drain(client)
+        await client.signal(job.id, "paid")
+        await drain(client)
         ended = await client.get_job(job.id)
     assert "would publish a Celery task again" in ended.errors[-1]["error"]
-    assert kinds(idle.url).count("routed") <= 1
+    assert kinds(idle.url).count("routed") == 1
