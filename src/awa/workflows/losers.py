@@ -30,6 +30,9 @@ def stop_for_losers(replay: Replay, losers: list[Entry]) -> None:
     """Add the entries that cancel children, and restart the replay if it has effects."""
     if replay.host is None or replay.before_probe is not None or replay.has_enqueued:
         return
+    # A replay can't stop before its steps end, and one that races this branch may never do so.
+    if any(not (step.done() or step.cancelling()) for step in replay.running):
+        return
     for entry in losers:
         replay.add(entry)
     if replay.unreached.entries:  # new children may repeat these, and no probe has checked that
