@@ -140,7 +140,10 @@ class World:
             await self.record(list(self.replay.new.values()))
             if self.replay.outcome == "returned":
                 return self.replay.result, self.effects
-            self.happen()
+            if self.replay.outcome == "stopped":  # for losers, so it hasn't come to rest
+                self.replays -= 1
+            else:
+                self.happen()
 
     async def replay_once(self, workflow, *, is_probed=False):
         job = SimpleNamespace(id=1, kind="flow", tags=(), metadata={}, args={"world": self})

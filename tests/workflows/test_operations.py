@@ -158,7 +158,7 @@ async def test_undo_restores_workflows_and_children_that_were_cancelled_together
 
 async def test_retry_continues_from_the_journal_after_retrying_the_failed_child(shop):
     job, _ = await shop.failed(3)
-    assert "after 1 child that failed" in await shop.warnings("retry", {"ids": [job]})
+    assert "1 child that didn't complete" in await shop.warnings("retry", {"ids": [job]})
     await shop.operate("retry", {"is_workflow": True})
     assert await shop.result(job) == PAID
     assert shop.ran == ["charge 0"]

@@ -23,8 +23,7 @@ async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeyp
     for seed in seeds:
         once, often = World(seed, is_interrupted=False), World(seed, is_interrupted=True)
         assert await often.run() == await once.run(), seed
-        # Leaving a child behind takes one more replay.
-        assert (once.replays, often.replays > once.events) == (1, True), seed
+        assert (once.replays, often.replays) == (1, once.events + 1), seed
         replays += often.replays
     assert replays > 5 * len(seeds)
 
