@@ -92,7 +92,12 @@ async def for_listing(
     """As `settle`, and point out the near matches that a short search finds."""
     if given.near_matches or given.args_in is None or not is_first_page:
         return await settle(target, given)
-    _, compared = await _compare(target, listed_jobs.in_any_state(given), LISTING_MAX_MS)
+    try:
+        _, compared = await _compare(target, listed_jobs.in_any_state(given), LISTING_MAX_MS)
+    except ValidationError:
+        if not given.stored_lists():
+            raise
+        return Settled(given, ["The list is unknown. Unused lists are deleted after a day."])
     advice = ["To select these jobs too, add near:accept."] if _near(compared.similar) else []
     return Settled(given, [*remarks(given, compared.similar), *advice])
 
