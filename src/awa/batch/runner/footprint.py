@@ -130,6 +130,10 @@ class Footprint:
         meets = overwritten or self._admitting(earlier) or self._can_remove(earlier)
         return bool(meets) and not self._is_apart(earlier)
 
+    def can_stop(self, later: "Footprint") -> bool:
+        """Return whether this operation can stop a job that a later one selects."""
+        return self.stops_jobs and not self._is_apart(later)
+
     def can_feed(self, later: "Footprint") -> bool:
         """Return whether this operation can make jobs match a later one.
 

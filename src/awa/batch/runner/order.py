@@ -67,7 +67,9 @@ class Order:
             return False
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
-            if (merges and footprint.stops_jobs) or (not is_fixed and footprint.can_feed(own)):
+            # Two dedupes need no order, because each locks and checks the jobs that it keeps.
+            is_risky = merges and other["op_kind"] != operation.op_kind and footprint.can_stop(own)
+            if is_risky or (not is_fixed and footprint.can_feed(own)):
                 around = own.filter_around((ahead for _, ahead in others), among=footprint)
                 if await _may_change_any(conn, other, around):
                     return await _wait_for(conn, operation, own, other)

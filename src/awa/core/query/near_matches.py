@@ -18,6 +18,7 @@ from awa.core.query import listed_jobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed_jobs import Comparison, letters_and_digits
 from awa.core.query.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.secrets import refuse_hidden_fields
 from awa.core.query.walk import NARROW_HINT
 from awa.core.units.formatting import quantity
 
@@ -92,12 +93,8 @@ async def for_listing(
     """As `settle`, and point out the near matches that a short search finds."""
     if given.near_matches or given.args_in is None or not is_first_page:
         return await settle(target, given)
-    try:
-        _, compared = await _compare(target, listed_jobs.in_any_state(given), LISTING_MAX_MS)
-    except ValidationError:
-        if not given.stored_lists():
-            raise
-        return Settled(given, ["The list is unknown. Unused lists are deleted after a day."])
+    listed = listed_jobs.in_any_state(given)
+    _, compared = await _compare(target, listed, LISTING_MAX_MS, needs_list=False)
     advice = ["To select these jobs too, add near:accept."] if _near(compared.similar) else []
     return Settled(given, [*remarks(given, compared.similar), *advice])
 
@@ -127,11 +124,14 @@ async def _compare(
     max_ms: int | None = None,
     *,
     needs_all: bool = False,
+    needs_list: bool = True,
 ) -> tuple[list[str], Comparison]:
     """Return the values of the list, and their comparison with the jobs of all databases."""
 
     async def compare_part(_: str, conn: Connection) -> tuple[list[str], Comparison]:
-        await listed_jobs.check_list(conn, given)
+        refuse_hidden_fields(given)
+        if needs_list:
+            await listed_jobs.check_list(conn, given)
         values = await listed_jobs.values_of(conn, given)
         return values, await listed_jobs.compare(conn, given, values, max_ms)
 
