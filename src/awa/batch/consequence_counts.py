@@ -101,7 +101,7 @@ async def _read(
     conditions = []
     for applied in cases:
         earlier = skips[: skips.index(applied)] if applied in skips else skips
-        conditions.append([*(f"{a.condition} IS NOT TRUE" for a in earlier), applied.condition])
+        conditions.append([applied.condition, *(f"{a.condition} IS NOT TRUE" for a in earlier)])
     details = ", ".join(
         f"CASE WHEN {' AND '.join(condition)} THEN {applied.case.detail} END AS case_{number}"
         for number, (applied, condition) in enumerate(zip(cases, conditions, strict=True))

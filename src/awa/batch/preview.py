@@ -282,7 +282,7 @@ async def preview_candidates(
         token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
-        sample = await _sample(conn, change, jobs)
+        sample = await _sample(conn, change, jobs, has_skips=count.skipped > 0)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         reasons = await ineligible(by.pop("why", {}))
@@ -313,10 +313,12 @@ async def preview_candidates(
     return Part(seen, change, counted, warnings)
 
 
-async def _sample(conn: Connection, change: Change, jobs: Candidates) -> list[Row]:
+async def _sample(
+    conn: Connection, change: Change, jobs: Candidates, *, has_skips: bool
+) -> list[Row]:
     """Return the first jobs that would change. A duplicate comes with the job that is kept."""
     if jobs.before_comparison is None:
-        changing = replace(jobs, where=unless_skipped(change, jobs.where))
+        changing = replace(jobs, where=unless_skipped(change, jobs.where)) if has_skips else jobs
         return await changing.read(conn, jobs.sample, limit=SAMPLE_ROWS)
     sample = await jobs.read(conn, jobs.sample, limit=SAMPLE_ROWS)
     rows = await run.rows(conn, "kinds/kept_jobs", {"ids": list({j["kept_id"] for j in sample})})

@@ -198,7 +198,8 @@ BEGIN
                WHEN 'callback' THEN (j.state = 'waiting_external' OR j.metadata ? '_awa_callback')
                WHEN 'compensation' THEN j.metadata ? '_awa_compensates'
                WHEN 'duplicate' THEN j.state = 'cancelled'
-                   AND j.errors -> -1 ->> 'error' ~ '^((duplicate of|superseded by) job [0-9]|its rerun was undone)'
+                   AND (j.errors #>> '{-1,error}') ^@ ANY (ARRAY['duplicate of job ',
+                   'superseded by job ', 'its rerun was undone'])
                WHEN 'cancelled' THEN j.state = 'cancelled'
                WHEN 'unique' THEN (awa.stored_keys(j.id)).unique_key IS NOT NULL
                WHEN 'limited' THEN (awa.stored_keys(j.id)).concurrency_key IS NOT NULL

@@ -121,8 +121,8 @@ TIES: Final[dict[str, Tie]] = {
     ),
     "duplicate": Tie(
         "cancelled because another job does their work",
-        "j.state = 'cancelled' AND j.errors -> -1 ->> 'error'"
-        " ~ '^((duplicate of|superseded by) job [0-9]|its rerun was undone)'",
+        "j.state = 'cancelled' AND (j.errors #>> '{-1,error}') ^@ ANY ("
+        "ARRAY['duplicate of job ', 'superseded by job ', 'its rerun was undone'])",
         named_by=_IS_BY_ID,
     ),
     "cancelled": Tie(
