@@ -18,6 +18,7 @@ RELEASES = (
     "7c86e4afe6db3e49bdf4b55f7daebd5ceb1306fc",  # 0.3
     "ecda541f57691cea15213a088422c61f88065175",  # 0.3.1
     "4b4719a6fa2ecedfdb6b2e97e29883e78d24954d",  # 0.4.0
+    "82254c89633bff19d5378d89f52d6e1420465194",  # 0.5.0
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
