@@ -24,10 +24,10 @@ from uuid import uuid4
 
 import psycopg
 
-from awa.batch import read
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.records import read
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.db.pool import connection, make_pool
 from awa.core.engine import leases
 from awa.core.settings import Settings

@@ -25,8 +25,8 @@ from awa.apps.commands.main import app
 from awa.apps.maintenance.maintenance import duties
 from awa.apps.server.app import create_app
 from awa.batch.consequences.change import cases_of
-from awa.batch.effects import Effect
 from awa.batch.kinds import KINDS, Undo
+from awa.batch.kinds.effects import Effect
 from awa.core.deprecated import FORMER_METRICS
 from awa.core.query.ties import TIES
 from awa.core.settings import variables_of

@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from awa.apps.client.tasks import FunctionTask
     from awa.apps.fleet.fleet import Fleet
     from awa.apps.node import Node
-    from awa.batch.drift import PlanDrifted
     from awa.batch.operation import OperationState
-    from awa.batch.plan import PlanExpired
+    from awa.batch.selecting.plan import PlanExpired
+    from awa.batch.submitting.drift import PlanDrifted
     from awa.core.arguments.arrival import ArgumentWarning
     from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
     from awa.core.context import before_enqueue
@@ -79,9 +79,9 @@ else:
             "awa.apps.client.tasks": ["FunctionTask"],
             "awa.apps.fleet.fleet": ["Fleet"],
             "awa.apps.node": ["Node"],
-            "awa.batch.drift": ["PlanDrifted"],
+            "awa.batch.submitting.drift": ["PlanDrifted"],
             "awa.batch.operation": ["OperationState"],
-            "awa.batch.plan": ["PlanExpired"],
+            "awa.batch.selecting.plan": ["PlanExpired"],
             "awa.core.arguments.arrival": ["ArgumentWarning"],
             "awa.core.callback": [
                 "CallbackFailed",

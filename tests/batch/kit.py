@@ -11,10 +11,10 @@ import orjson
 from psycopg import AsyncConnection
 from psycopg.rows import dict_row
 
-from awa.batch import read as batch
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.db.pool import Pool, make_pool
 from awa.core.engine import leases
 from awa.core.engine.claim import ClaimedJob, claim

@@ -13,12 +13,14 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 import awa
-from awa.batch import approval, read, service
+from awa.batch import service
+from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.operation import operation_from_row
-from awa.batch.runner import steps
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.records import read
+from awa.batch.running import steps
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosis import examine
 from tests.batch.kit import Conn, Row, add_jobs, jobs_by, lead, run_to_end, value

@@ -6,12 +6,12 @@ from typing import Any
 
 from psycopg import sql
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
-from awa.batch.preview import preview
-from awa.batch.runner.chunk import PLACES, ROWS
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.controlling import control as batch_control
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read as batch
+from awa.batch.running.chunk import PLACES, ROWS
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
@@ -85,7 +85,9 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
 async def selected(conn: Conn, relation: str, given: dict[str, Any]) -> list[int]:
     """Return the ids that the compiled filter selects from a relation."""
     predicate = compile_filter(JobFilter.parse(given))
-    statement = run.statement("batch/sample").format(filter=predicate.sql, jobs=sql.SQL(relation))
+    statement = run.statement("selecting/sample").format(
+        filter=predicate.sql, jobs=sql.SQL(relation)
+    )
     found = await run.rows_of(conn, statement, predicate.params | {"limit": 1000})
     return [row["id"] for row in found]
 
@@ -114,13 +116,13 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
         "AS attempt FROM chosen"
     )
     recheck = run.statement((PLACES if predicate.asks_for_places_only else ROWS)[0])
-    statement = run.statement("runner/change").format(
+    statement = run.statement("running/change").format(
         filter=predicate.sql,
         renamed=sql.SQL(""),
         skip_reason=sql.SQL("NULL::text"),
         apply=apply,
         rows=recheck,
-        alike=run.statement("runner/none_alike"),
+        alike=run.statement("running/none_alike"),
     )
     submitted = await submit(conn, "set_priority", given, {"priority": 1}, allow_all=True)
     add = (
@@ -137,7 +139,7 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
     }
     async with conn.transaction(force_rollback=True):
         await conn.execute(add, [submitted["id"], ids])
-        await run.row(conn, "runner/pick", params | {"rows": 100, "walk": 100})
+        await run.row(conn, "running/pick", params | {"rows": 100, "walk": 100})
         await run.rows_of(conn, statement, params | predicate.params)
         items, _ = await batch.items_page(conn, submitted["id"], outcome="processed")
     await batch_control.cancel(conn, submitted["id"])

@@ -6,9 +6,10 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch import read, service
-from awa.batch.preview import preview
-from awa.batch.submit import submit
+from awa.batch import service
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.submitting.submit import submit
 from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, value
 
 MAIL = {"queue": "mail"}

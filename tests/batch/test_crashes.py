@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.controlling import control as batch_control
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.db import run
 from awa.core.db.pool import Pool
 from awa.core.engine import leases
@@ -57,15 +57,15 @@ def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> 
 
 
 STATEMENTS = [
-    "runner/next",
-    "runner/give_way",
-    "batch/transition",
-    "runner/begin_scan",
-    "runner/scan_deferred",
-    "runner/scan_lanes",
-    "runner/account_scan",
-    "runner/pick",
-    "runner/change",
+    "running/next",
+    "running/give_way",
+    "records/transition",
+    "running/begin_scan",
+    "running/scan_deferred",
+    "running/scan_lanes",
+    "running/account_scan",
+    "running/pick",
+    "running/change",
 ]
 
 
@@ -75,7 +75,7 @@ STATEMENTS = [
 async def test_crash_around_any_statement_repeats_no_change(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch, statement: str, after: bool
 ) -> None:
-    monkeypatch.setattr("awa.batch.runner.pace.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 180)
     await add_scheduled(conn, 40)
     submitted = await submit(conn, "move_queue", {"kind": "work"}, {"queue": "b"})
@@ -120,7 +120,7 @@ async def test_lost_connection_does_not_end_the_operation(
     original = run.together
 
     async def together(on: Conn, asked: Any) -> Any:
-        if "runner/pick" in str(asked[0]):
+        if "running/pick" in str(asked[0]):
             asked.insert(1, ("SELECT pg_terminate_backend(pg_backend_pid())", None))
         return await original(on, asked)
 
@@ -174,7 +174,7 @@ async def test_two_chunks_of_one_operation_never_overlap(
         await runner.step()
     stuck = await connect()
     async with stuck.transaction():
-        await run.row(stuck, "batch/hold", {"id": submitted["id"]})
+        await run.row(stuck, "records/hold", {"id": submitted["id"]})
         with pytest.raises(DatabaseError):
             await runner.step()
     assert (await check_sums(conn, submitted["id"]))["processed"] == 0
@@ -195,7 +195,9 @@ async def test_next_runner_finishes_a_cancellation(conn: Conn, pool: Pool) -> No
 
 
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
-@pytest.mark.parametrize("statement", ["runner/begin_scan", "runner/scan_undone", "runner/change"])
+@pytest.mark.parametrize(
+    "statement", ["running/begin_scan", "running/scan_undone", "running/change"]
+)
 async def test_crash_around_any_statement_of_an_undo_repeats_no_change(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch, statement: str, after: bool
 ) -> None:

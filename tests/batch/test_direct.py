@@ -4,9 +4,10 @@ import asyncio
 
 import pytest
 
-from awa.batch import Bulk, Result, control
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch import Bulk, Result
+from awa.batch.controlling import control
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict
 from awa.core.settings import Settings

@@ -8,8 +8,8 @@ from itertools import groupby
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db.migrate import migrate
 from awa.embedded.postgres import Server
 from tests.batch.kit import (
@@ -44,7 +44,7 @@ COMMITS = """
 async def test_only_commits_that_change_the_state_wait_for_the_disk(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.runner.pace.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 150)
     await conn.execute(COMMITS)
     await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})

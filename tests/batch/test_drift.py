@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from awa.batch.drift import Drift, PlanDrifted, drift_between
-from awa.batch.plan import Count
+from awa.batch.selecting.plan import Count
+from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between
 
 
 def drift(planned: Count, now: Count, tolerance: int = 0) -> Drift:

@@ -5,12 +5,15 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from awa.batch import answers, read, service, trial
+from awa.batch import service
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import operation_page
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.controlling import answers
+from awa.batch.gates import trial
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.errors import Forbidden
 from awa.core.query import remarks
 from awa.dead_letters import service as dead_letters

@@ -3,8 +3,8 @@
 import pytest
 
 from awa.batch.kinds import KINDS
-from awa.batch.plan import ParsedOperation
-from awa.batch.runner.footprint import Footprint
+from awa.batch.running.footprint import Footprint
+from awa.batch.selecting.plan import ParsedOperation
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import add_jobs, operate, rows, undone
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.controlling import control as batch_control
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.errors import Conflict, NotFound
 from tests.batch.kit import (
     Conn,

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch
+from awa.batch.controlling import control as batch_control
 from awa.batch.operation import changes_in_words, operation_changes
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import ValidationError
 from tests.batch.kit import (

@@ -1,6 +1,6 @@
 """The sentences about the values of a list that select no job."""
 
-from awa.batch import lists
+from awa.batch.previewing import lists
 from awa.core.query.filter import JobFilter
 
 

@@ -6,11 +6,12 @@ import orjson
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch import lists, read
-from awa.batch.preview import preview
-from awa.batch.runner import retention
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.previewing import lists
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.running import retention
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.errors import Conflict, TooSlow, ValidationError

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import awa as package
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.previewing.preview import preview
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import listed_jobs, near_matches
 from awa.core.query.filter import JobFilter

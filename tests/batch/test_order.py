@@ -5,12 +5,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch import approval, control
-from awa.batch import read as batch
-from awa.batch.progress import operation_status
-from awa.batch.runner import order, slow_steps, steps
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.controlling import control
+from awa.batch.gates import approval
+from awa.batch.records import read as batch
+from awa.batch.running import order, slow_steps, steps
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
+from awa.batch.watching.progress import operation_status
 from tests.batch.kit import add_jobs, jobs_by, new_runner, operate, run_to_end
 from tests.fixtures.waiting import eventually
 

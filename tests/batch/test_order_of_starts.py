@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.runner import order
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.running import order
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from tests.batch.kit import add_jobs, add_scheduled, jobs_by, operate, run_to_end
 from tests.batch.test_order import LIMIT, WORK, awaited_by, now, set_wait, stalled
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from awa.batch.runner.pace import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
+from awa.batch.running.pace import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
 from awa.core.support.pace import STRETCH_MAX, Pace
 
 pytestmark = pytest.mark.shipped_limits

@@ -1,6 +1,6 @@
 """The page of an operation describes the current state of its changes."""
 
-from awa.batch.runner.runner import Runner
+from awa.batch.running.runner import Runner
 from tests.batch.kit import Conn, add_jobs, operate, undone
 from tests.fixtures.pages import Visitor
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch.drift import PlanDrifted
-from awa.batch.plan import PlanExpired
-from awa.batch.preview import Candidates, preview
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.previewing.preview import Candidates, preview
+from awa.batch.running.runner import Runner
+from awa.batch.selecting.plan import PlanExpired
+from awa.batch.submitting.drift import PlanDrifted
+from awa.batch.submitting.submit import submit
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.settings import PlanLimits
 from tests.batch.kit import (

@@ -5,11 +5,11 @@ import json
 import pytest
 
 import awa as api
-from awa.batch import approval
+from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
-from awa.batch.preview import preview
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo, undo
+from awa.batch.previewing.preview import preview
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.dead_letters import service as dead_letters
 from tests.batch.cli.test_dead_letters import answering, failed  # noqa: F401
 from tests.batch.kinds.states import end

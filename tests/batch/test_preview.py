@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch import preview as batch
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
+from awa.batch.previewing import preview as batch
+from awa.batch.previewing.preview import preview
+from awa.batch.running.runner import Runner
 from awa.core.errors import ValidationError
 from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, operate, value
 

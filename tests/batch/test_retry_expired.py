@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from tests.batch.kit import add_jobs, operate, pictures, undone
 from tests.batch.test_undo_stacked import WORK
 

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from awa.batch import read as batch
+from awa.batch.kinds.sources import WAITING
 from awa.batch.operation import operation_from_row
-from awa.batch.plan import ParsedOperation
-from awa.batch.runner.runner import Runner
-from awa.batch.runner.scan import Scan
-from awa.batch.sources import WAITING
-from awa.batch.submit import submit
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.running.scan import Scan
+from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.engine import change as engine
 from awa.core.query.filter import JobFilter
@@ -35,7 +35,7 @@ async def begin(conn: Conn, where: dict[str, Any], **more: Any) -> Any:
     submitted = await submit(conn, "set_priority", where, {"priority": 1}, allow_all=True, **more)
     first = WAITING.phases(JobFilter.parse(where))[0]
     params = {"id": submitted["id"], "phase": first, "now": None}
-    await run.row(conn, "runner/begin_scan", params)
+    await run.row(conn, "running/begin_scan", params)
     return submitted["id"]
 
 
@@ -46,7 +46,7 @@ async def walk(
 
     Returns the listed ids and the rows read.
     """
-    row = await run.row(conn, "batch/hold", {"id": operation_id})
+    row = await run.row(conn, "records/hold", {"id": operation_id})
     assert row is not None
     operation = operation_from_row(row)
     actions = dict(before or {})
@@ -83,7 +83,7 @@ def move(conn: Conn, ids: list[int], queue: str) -> Action:
 async def test_pages_of_a_scan_neither_skip_nor_repeat_jobs(
     conn: Conn, monkeypatch: pytest.MonkeyPatch, size: int, lanes: int
 ) -> None:
-    monkeypatch.setattr("awa.batch.runner.scan.PAGE_LANES", lanes)
+    monkeypatch.setattr("awa.batch.running.scan.PAGE_LANES", lanes)
     ids = await add_jobs(conn, 7, queue="a") + await add_scheduled(conn, 5, queue="a")
     ids += await add_jobs(conn, 4, queue="b", priority=1) + await add_jobs(conn, 3, queue="b")
     listed, walked = await walk(conn, await begin(conn, {"kind": "work"}), size=size)
@@ -150,7 +150,7 @@ async def test_job_moved_while_its_lane_is_being_read_is_listed_once(conn: Conn)
     first = await add_jobs(conn, 4, queue="a")
     second = await add_jobs(conn, 4, queue="b")
     operation_id = await begin(conn, {"kind": "work"})
-    row = await run.row(conn, "batch/hold", {"id": operation_id})
+    row = await run.row(conn, "records/hold", {"id": operation_id})
     assert row is not None
     operation = operation_from_row(row)
     cursor: dict[str, Any] | None = operation.cursor
@@ -249,7 +249,7 @@ async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
 async def test_interrupted_scan_continues_with_the_same_upper_bound(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.runner.pace.PAGE_START_ROWS", 50)
+    monkeypatch.setattr("awa.batch.running.pace.PAGE_START_ROWS", 50)
     await add_jobs(conn, 400)
     await add_scheduled(conn, 400)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
@@ -277,7 +277,7 @@ async def test_jobs_found_twice_count_only_once_towards_max_jobs(conn: Conn, pla
         "unnest(%s::bigint[])",
         [operation_id, ids[:2]],
     )
-    row = await run.row(conn, "batch/hold", {"id": operation_id})
+    row = await run.row(conn, "records/hold", {"id": operation_id})
     assert row is not None
     operation = operation_from_row(row)
     scan, listed = Scan(conn, operation, ParsedOperation.of(operation)), 0

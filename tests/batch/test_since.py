@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from awa.batch import since
-from awa.batch.runner.runner import Runner
+from awa.batch.records import since
+from awa.batch.running.runner import Runner
 from awa.core.units.formatting import Count
 from tests.batch.kinds.test_retry import WORK, fail
 from tests.batch.kit import Conn, add_jobs, operate

@@ -8,11 +8,14 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch import control, read, trial, webhook
+from awa.batch.controlling import control
+from awa.batch.gates import trial
 from awa.batch.kinds import KINDS
-from awa.batch.runner import trial as steps
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.records import read
+from awa.batch.running import trial as steps
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.watching import webhook
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosis import examine
 from tests.batch.kit import (

@@ -3,7 +3,7 @@
 import pytest
 
 from awa.batch import wording
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from tests.batch.kit import operate, value
 
 READABLE = [

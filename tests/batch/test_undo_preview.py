@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from awa.batch import undo as batch
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
-from awa.batch.undo import preview_undo, undo
+from awa.batch.previewing.preview import preview
+from awa.batch.running.runner import Runner
+from awa.batch.undoing import undo as batch
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict, NotFound, ValidationError
 from tests.batch.kit import (

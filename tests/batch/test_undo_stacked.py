@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from awa.batch import undo as batch
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing import undo as batch
 from tests.batch.kinds.test_ended import add_letters, everything
 from tests.batch.kinds.test_retry import WORK, add_one_in_each_state
 from tests.batch.kit import (

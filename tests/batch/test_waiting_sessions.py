@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.submit import submit
+from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.support.pace import Pace
 from tests.batch.kit import Conn, add_jobs, check_sums, new_runner, pool_of, value
@@ -50,7 +50,7 @@ async def test_runner_waits_for_the_disk_if_another_session_waits(
 ) -> None:
     await conn.execute(WAITS, [kind, event])
     async with runner_conn.transaction():
-        assert (await run.value(runner_conn, "runner/give_way")) is waits
+        assert (await run.value(runner_conn, "running/give_way")) is waits
         # A transaction with an id has written to the log, so its commit waits.
         assert (
             await value(runner_conn, "SELECT pg_current_xact_id_if_assigned() IS NOT NULL")
@@ -74,7 +74,7 @@ async def test_runner_checks_for_waiting_sessions_after_each_page_and_chunk_but_
     await add_jobs(conn, 250)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     # With no time budget, each transaction of the scan ends after one page of 100.
-    monkeypatch.setattr("awa.batch.runner.runner.page_pace", lambda _: Pace(0.0, 100, 100, 100))
+    monkeypatch.setattr("awa.batch.running.runner.page_pace", lambda _: Pace(0.0, 100, 100, 100))
     async with pool_of(database_url) as pool:
         runner = await new_runner(conn, pool)
         gave: Counter[str] = Counter()

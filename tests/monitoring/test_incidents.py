@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.batch.submit import submit
+from awa.batch.submitting.submit import submit
 from awa.monitoring import messages, queue_findings
 from awa.monitoring.diagnosis import examine
 from awa.monitoring.findings import SEPARATE_MAX

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch import control as batch
+from awa.batch.controlling import control as batch
 from awa.core.engine import statistics
 from awa.core.engine.duties import record_on_failed_kinds
 from awa.core.units.formatting import Count

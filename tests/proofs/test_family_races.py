@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 import awa
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.db import run
 from awa.core.engine.change import retry_jobs
 from awa.jobs.change import cancel_job, retry_job

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from awa.batch.submit import submit
+from awa.batch.submitting.submit import submit
 from tests.batch.kit import Row
 from tests.proofs.runners import Leader, leading
 from tests.proofs.stage import Stage

@@ -17,7 +17,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 import awa
-from awa.batch import webhook
+from awa.batch.watching import webhook
 from awa.core import webhooks
 from awa.core.engine.leases import LeaseGuard
 from awa.monitoring.notices import Notifier

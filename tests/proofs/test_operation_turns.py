@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from awa.batch.candidates import Candidates
-from awa.batch.runner import pace, turns
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.running import pace, turns
+from awa.batch.selecting.candidates import Candidates
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.errors import TooSlow
 from tests.batch.kit import add_jobs, operate, value
 from tests.proofs.runners import leading

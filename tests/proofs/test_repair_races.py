@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch import control
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.controlling import control
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from tests.proofs.runners import Leader, leading
 from tests.proofs.stage import Stage
 

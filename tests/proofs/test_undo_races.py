@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from awa.batch import read as batch
-from awa.batch.runner import retention
-from awa.batch.submit import submit
-from awa.batch.undo import undo
+from awa.batch.records import read as batch
+from awa.batch.running import retention
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
 from awa.core.errors import Conflict, NotFound
 from tests.batch.kit import Row
 from tests.proofs.runners import Leader, leading
@@ -24,7 +24,7 @@ ELSEWHERE = "elsewhere"
 IN_LOCK = "purge.in_lock"
 # A pause point between the snapshot of a purge and its lock on the operation.
 PURGE_STOPS = Rewrite(
-    "runner/expired",
+    "running/expired",
     "\n ORDER BY",
     f"\n   AND (SELECT length(awa.pause_point('{IN_LOCK}')::text)) = 0\n ORDER BY",
 )

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from awa.queues.service import set_enqueue_shards
 from tests.fixtures.engine import World
 from tests.proofs.stage import Stage

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import awa
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from awa.core.engine import runtimes
 from awa.core.query import count
 from awa.core.query.filter import JobFilter

@@ -8,7 +8,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from awa.core.query.filter import JobFilter
 from awa.monitoring import diagnosis
 from awa.rules import duties

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 import awa
-from awa.batch.preview import preview
+from awa.batch.previewing.preview import preview
 from awa.core.query import sample, search, walk
 from awa.core.query.filter import JobFilter
 from awa.testing import drain

@@ -3,9 +3,9 @@
 import pytest
 
 import awa
-from awa.batch import control
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo
+from awa.batch.controlling import control
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo
 from awa.core.settings import Settings
 from awa.jobs.change import reschedule_job
 from awa.jobs.edit import edit_job_args

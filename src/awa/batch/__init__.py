@@ -5,43 +5,43 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
-    from awa.batch.approval import in_words as approval_in_words
     from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.cli.preview import outline_lines
-    from awa.batch.consequence_words import of_job as consequences_of_job
     from awa.batch.consequences.change import skipped_by_rules
-    from awa.batch.control import update_gauges
+    from awa.batch.controlling.control import update_gauges
     from awa.batch.direct import Bulk, Result
-    from awa.batch.effects import Effect
+    from awa.batch.gates.approval import in_words as approval_in_words
+    from awa.batch.gates.trial import in_words as trial_in_words
     from awa.batch.kinds import KINDS, Kind
+    from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
-    from awa.batch.outline import outline as preview_outline
-    from awa.batch.preview import preview_jobs as preview_operation
+    from awa.batch.previewing.consequence_words import of_job as consequences_of_job
+    from awa.batch.previewing.outline import outline as preview_outline
+    from awa.batch.previewing.preview import preview_jobs as preview_operation
+    from awa.batch.records.short_ids import complete as complete_id
     from awa.batch.rows import Consequence
-    from awa.batch.runner.trial import FLEET
-    from awa.batch.short_ids import complete as complete_id
-    from awa.batch.trial import in_words as trial_in_words
+    from awa.batch.running.trial import FLEET
     from awa.batch.wording import headline, reason_in_words, result
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa.batch.approval": ["in_words as approval_in_words"],
+            "awa.batch.gates.approval": ["in_words as approval_in_words"],
             "awa.batch.cli.bulk_options": ["read_repeated"],
             "awa.batch.cli.preview": ["outline_lines"],
             "awa.batch.consequences.change": ["skipped_by_rules"],
-            "awa.batch.consequence_words": ["of_job as consequences_of_job"],
-            "awa.batch.effects": ["Effect"],
+            "awa.batch.previewing.consequence_words": ["of_job as consequences_of_job"],
+            "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.rows": ["Consequence"],
-            "awa.batch.control": ["update_gauges"],
+            "awa.batch.controlling.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
             "awa.batch.kinds": ["KINDS", "Kind"],
             "awa.batch.operation": ["throttle_in_words"],
-            "awa.batch.outline": ["outline as preview_outline"],
-            "awa.batch.preview": ["preview_jobs as preview_operation"],
-            "awa.batch.runner.trial": ["FLEET"],
-            "awa.batch.short_ids": ["complete as complete_id"],
-            "awa.batch.trial": ["in_words as trial_in_words"],
+            "awa.batch.previewing.outline": ["outline as preview_outline"],
+            "awa.batch.previewing.preview": ["preview_jobs as preview_operation"],
+            "awa.batch.running.trial": ["FLEET"],
+            "awa.batch.records.short_ids": ["complete as complete_id"],
+            "awa.batch.gates.trial": ["in_words as trial_in_words"],
             "awa.batch.wording": ["headline", "reason_in_words", "result"],
         },
     )

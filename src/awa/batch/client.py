@@ -32,18 +32,23 @@ from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_each_database
 
 if TYPE_CHECKING:
-    from awa.batch import approval, control, preview, service, submit, undo
-    from awa.batch.runner import retention
+    from awa.batch import service
+    from awa.batch.controlling import control
+    from awa.batch.gates import approval
+    from awa.batch.previewing import preview
+    from awa.batch.running import retention
+    from awa.batch.submitting import submit
+    from awa.batch.undoing import undo
     from awa.core.query import remarks
     from awa.core.query.filter import JobFilter
 else:
-    approval = lazy.module("awa.batch.approval")
-    control = lazy.module("awa.batch.control")
-    preview = lazy.module("awa.batch.preview")
+    approval = lazy.module("awa.batch.gates.approval")
+    control = lazy.module("awa.batch.controlling.control")
+    preview = lazy.module("awa.batch.previewing.preview")
     service = lazy.module("awa.batch.service")
-    submit = lazy.module("awa.batch.submit")
-    undo = lazy.module("awa.batch.undo")
-    retention = lazy.module("awa.batch.runner.retention")
+    submit = lazy.module("awa.batch.submitting.submit")
+    undo = lazy.module("awa.batch.undoing.undo")
+    retention = lazy.module("awa.batch.running.retention")
     remarks = lazy.module("awa.core.query.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 

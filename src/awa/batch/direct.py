@@ -13,11 +13,13 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID, uuid4
 
-from awa.batch import approval, control, read
+from awa.batch.controlling import control
+from awa.batch.gates import approval
 from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.records import read
 from awa.batch.rows import Operation
-from awa.batch.runner.runner import Runner
-from awa.batch.submission import Options, Submission, submission_of
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submission import Options, Submission, submission_of
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine import runtimes

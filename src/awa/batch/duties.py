@@ -1,6 +1,6 @@
 """The leader's work for batch operations, apart from running them."""
 
-from awa.batch.runner import retention
+from awa.batch.running import retention
 from awa.core.engine.leases import Duty
 from awa.core.settings import Settings
 

@@ -10,17 +10,28 @@ from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch import answers, control, lists, parts, plan, read
-from awa.batch.parts import grouped, operation_of, outage_hint, parts_of, read_part, total, whole
-from awa.batch.plan import Count, Plan, PlanSubject
-from awa.batch.preview import preview_jobs, with_limit
+from awa.batch.controlling import answers, control
+from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
+from awa.batch.previewing import lists
+from awa.batch.previewing.preview import preview_jobs, with_limit
+from awa.batch.records import parts, read
+from awa.batch.records.parts import (
+    grouped,
+    operation_of,
+    outage_hint,
+    parts_of,
+    read_part,
+    total,
+    whole,
+)
+from awa.batch.records.short_ids import by_short_id
+from awa.batch.records.since import Since, since
 from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
-from awa.batch.short_ids import by_short_id
-from awa.batch.since import Since, since
-from awa.batch.submission import Options, submission_of
-from awa.batch.submit import Rounds
-from awa.batch.trial import KINDS_WITHOUT_RUNS
-from awa.batch.undo import preview_restored, undo_submission
+from awa.batch.selecting import plan
+from awa.batch.selecting.plan import Count, Plan, PlanSubject
+from awa.batch.submitting.submission import Options, submission_of
+from awa.batch.submitting.submit import Rounds
+from awa.batch.undoing.undo import preview_restored, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -145,7 +156,8 @@ async def operations_page(
     shown = sorted(keys, reverse=True)[:limit]
     by_id: dict[UUID, dict[str, Row]] = {operation_id: {} for _, operation_id in shown}
     gathered = await gather(
-        only(databases, pages), lambda _, conn: run.rows(conn, "batch/parts", {"ids": list(by_id)})
+        only(databases, pages),
+        lambda _, conn: run.rows(conn, "records/parts", {"ids": list(by_id)}),
     )
     for name, rows in gathered.check().results.items():
         for row in mask_filters(rows):
@@ -343,6 +355,6 @@ def _refuse_stopped(operation: Operation) -> None:
 async def _stored_request(databases: Databases, operation: Operation) -> Row:
     """Return the kind, the filter and the spec of an operation, with no value masked."""
     async with databases[next(iter(operation["databases"]))]() as conn:
-        (stored,) = await run.rows(conn, "batch/parts", {"ids": [operation["id"]]})
+        (stored,) = await run.rows(conn, "records/parts", {"ids": [operation["id"]]})
         stored["filter"] = await lists.with_values(conn, stored["filter"])
     return {name: stored[name] for name in ("op_kind", "filter", "spec")}

@@ -10,7 +10,8 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.batch import kinds, remains
+from awa.batch import kinds
+from awa.batch.erasing import remains
 from awa.batch.kinds.base import Kind, number_of_jobs
 from awa.batch.operation import FINAL_OPERATION_STATES, changes_in_words
 from awa.core.errors import ValidationError

@@ -1,5 +1,5 @@
 -- name: in_range
--- Returns the rules whose ids lie in a range, newest first, with the columns of batch/in_range.
+-- Returns the rules whose ids lie in a range, newest first, with the columns of records/in_range.
 -- index: rules primary key
 -- params: low, high, limit
 SELECT r.id, r.action AS op_kind, r.created_at AS submitted_at,

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import awa
-from awa.batch.sources import WAITING
+from awa.batch.kinds.sources import WAITING
 from awa.core.engine.limited import concurrency_of
 from awa.core.query import count
 from awa.core.states import JobState

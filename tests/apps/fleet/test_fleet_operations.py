@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 import awa
-from awa.batch import service, webhook
+from awa.batch import service
+from awa.batch.watching import webhook
 from tests.apps.fleet.conftest import Line, fill
 from tests.fixtures.plans import unbounded
 
@@ -159,7 +160,7 @@ async def test_repeated_request_completes_an_interrupted_submission(
         return await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
 
     with monkeypatch.context() as patch:
-        patch.setattr("awa.batch.submit._shares", cut_between_the_rounds)
+        patch.setattr("awa.batch.submitting.submit._shares", cut_between_the_rounds)
         first = await submit()
     assert (list(first["unreachable"]), first["missing"]) == (["us"], [])
     line.repair()

@@ -9,9 +9,9 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.apps.maintenance.maintenance import duties
-from awa.batch import control as batch
-from awa.batch.runner import retention
-from awa.batch.submit import submit
+from awa.batch.controlling import control as batch
+from awa.batch.running import retention
+from awa.batch.submitting.submit import submit
 from awa.callbacks import service as callbacks
 from awa.core.engine import clock, runtimes
 from awa.core.engine import duties as engine

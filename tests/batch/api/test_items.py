@@ -11,8 +11,8 @@ import orjson
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch import read
 from awa.batch.api import items as items_api
+from awa.batch.records import read
 from tests.fixtures.api import MOVE, NewApi, error_of, fields_of
 
 PROCESSED_AT = datetime(2026, 6, 1, 9, 30, tzinfo=UTC)

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 import httpx
 import pytest
 
-from awa.batch import plan
+from awa.batch.selecting import plan
 from tests.fixtures.site import WAIT_S, Site
 
 

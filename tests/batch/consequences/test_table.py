@@ -11,13 +11,13 @@ import pytest
 
 import awa
 from awa.batch import KINDS, Effect
-from awa.batch import consequence_counts as count
 from awa.batch.consequences.change import cases_of
 from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.undo import Undo
-from awa.batch.preview import preview
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo
+from awa.batch.previewing import consequence_counts as count
+from awa.batch.previewing.preview import preview
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo
 from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.actions import ACTIONS
 from awa.testing import drain

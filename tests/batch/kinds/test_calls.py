@@ -15,8 +15,8 @@ import pytest
 import awa
 from awa.batch.kinds import calls
 from awa.batch.kinds.fitting import CallForm, misfits_of_call
-from awa.batch.outline import outline
-from awa.batch.preview import preview
+from awa.batch.previewing.outline import outline
+from awa.batch.previewing.preview import preview
 from awa.core.engine.task_keys import publish_keys
 from awa.core.query import search
 from awa.core.query.masking import DEFAULT_MASK, masking

@@ -2,9 +2,10 @@
 
 import pytest
 
-from awa.batch import approval, read
-from awa.batch.preview import preview
-from awa.batch.submit import submit
+from awa.batch.gates import approval
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.submitting.submit import submit
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.errors import Forbidden, ValidationError
 from awa.core.query.masking import DEFAULT_MASK, masking

@@ -5,12 +5,13 @@ from typing import Any
 
 import pytest
 
-from awa.batch import read, wording
+from awa.batch import wording
 from awa.batch.kinds.edit_args import EditArgs
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo
 from awa.core.engine.enqueue import enqueue_many
 from awa.core.engine.task_keys import publish_keys
 from awa.core.errors import Forbidden, ValidationError

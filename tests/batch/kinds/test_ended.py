@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from awa.batch.preview import preview
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo, undo
+from awa.batch.previewing.preview import preview
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict
 from awa.dead_letters import service as dead_letters

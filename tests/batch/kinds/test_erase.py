@@ -10,11 +10,14 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from psycopg.types.json import Jsonb
 
-from awa.batch import control, lists, read, wording
-from awa.batch.preview import preview
-from awa.batch.runner.retention import purge
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch import wording
+from awa.batch.controlling import control
+from awa.batch.previewing import lists
+from awa.batch.previewing.preview import preview
+from awa.batch.records import read
+from awa.batch.running.retention import purge
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from awa.core.engine import statistics_duty
 from awa.core.errors import ValidationError
 from awa.embedded.binaries import PostgresBinaries, find_binaries

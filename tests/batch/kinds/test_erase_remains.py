@@ -6,7 +6,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.batch import wording
-from awa.batch.runner import pace
+from awa.batch.running import pace
 from awa.core.errors import Conflict, NotFound
 from awa.cron import service as schedules
 from tests.batch.kinds.states import jobs_in_every_state

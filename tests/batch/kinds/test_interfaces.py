@@ -6,9 +6,10 @@ import httpx
 import pytest
 
 import awa
-from awa.batch import control, webhook
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.controlling import control
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
+from awa.batch.watching import webhook
 from awa.core.db.pool import Pool
 from tests.batch.kinds.states import end, jobs_in_every_state
 from tests.batch.kit import Conn, add_jobs, rows, run_to_end, value

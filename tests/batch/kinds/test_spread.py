@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from awa.batch import read as batch
-from awa.batch.runner.runner import Runner
-from awa.batch.submit import submit
+from awa.batch.records import read as batch
+from awa.batch.running.runner import Runner
+from awa.batch.submitting.submit import submit
 from tests.batch.kinds.test_ended import add_letters
 from tests.batch.kit import Conn, add_scheduled, operate, run_to_end, value
 

@@ -56,13 +56,13 @@ async def test_maintenance_and_operations_bypass_the_holder_of_their_gates(
     assert term is not None
     async with pool.connection() as step, step.transaction(), pool.connection() as other:
         await LeaseGuard(term.holder, term.fence).enter(step)
-        await run.row(step, "runner/switch_shared")
+        await run.row(step, "running/switch_shared")
         # The gates still exclude a new leader and a hold.
         candidate = {"name": "maintenance", "holder": term.holder}
         assert not await run.value(other, "maintenance/close_gate", candidate)
         await other.execute("SET lock_timeout = 10")
         with pytest.raises(awa.DatabaseError, match="lock timeout"):
-            await run.row(other, "batch/switch_alone")
+            await run.row(other, "controlling/switch_alone")
 
 
 async def test_holder_of_the_migration_lock_is_reported(connect: Connect) -> None:
@@ -75,7 +75,7 @@ async def test_own_locks_are_not_foreign(world: World, connect: Connect, pool: P
     assert term is not None
     await world.enqueue()
     await world.limit(max_running=5)
-    await run.row(await connect(autocommit=False), "batch/switch_alone")
+    await run.row(await connect(autocommit=False), "controlling/switch_alone")
     async with world.rolled_back():
         await LeaseGuard(term.holder, term.fence).enter(world.conn)
         await world.enqueue_keyed()

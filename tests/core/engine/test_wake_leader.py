@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch import control as operations
-from awa.batch.submit import submit
+from awa.batch.controlling import control as operations
+from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.engine import runtimes
 from awa.core.engine.enqueue import enqueue_one

@@ -12,8 +12,8 @@ import awa
 from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.finisher import Finisher
 from awa.batch.kinds.base import KINDS
-from awa.batch.submit import submit
-from awa.batch.undo import preview_undo, undo
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.engine.claim import claim
 from awa.rules.actions import ACTIONS
 from awa.testing.running import attempted

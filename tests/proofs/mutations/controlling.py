@@ -19,49 +19,49 @@ PACED = (
 MUTATIONS = (
     Mutation(
         "a short operation passes those that have the places",
-        (Rewrite("runner/next", "coalesce(passing, turn)", "turn"),),
+        (Rewrite("running/next", "coalesce(passing, turn)", "turn"),),
         turns.test_short_operation_passes_long_ones_without_counting_jobs,
     ),
     Mutation(
         "passing leaves half of the time to the operations that have the places",
-        (Rewrite("runner/next", "WHERE %(may_pass)s AND", "WHERE (%(may_pass)s OR true) AND"),),
+        (Rewrite("running/next", "WHERE %(may_pass)s AND", "WHERE (%(may_pass)s OR true) AND"),),
         turns.test_stream_of_short_operations_does_not_starve_long_ones,
     ),
     Mutation(
         "an operation that finds many jobs waits for a place",
-        (Rewrite("runner/next", "%(small_jobs)s,", "1000000 + %(small_jobs)s,"),),
+        (Rewrite("running/next", "%(small_jobs)s,", "1000000 + %(small_jobs)s,"),),
         turns.test_large_operation_changes_no_job_before_it_has_a_place,
     ),
     Mutation(
         "a pause waits for the running chunk",
-        (Rewrite("runner/next", LOCK, ""),),
+        (Rewrite("running/next", LOCK, ""),),
         proofs.test_pause_waits_for_the_running_chunk,
     ),
     Mutation(
         "a step reads the operation's state under its lock",
-        (Rewrite("runner/next", LOCK, ""),),
+        (Rewrite("running/next", LOCK, ""),),
         proofs.test_chunk_that_waited_for_a_pause_does_not_run,
     ),
     Mutation(
         "the second of two concurrent actions on an operation sees the first",
-        (Rewrite("batch/hold", LOCK, ""),),
+        (Rewrite("records/hold", LOCK, ""),),
         proofs.test_operation_that_is_being_cancelled_cannot_be_paused,
     ),
     Mutation(
         "a hold waits for the running chunk",
-        (Rewrite("runner/switch_shared", SHARED, "1"),),
+        (Rewrite("running/switch_shared", SHARED, "1"),),
         proofs.test_hold_waits_for_the_running_chunk,
     ),
     Mutation(
         "a step checks for a hold after locking the switch",
-        (Rewrite("runner/next", "h.released_at IS NULL", "false"),),
+        (Rewrite("running/next", "h.released_at IS NULL", "false"),),
         proofs.test_chunk_that_waited_for_a_hold_does_not_run,
     ),
     Mutation(
         "no operation is chosen during a hold",
         (
             Rewrite(
-                "runner/next",
+                "running/next",
                 "NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)",
                 "true",
             ),
@@ -70,12 +70,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a paused operation isn't chosen",
-        (Rewrite("runner/next", "'running', 'cancelling'", "'running', 'paused', 'cancelling'"),),
+        (Rewrite("running/next", "'running', 'cancelling'", "'running', 'paused', 'cancelling'"),),
         proofs.test_leader_does_not_run_paused_operations,
     ),
     Mutation(
         "a chunk waits for the rate limit",
-        (Rewrite("runner/next", PACE, "greatest(o.wait_until,"),),
+        (Rewrite("running/next", PACE, "greatest(o.wait_until,"),),
         proofs.test_chunk_waits_until_its_rate_limit_allows_it,
     ),
     Mutation(
@@ -87,7 +87,7 @@ MUTATIONS = (
         "a pause keeps the wait for the rate limit",
         (
             Rewrite(
-                "batch/transition",
+                "records/transition",
                 "wait_until = NULL,",
                 "wait_until = NULL, paced_until = NULL,",
             ),

@@ -33,7 +33,7 @@ MUTATIONS = (
         "an item stores the job's position after the change",
         (
             Rewrite(
-                "runner/change",
+                "running/change",
                 "lane_id = o.lane_id, lane_seq = o.lane_seq",
                 "lane_id = o.lane_id, lane_seq = i.lane_seq",
             ),
@@ -60,19 +60,19 @@ MUTATIONS = (
     ),
     Mutation(
         "the second of two concurrent undos sees the first",
-        (Rewrite("batch/hold", "\n   FOR NO KEY UPDATE", ""),),
+        (Rewrite("records/hold", "\n   FOR NO KEY UPDATE", ""),),
         proofs.test_second_of_two_concurrent_undos_is_rejected_with_the_id_of_the_first,
     ),
     Mutation(
         "a purge checks for an undo under its lock",
-        (Rewrite("runner/expire", NOT_UNDONE, "\n), gone"),),
+        (Rewrite("running/expire", NOT_UNDONE, "\n), gone"),),
         proofs.test_operation_is_not_deleted_if_its_undo_commits_before_the_purge_locks_it,
     ),
     Mutation(
         "a purge records that it has begun",
         (
             Rewrite(
-                "runner/expire",
+                "running/expire",
                 "coalesce(o.purge_began_at, clock_timestamp())",
                 "NULL",
             ),

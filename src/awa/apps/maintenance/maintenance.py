@@ -11,8 +11,8 @@ from uuid import UUID
 from awa.apps.maintenance.leader import Leader, Term, Timing
 from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, cancel_all, leader_sleeper
 from awa.batch import duties as batch
-from awa.batch import webhook
-from awa.batch.runner.runner import Runner
+from awa.batch.running.runner import Runner
+from awa.batch.watching import webhook
 from awa.callbacks import duties as callbacks
 from awa.core.db.pool import Pool, pool_like
 from awa.core.engine import duties as engine

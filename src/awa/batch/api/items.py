@@ -7,11 +7,14 @@ from uuid import UUID
 from fastapi import Header, Query, Request, Response
 from pydantic import BaseModel, Field
 
-from awa.batch import lists, progress, read, rows, service
+from awa.batch import rows, service
 from awa.batch.operation import ItemState
-from awa.batch.progress import Progress
+from awa.batch.previewing import lists
+from awa.batch.records import read
+from awa.batch.records.short_ids import resolve
 from awa.batch.rows import Item
-from awa.batch.short_ids import resolve
+from awa.batch.watching import progress
+from awa.batch.watching.progress import Progress
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.formats.tables import CSV, NDJSON
 from awa.toolkit.http.access import Right, needs

@@ -22,10 +22,10 @@ from awa.batch.api.models import (
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
-from awa.batch.preview import preview
-from awa.batch.runner import retention
-from awa.batch.submit import confirm_hold, submit
-from awa.batch.undo import located, preview_undo, undo
+from awa.batch.previewing.preview import preview
+from awa.batch.running import retention
+from awa.batch.submitting.submit import confirm_hold, submit
+from awa.batch.undoing.undo import located, preview_undo, undo
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import invalid_field
 from awa.core.logs import Log

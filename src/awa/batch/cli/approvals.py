@@ -6,11 +6,12 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.batch import approval, service, wording
+from awa.batch import service, wording
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
 from awa.batch.client import BatchMethods
+from awa.batch.gates import approval
 from awa.core.units import times
 from awa.core.units.formatting import format_span
 from awa.toolkit.cli.flags import Yes

@@ -15,7 +15,7 @@ from awa.batch.cli.flags import SubmitFlags
 from awa.batch.cli.spelling import command_name
 from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import KINDS, Kind
-from awa.batch.plan import ParsedOperation
+from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter

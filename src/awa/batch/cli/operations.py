@@ -6,18 +6,19 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from awa.batch import misses, service, wording
-from awa.batch import undo as undos
+from awa.batch import service, wording
 from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
+from awa.batch.cli.lists import unmatched
 from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_preview
 from awa.batch.client import BatchMethods
-from awa.batch.lists_cli import unmatched
 from awa.batch.operation import ItemState, OperationState
-from awa.batch.runner import retention
-from awa.batch.undo import preview_undo
+from awa.batch.running import retention
+from awa.batch.undoing import undo as undos
+from awa.batch.undoing.undo import preview_undo
+from awa.batch.watching import misses
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN

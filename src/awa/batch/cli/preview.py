@@ -8,7 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import wording
-from awa.batch.outline import Note, Outline, outline, with_dead_letters_named
+from awa.batch.previewing.outline import Note, Outline, outline, with_dead_letters_named
 from awa.core.units.formatting import format_span, quantity, rate
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 

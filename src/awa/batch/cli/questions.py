@@ -6,12 +6,12 @@ from rich.console import Group
 
 from awa.batch import wording
 from awa.batch.cli.preview import outline_lines, preview_page
-from awa.batch.drift import offer_rest
 from awa.batch.kinds.base import get
-from awa.batch.outline import Outline, jobs_to_change, needing_consent, outline
-from awa.batch.plan import Count
-from awa.batch.preview import with_limit
+from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
+from awa.batch.previewing.preview import with_limit
 from awa.batch.rows import Consequence, Preview
+from awa.batch.selecting.plan import Count
+from awa.batch.submitting.drift import offer_rest
 from awa.core.errors import NotConfirmed
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output, confirm

@@ -10,8 +10,9 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import approval, misses, service, trial, wording
+from awa.batch import service, wording
 from awa.batch.client import BatchMethods
+from awa.batch.gates import approval, trial
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
@@ -19,9 +20,10 @@ from awa.batch.operation import (
     throttle_in_words,
     wait_in_words,
 )
-from awa.batch.parts import as_known, parts_of, stopped
-from awa.batch.short_ids import short
-from awa.batch.since import Since
+from awa.batch.records.parts import as_known, parts_of, stopped
+from awa.batch.records.short_ids import short
+from awa.batch.records.since import Since
+from awa.batch.watching import misses
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query.listed import with_named_ids
 from awa.core.units.formatting import quantity, with_login

@@ -12,25 +12,26 @@ from typing import Annotated, Any, Final, TypeVar, cast
 import orjson
 import typer
 
-from awa.batch import approval, kinds, service, wording
-from awa.batch import preview as previews
-from awa.batch import submit as submissions
+from awa.batch import kinds, service, wording
 from awa.batch.cli.flags import All, Flags, SubmitFlags
+from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.client import BatchMethods
-from awa.batch.drift import PlanDrifted
+from awa.batch.gates import approval
+from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
-from awa.batch.lists_cli import save_unmatched
-from awa.batch.outline import leaving_out, with_fixed_search
-from awa.batch.plan import Count, ParsedOperation
-from awa.batch.preview import with_limit
+from awa.batch.previewing import preview as previews
+from awa.batch.previewing.outline import leaving_out, with_fixed_search
+from awa.batch.previewing.preview import with_limit
+from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
-from awa.batch.short_ids import short
-from awa.batch.submission import empty_filter
-from awa.batch.trial import new_trial
+from awa.batch.selecting.plan import Count, ParsedOperation
+from awa.batch.submitting import submit as submissions
+from awa.batch.submitting.drift import PlanDrifted
+from awa.batch.submitting.submission import empty_filter
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter

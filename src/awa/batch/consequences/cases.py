@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, TypeAlias
 
-from awa.batch.effects import Effect
+from awa.batch.kinds.effects import Effect
 
 
 @dataclass(frozen=True, slots=True)

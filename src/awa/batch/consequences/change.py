@@ -8,8 +8,8 @@ from typing import Final
 
 from awa.batch.consequences.cases import AFFECTED, Case
 from awa.batch.consequences.table import TABLE
-from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind
+from awa.batch.kinds.effects import Effect
 from awa.core.query.filter import JobFilter
 from awa.core.query.ties import TIES
 

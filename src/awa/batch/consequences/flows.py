@@ -12,7 +12,7 @@ from awa.batch.consequences.cases import (
     Row,
     irreplaceable,
 )
-from awa.batch.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
 

@@ -18,7 +18,7 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.consequences.flows import FLOWS
-from awa.batch.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
 from awa.core.query.ties import columns_of
 
 _RULES_BEFORE: Final = f"awa.rules_of_job({columns_of('j')})"

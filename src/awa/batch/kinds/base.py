@@ -13,9 +13,9 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationIn
 from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect
-from awa.batch.sources import UNDONE, UNDONE_EDITS, WAITING, JobSource
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect
+from awa.batch.kinds.sources import UNDONE, UNDONE_EDITS, WAITING, JobSource
 from awa.core.checks import check_max_attempts, check_priority, check_queue, check_tags
 from awa.core.errors import FieldProblem, invalid_field, invalid_fields, suggestion
 from awa.core.options import RUN_AT_FIRST, RUN_AT_LAST
@@ -35,7 +35,7 @@ _PRIORITY_CHOICES: Final = [
 Read = Callable[..., Awaitable[list[dict[str, Any]]]]
 """Runs a statement about the jobs of a preview."""
 Sentences = Mapping[str, str]
-"""Sentences of a preview, by the count of `batch/relatives` that has to be above zero."""
+"""Sentences of a preview, by the count of `previewing/relatives` that has to be above zero."""
 
 QueueName = Annotated[str, checked_by(check_queue)]
 Priority = Annotated[
@@ -173,7 +173,7 @@ class Kind(BaseModel):
     relatives: ClassVar[Sentences] = {}
     """What a preview says about the relatives of selected workflows."""
     undo_relatives: ClassVar[Sentences] = {}
-    """The same for the preview of an undo, by the counts of `batch/undone_relatives`."""
+    """The same for the preview of an undo, by the counts of `previewing/undone_relatives`."""
     fleet_warning: ClassVar[str | None] = None
     """What a preview says if it covers several databases."""
 

@@ -4,10 +4,10 @@ from typing import Annotated, Any, ClassVar
 
 from pydantic import Field
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Sentences, register
-from awa.batch.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
 from awa.core.checks import check_reason
 from awa.core.pydantic_errors import checked_by
 from awa.core.states import WAITING_STATES, JobState

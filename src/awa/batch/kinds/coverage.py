@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from awa.batch.effects import Effect
 from awa.batch.kinds.base import KINDS, Kind
+from awa.batch.kinds.effects import Effect
 
 # These effects are the same whichever kind has them. The others depend on the value that is set:
 # a policy for edits of arguments isn't one for tags.

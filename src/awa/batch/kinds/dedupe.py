@@ -4,10 +4,10 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Read, number_of_jobs, register
-from awa.batch.sources import DUPLICATES
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import DUPLICATES
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_field
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.masking import hidden_from_filters

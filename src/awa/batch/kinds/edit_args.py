@@ -12,11 +12,11 @@ from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic_core import PydanticCustomError
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register, split_list
 from awa.batch.kinds.calls import SAMPLE, Comparison
-from awa.batch.sources import EDITABLE
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
 from awa.core.json import STRICT, loads_strictly
 from awa.core.pydantic_errors import checked_by

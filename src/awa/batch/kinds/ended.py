@@ -4,8 +4,6 @@ from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from awa.batch.changes import DEAD_LETTER, DUE, GONE, Changes
-from awa.batch.effects import RELOCATED, Effect, values
 from awa.batch.kinds.base import (
     Kind,
     Priority,
@@ -18,8 +16,10 @@ from awa.batch.kinds.base import (
     spread_field,
     spread_words,
 )
+from awa.batch.kinds.changes import DEAD_LETTER, DUE, GONE, Changes
+from awa.batch.kinds.effects import RELOCATED, Effect, values
 from awa.batch.kinds.retry import Retry, retry_warnings
-from awa.batch.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
+from awa.batch.kinds.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
 from awa.core.checks import check_dlq_reason
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import Moment

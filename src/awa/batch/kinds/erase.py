@@ -2,10 +2,10 @@
 
 from typing import Any, ClassVar
 
-from awa.batch.changes import GONE, Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Read, Sentences, register
-from awa.batch.sources import EVERYTHING
+from awa.batch.kinds.changes import GONE, Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import EVERYTHING
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 

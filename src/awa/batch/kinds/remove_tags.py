@@ -4,9 +4,9 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import Kind, Tags, register, tag_words
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
 
 
 @register

@@ -4,8 +4,6 @@ from typing import Any
 
 from pydantic import Field
 
-from awa.batch.changes import DUE, Changes
-from awa.batch.effects import RELOCATED, Effect, values
 from awa.batch.kinds.base import (
     Kind,
     Priority,
@@ -16,7 +14,9 @@ from awa.batch.kinds.base import (
     spread_field,
     spread_words,
 )
-from awa.batch.sources import COMPLETED, UNDONE_COPIES
+from awa.batch.kinds.changes import DUE, Changes
+from awa.batch.kinds.effects import RELOCATED, Effect, values
+from awa.batch.kinds.sources import COMPLETED, UNDONE_COPIES
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 

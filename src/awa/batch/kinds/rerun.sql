@@ -17,7 +17,7 @@ SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.cancel_copies(s.ids, s.lanes, s.
 
 
 -- name: undone_copies
--- Returns the copies of a rerun that no undo has cancelled, as batch/undone does.
+-- Returns the copies of a rerun that no undo has cancelled, as kinds/undone does.
 -- index: batch_operation_items primary key; that of {current}
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,

@@ -5,8 +5,6 @@ from typing import Any, Self
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from awa.batch.changes import DUE, Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import (
     Kind,
     Seconds,
@@ -17,6 +15,8 @@ from awa.batch.kinds.base import (
     spread_field,
     spread_words,
 )
+from awa.batch.kinds.changes import DUE, Changes
+from awa.batch.kinds.effects import Effect, values
 from awa.core.query.filter import Moment
 from awa.core.units.formatting import format_span
 

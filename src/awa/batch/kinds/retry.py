@@ -4,8 +4,6 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
-from awa.batch.changes import DUE, Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import (
     Kind,
     MaxAttempts,
@@ -16,7 +14,9 @@ from awa.batch.kinds.base import (
     spread_field,
     spread_words,
 )
-from awa.batch.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
+from awa.batch.kinds.changes import DUE, Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.query import variants
 from awa.core.states import JobState
 from awa.core.units.formatting import format_span

@@ -5,10 +5,10 @@ from typing import Annotated, Any, Final
 from pydantic import BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
-from awa.batch.sources import UNDONE_WAITING_EDITS
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import UNDONE_WAITING_EDITS
 from awa.core.checks import check_concurrency_limit
 from awa.core.pydantic_errors import checked_by
 

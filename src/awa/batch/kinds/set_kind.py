@@ -6,11 +6,11 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.kinds.calls import SAMPLE, Comparison
-from awa.batch.sources import EDITABLE
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import EDITABLE
 from awa.core.checks import check_kind
 from awa.core.errors import nearest
 from awa.core.pydantic_errors import checked_by

@@ -5,9 +5,9 @@ from typing import Any
 from psycopg.types.json import Jsonb
 from pydantic import Field
 
-from awa.batch.changes import Changes
-from awa.batch.effects import Effect
 from awa.batch.kinds.base import Kind, MaxAttempts, register
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import Effect
 from awa.core.units.formatting import quantity
 
 

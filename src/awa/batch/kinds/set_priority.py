@@ -4,9 +4,9 @@ from typing import Any
 
 from pydantic import Field
 
-from awa.batch.changes import Changes
-from awa.batch.effects import RELOCATED, Effect
 from awa.batch.kinds.base import Kind, Priority, register
+from awa.batch.kinds.changes import Changes
+from awa.batch.kinds.effects import RELOCATED, Effect
 
 
 @register

@@ -10,9 +10,9 @@ from uuid import UUID
 
 from pydantic import field_validator
 
-from awa.batch.effects import Effect, values
 from awa.batch.kinds.base import KINDS, UNDO, Kind, get
-from awa.batch.sources import JobSource
+from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.sources import JobSource
 from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
 

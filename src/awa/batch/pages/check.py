@@ -11,14 +11,12 @@ from typing import Any, Final
 
 from fastapi import Request, Response
 
-from awa.batch import control as batch_control
-from awa.batch import read as batch_read
 from awa.batch import service, wording
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.spelling import bulk_words
-from awa.batch.drift import Drift, PlanDrifted, drift_between, offer_rest
+from awa.batch.controlling import control as batch_control
+from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import UNDO, Kind
-from awa.batch.outline import Outline, jobs_to_change, outline, with_dead_letters_named
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
@@ -27,9 +25,11 @@ from awa.batch.pages.form import (
     read_pace,
     trial_option,
 )
-from awa.batch.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
+from awa.batch.previewing.outline import Outline, jobs_to_change, outline, with_dead_letters_named
+from awa.batch.records import read as batch_read
 from awa.batch.rows import Operation, Preview
-from awa.batch.trial import KINDS_WITHOUT_RUNS
+from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
+from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes

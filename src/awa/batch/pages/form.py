@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.batch.effects import Effect
+from awa.batch.gates.trial import new_trial, read_trial
 from awa.batch.kinds.base import KINDS, Kind
-from awa.batch.trial import new_trial, read_trial
+from awa.batch.kinds.effects import Effect
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query import search, search_text

@@ -8,13 +8,14 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 from psycopg.types.json import Jsonb
 
-from awa.batch import lists, service
+from awa.batch import service
 from awa.batch.api.items import unmatched_file
 from awa.batch.pages import check, last_list
 from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.pages.new import show_form
-from awa.batch.parts import refuse_old_ids
-from awa.batch.preview import preview
+from awa.batch.previewing import lists
+from awa.batch.previewing.preview import preview
+from awa.batch.records.parts import refuse_old_ids
 from awa.core.db import run
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formats.files import File

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import approval, misses, service, trial, wording
+from awa.batch import service, wording
 from awa.batch.api.models import OperationChange
 from awa.batch.api.operations import (
     approve_operation,
@@ -16,14 +16,16 @@ from awa.batch.api.operations import (
     reject_operation,
     release_operations,
 )
+from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Command, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
-from awa.batch.parts import as_known, parts_of
-from awa.batch.progress import OperationStatus, fleet_status, operation_status
+from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
-from awa.batch.undo import why_not_undoable
+from awa.batch.undoing.undo import why_not_undoable
+from awa.batch.watching import misses
+from awa.batch.watching.progress import OperationStatus, fleet_status, operation_status
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.fleet.gather import SOLE

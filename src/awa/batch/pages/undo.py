@@ -13,10 +13,10 @@ from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked, undo_commands
-from awa.batch.parts import as_known
-from awa.batch.plan import PlanSubject
+from awa.batch.records.parts import as_known
 from awa.batch.rows import Operation
-from awa.batch.undo import preview_undo, undo
+from awa.batch.selecting.plan import PlanSubject
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.toolkit.console.pages import PageRoute

@@ -23,9 +23,9 @@ from django.template.response import TemplateResponse
 from django.urls import path, reverse
 
 from awa.batch import headline, kinds
-from awa.batch.preview import preview
-from awa.batch.read import operations_page
-from awa.batch.submit import submit
+from awa.batch.previewing.preview import preview
+from awa.batch.records.read import operations_page
+from awa.batch.submitting.submit import submit
 from awa.bridge.django import conninfo_of
 from awa.contrib.django.models import Job, Queue
 from awa.core.checks import check_queue

@@ -1,0 +1,43 @@
+"""`awa bulk unmatched`, and the option `--unmatched` of previews and submissions."""
+
+import sys
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+import typer
+
+from awa.batch import service
+from awa.batch.client import BatchMethods
+from awa.batch.previewing import lists
+from awa.core.formats.files import written
+from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.raw_output import safe_to_print
+from awa.toolkit.cli.session import Scope, Session, in_session
+from awa.toolkit.cli.values import wrong
+
+
+@in_session(BatchMethods, Scope.TOGETHER)
+async def unmatched(
+    session: Session[BatchMethods],
+    operation_id: Annotated[str, typer.Argument(metavar="ID", help="The operation's id.")],
+) -> None:
+    """Print the values or ids of an operation's list that matched nothing, as CSV."""
+    report = await session.call(service.unmatched, operation_id)
+    if session.out.as_json:
+        session.out.json(report)
+    else:
+        sys.stdout.write(safe_to_print(lists.as_csv(report)).decode())
+        for warning in report.get("warnings", ()):
+            typer.echo(warning, err=True)
+
+
+def save_unmatched(context: typer.Context, out: Output, preview: Mapping[str, Any]) -> None:
+    """Write the unmatched values of a preview to the file of `--unmatched`, if it is given."""
+    path, report = context.params.get("unmatched"), preview.get("unmatched")
+    if path is None:
+        return
+    if report is None:
+        raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
+    with written(path, "unmatched") as file:
+        file.write(lists.as_csv(report))
+    out.say(f"Unmatched values: {sum(len(report[why]) for why in lists.REASONS):,}, in {path}.")

@@ -1,0 +1,98 @@
+"""Approve and reject requests. `830_approvals.sql` decides who may."""
+
+from typing import Unpack
+from uuid import UUID
+
+from awa.batch import metrics
+from awa.batch.controlling.control import Author, checked_author
+from awa.batch.gates.approval import is_requested
+from awa.batch.operation import BatchOperation
+from awa.batch.previewing.preview import PREVIEW_MAX_MS
+from awa.batch.records import read
+from awa.batch.rows import Operation
+from awa.batch.selecting.candidates import Candidates, candidates, count_of
+from awa.batch.selecting.plan import ParsedOperation, PlanSubject
+from awa.batch.submitting.submission import apply_policy
+from awa.batch.undoing.undo import UndoTarget
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.errors import Conflict, Forbidden
+from awa.core.settings import Settings
+from awa.core.units.formatting import quantity
+
+
+async def counted(conn: Connection, operation_id: UUID) -> Operation:
+    """Return an operation, after counting the jobs of a request that SQL has submitted."""
+    await _check_role(conn)
+    async with conn.transaction():
+        operation = await read.locked(conn, operation_id)
+        if is_requested(operation.approval) and operation.approval["jobs"] is None:
+            subject, jobs = await _jobs(conn, operation)
+            async with jobs.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+                await apply_policy(conn, operation_id, subject, jobs)
+    return await read.get(conn, operation_id)
+
+
+async def approve(conn: Connection, operation_id: UUID, **author: Unpack[Author]) -> Operation:
+    """Approve the request of somebody else, and return the operation.
+
+    Raises `NotFound`, and `Conflict` if there is no request, it is the caller's own, or it has
+    expired.
+    """
+    params = {"id": operation_id, "jobs": None, **checked_author(**author)}
+    async with conn.transaction():
+        await counted(conn, operation_id)
+        await run.value(conn, "awa.approve_batch_operation", params)
+        operation = await read.locked(conn, operation_id)
+        if operation.confirmed is None and operation.undo_of is None:
+            await _refuse_outgrown(conn, operation)
+    return await read.get(conn, operation_id)
+
+
+async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
+    """Refuse a request that an older release has counted, if it would fail at its limit."""
+    _, selected = await _jobs(conn, operation)
+    async with selected.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+        count, _ = count_of(await selected.read(conn, selected.counts))
+    jobs = min(count.jobs, operation.max_jobs or count.jobs)
+    if jobs > operation.approval["limit"]:
+        raise Conflict(
+            f"the request is for {quantity(operation.approval['jobs'])}, but {jobs:,} match now",
+            hint="reject it, and submit it again",
+        )
+
+
+async def reject(
+    conn: Connection,
+    operation_id: UUID,
+    *,
+    retention_days: float | None = None,
+    **author: Unpack[Author],
+) -> Operation:
+    """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
+    if retention_days is None:
+        retention_days = Settings.from_env().batch_op_retention_days
+    params = {"id": operation_id, "retention_days": retention_days, **checked_author(**author)}
+    await _check_role(conn)
+    async with conn.transaction():
+        row = await read.hold(conn, operation_id)
+        await run.value(conn, "awa.reject_batch_operation", params)
+    metrics.FINALIZED.add(1, row["op_kind"], "cancelled")
+    return await read.get(conn, operation_id)
+
+
+async def _check_role(conn: Connection) -> None:
+    if not await run.value(conn, "gates/may_answer"):
+        raise Forbidden(
+            "approving or rejecting an operation needs the database role of an operator",
+            hint="the owner can grant it: SELECT awa.grant_role('NAME', 'operator')",
+        )
+
+
+async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubject, Candidates]:
+    if operation.undo_of is None:
+        parsed = ParsedOperation.of(operation)
+        return parsed.subject, candidates(parsed.spec, parsed.filter)
+    undos = await run.rows(conn, "undoing/undos", {"id": operation.undo_of})
+    target = UndoTarget(await read.get(conn, operation.undo_of), undos)
+    return target.subject, target.candidates

@@ -1,0 +1,180 @@
+"""Pause, resume, change, cancel and hold operations.
+
+Each function locks the operation's row, and so waits for the current chunk. Afterwards, the
+operation doesn't change any jobs. `hold_all` does that for all operations at once: steps share a
+lock that it takes exclusively.
+"""
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, TypedDict, Unpack, cast
+from uuid import UUID
+
+from awa.batch import metrics
+from awa.batch.gates import trial
+from awa.batch.operation import (
+    OperationState,
+    check_changeable,
+    check_resumable,
+)
+from awa.batch.records import read
+from awa.batch.records.read import as_uuid, move
+from awa.batch.rows import Hold, Operation
+from awa.core.checks import check_actor, check_reason
+from awa.core.db import run
+from awa.core.db.errors import sqlstate
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, DatabaseError
+from awa.core.logs import Log
+
+log = Log("awa.operations")
+
+_LOCK_TIMEOUT = "55P03"
+_IDLE_STATES = frozenset({OperationState.PENDING, OperationState.PAUSED})
+
+
+class Author(TypedDict, total=False):
+    """The actor and the reason of an event. Without an actor, it has the session_user."""
+
+    actor: str | None
+    reason: str | None
+
+
+async def cancel(
+    conn: Connection,
+    operation_id: UUID | str,
+    *,
+    retention_days: float | None = None,
+    now: datetime | None = None,
+    **author: Unpack[Author],
+) -> Operation:
+    """Cancel an operation, and return it. Raises `NotFound`, and `Conflict` if it has ended or
+    is being cancelled.
+    """
+    who = checked_author(**author)
+    async with conn.transaction():
+        operation = await read.locked(conn, operation_id)
+        at_once = operation.state in _IDLE_STATES
+        after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
+        await move(conn, operation, after, **who, retention_days=retention_days, now=now)
+    return await read.get(conn, operation_id)
+
+
+async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
+    """Pause an operation, and return it. Raises `NotFound`, `Conflict`."""
+    who = checked_author(**author)
+    async with conn.transaction():
+        operation = await read.locked(conn, operation_id)
+        if operation.approval.get("state") == "requested":
+            raise Conflict(
+                "an operation that waits for an approval can't be paused",
+                hint="it changes nothing until it is approved; reject or cancel it to end it",
+                details={"state": operation.state.value},
+            )
+        await move(conn, operation, OperationState.PAUSED, **who)
+    return await read.get(conn, operation_id)
+
+
+async def resume(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
+    """Resume a paused operation, and return it. After a failed trial, it then changes all jobs.
+
+    Raises `NotFound`, `Conflict`.
+    """
+    who = checked_author(**author)
+    async with conn.transaction():
+        operation = await read.locked(conn, operation_id)
+        check_resumable(operation.state)
+        assert operation.paused_from is not None, "a check of the table"
+        await move(conn, operation, operation.paused_from, **who)
+        if operation.trial.get("state") == "failed":
+            await trial.override(conn, operation, who["actor"])
+    return await read.get(conn, operation_id)
+
+
+async def change(
+    conn: Connection, operation_id: UUID | str, changes: Mapping[str, Any], **author: Unpack[Author]
+) -> Operation:
+    """Change the rate or priority of an active operation, and return it.
+
+    A higher rate applies at once, a lower one after the current chunk. Raises `NotFound`,
+    `Conflict`.
+    """
+    who = checked_author(**author)
+    params = {
+        "id": as_uuid(operation_id),
+        "set_rate": "max_rows_per_second" in changes,
+        "set_priority": "priority" in changes,
+        "max_rows_per_second": None,
+        "priority": None,
+        **changes,
+        **who,
+    }
+    async with conn.transaction():
+        check_changeable((await read.locked(conn, operation_id)).state)
+        await run.row(conn, "controlling/adjust", params)
+    return await read.get(conn, operation_id)
+
+
+def checked_author(actor: str | None = None, reason: str | None = None) -> Row:
+    """Return the `actor` and the `reason` of a change. Raises ValidationError."""
+    checked = None if actor is None else check_actor(actor)
+    return {"actor": checked, "reason": check_reason(reason)}
+
+
+RELEASED: Hold = {"held": False, "held_at": None, "held_by": None, "reason": None}
+
+
+async def present_hold(conn: Connection) -> Hold:
+    """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
+    row = await run.row(conn, "controlling/present_hold")
+    return RELEASED if row is None else cast("Hold", {"held": True, **row})
+
+
+async def hold_all(conn: Connection, **author: Unpack[Author]) -> Hold:
+    """Hold all operations. Raises `Conflict` if they are held already."""
+    params = checked_author(**author)
+    async with conn.transaction():
+        try:
+            async with conn.transaction():
+                await run.row(conn, "controlling/switch_alone")
+        except DatabaseError as error:
+            # Neither a slow step nor another program's lock may prevent the emergency stop.
+            if sqlstate(error) != _LOCK_TIMEOUT:
+                raise
+            log.warning("holding all operations; a chunk that is still running may finish")
+        row = await run.row(conn, "controlling/hold_all", params)
+        if row is None:
+            raise await _held_already(conn)
+    return cast("Hold", {"held": True, **row})
+
+
+async def release_all(conn: Connection, **author: Unpack[Author]) -> Hold:
+    """Release all operations. Raises `Conflict` if they aren't held."""
+    params = checked_author(**author)
+    async with conn.transaction():
+        await run.row(conn, "controlling/switch_alone")
+        if await run.row(conn, "controlling/release_all", params) is None:
+            raise Conflict(
+                "operations are not frozen",
+                hint="an operation that doesn't proceed may be paused itself",
+            )
+    return RELEASED
+
+
+async def _held_already(conn: Connection) -> Conflict:
+    seen = await present_hold(conn)
+    why = f": {seen['reason']}" if seen["reason"] else ""
+    return Conflict(
+        f"operations are already frozen, by {seen['held_by']} since {seen['held_at']}{why}",
+        hint="unfreeze them with: awa bulk unfreeze",
+        details={name: None if value is None else str(value) for name, value in seen.items()},
+    )
+
+
+async def update_gauges(conn: Connection) -> int:
+    """Set the metrics of active operations, and return how many operations are active."""
+    counts = await read.active_counts(conn)
+    for state, operations in counts.items():
+        metrics.ACTIVE.set(operations, state)
+    metrics.HELD.set(int((await present_hold(conn))["held"]))
+    return sum(counts.values())

@@ -1,0 +1,1 @@
+"""The work that an erasure needs beyond its chunks."""

@@ -1,0 +1,98 @@
+"""The last phase of an erasure, after its last chunk.
+
+It walks through the jobs once more, from the newest. It erases what Awa has derived from the erased
+jobs, and notes where the values of the filter still occur.
+"""
+
+import time
+from typing import Any, Final
+
+from psycopg.types.json import Jsonb
+
+from awa.batch.erasing import leftovers
+from awa.batch.erasing.remains import NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
+from awa.batch.kinds import KINDS, Kind
+from awa.batch.operation import BatchOperation
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.query.field import Trait
+from awa.core.query.fields import fields_with
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
+from awa.core.query.walk import EVERYWHERE, next_range
+from awa.core.support.pace import Pace
+
+FIRST_PAGE_ROWS: Final = 2_000
+LOCKED_MAX_TRIES: Final = 100
+_SCHEDULE_FIELDS: Final = fields_with(Trait.SCHEDULES)
+_VALUE_FIELDS: Final = fields_with(Trait.PERSONAL) - fields_with(Trait.EXCLUDES)
+
+
+async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bool:
+    """Do one page of the phase, and return whether the operation may complete."""
+    if not KINDS.get(operation.op_kind, Kind).erases_records:
+        return True
+    began_s = time.perf_counter()
+    own = {"id": operation.id}
+    (work,) = await run.rows(conn, "erasing/remains_begin", own | {"values_max": VALUES_MAX_COUNT})
+    are_many = len(work["searched"]) > VALUES_MAX_COUNT
+    values = [] if are_many else work["searched"]
+    progress = operation.cursor.get("remains") or {"below_id": work["below_id"], "found": {}}
+    if values or work["has_tasks"]:
+        rows = pace.next_rows()
+        progress = await _page(conn, operation, progress, values, rows, has_tasks=work["has_tasks"])
+        if progress["below_id"] > 1:
+            pace.took(rows, time.perf_counter() - began_s)
+            await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
+            return False
+    await _erase_schedules(conn, operation)
+    found, remains = progress["found"], None
+    if work["searched"]:
+        _add(found, await run.rows(conn, "awa.remains_in_records", {"operation": operation.id}))
+        _add(found, [{"place": UNSEARCHED, "name": None}] if are_many else [])
+        remains = Jsonb(found)
+    await run.count(conn, "erasing/remains_end", own | {"remains": remains})
+    return True
+
+
+async def _page(
+    conn: Connection,
+    operation: BatchOperation,
+    progress: dict[str, Any],
+    values: list[str],
+    rows: int,
+    *,
+    has_tasks: bool,
+) -> dict[str, Any]:
+    """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
+    _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
+    ids, found = {"from": least, "below": progress["below_id"]}, progress["found"]
+    params = ids | {"operation": operation.id}
+    if has_tasks and not await run.value(conn, "awa.erase_derived", params):
+        if (tries := progress.get("tries", 0)) < LOCKED_MAX_TRIES:
+            return progress | {"tries": tries + 1}
+        _add(found, [{"place": "locked", "name": None}])
+    if values:
+        _add(found, await run.rows(conn, "awa.remains_in_jobs", ids | {"values": values}))
+    return {"below_id": least, "found": found}
+
+
+async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
+    """Remove retired schedules, if the filter says whose data is erased and not only which jobs."""
+    given = JobFilter.parse(operation.filter)
+    fields = leftovers.conditions(given)
+    if not (fields & _VALUE_FIELDS and fields <= _SCHEDULE_FIELDS):
+        return
+    predicate = compile_filter(given.model_copy(update={"created_at_lt": None}))
+    statement = run.statement("erasing/erase_schedules").format(filter=predicate.sql)
+    await run.rows_of(conn, statement, {"id": operation.id} | predicate.params)
+
+
+def _add(found: Remains, rows: list[Row]) -> None:
+    for row in rows:
+        place = found.setdefault(row["place"], {"count": 0, "names": []})
+        if row["name"] in place["names"]:
+            continue
+        place["count"] += 1
+        if row["name"] is not None and len(place["names"]) < NAMES_MAX_COUNT:
+            place["names"].append(row["name"])

@@ -1,0 +1,60 @@
+"""Describe what an operation has left: unchecked jobs, and the remaining values of an erasure."""
+
+from collections.abc import Mapping
+from typing import Any, Final, TypeAlias
+
+from awa.batch.selecting import unchecked
+from awa.core.units.formatting import quantity
+
+VALUES_MAX_COUNT: Final = 100
+NAMES_MAX_COUNT: Final = 10
+UNSEARCHED: Final = "unsearched"
+
+Remains: TypeAlias = dict[str, dict[str, Any]]
+"""For each place, the `count` of records and the first of their `names`."""
+
+_NEXT_STEPS: Final = {
+    "job": "Check them, and to erase them too, select them by id.",
+    "rule": "An active rule loses its values when it ends. Reasons stay.",
+    "operation": "An active operation loses its values when it ends. Purge the others.",
+    "schedule": "Change the declaration in your code. Once it is retired, run awa cron remove.",
+    "queue": "It is in the name, or in the reason of a pause.",
+    "revocation": "Revoked Celery stamps expire after three hours.",
+    "event": "The timeline keeps reasons and names of schedules for a year.",
+}
+_GAPS: Final = {
+    UNSEARCHED: f"Other jobs weren't searched, because there are over {VALUES_MAX_COUNT} values.",
+    "locked": "Jobs of the kind celery.join_chord were locked, and may have erased arguments.",
+}
+
+
+def sentences(operation: Mapping[str, Any]) -> list[str]:
+    """Return what to say below the totals of an operation."""
+    said = unchecked.warnings(operation.get("unchecked"))
+    parts = operation.get("databases") or {"": operation}
+    for name, part in parts.items():
+        if part.get("remains") is not None:
+            said += [f"{name}: {text}" if name else text for text in _of_erasure(part["remains"])]
+    return said
+
+
+def merged(parts: list[Remains]) -> Remains | None:
+    """Return the remains of all databases of a fleet."""
+    whole: Remains = {}
+    for place, entry in (pair for part in parts for pair in part.items()):
+        total = whole.setdefault(place, {"count": 0, "names": []})
+        total["count"] += entry["count"]
+        total["names"] = list(dict.fromkeys(total["names"] + entry["names"]))[:NAMES_MAX_COUNT]
+    return whole if parts else None
+
+
+def _of_erasure(remains: Remains) -> list[str]:
+    said = []
+    for place, next_step in _NEXT_STEPS.items():
+        if entry := remains.get(place):
+            more = " and others" if entry["count"] > len(entry["names"]) else ""
+            names = f": {', '.join(entry['names'])}{more}" if entry["names"] else ""
+            where = quantity(entry["count"], place)
+            said.append(f"An erased value still occurs in {where}{names}. {next_step}")
+    said += [text for place, text in _GAPS.items() if place in remains]
+    return said or ["The erased values occur in no other job, rule, operation, schedule or event."]

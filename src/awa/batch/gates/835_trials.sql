@@ -1,0 +1,34 @@
+-- The checks of a trial. The runner carries it out: see batch/gates/trial.py.
+
+-- Returns the document of a new trial, or null for null. Raises an error for an invalid one.
+CREATE OR REPLACE FUNCTION awa.new_trial(p_op_kind text, p_trial jsonb) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    trial jsonb;
+BEGIN
+    IF jsonb_typeof(p_trial) = 'object' THEN
+        trial := '{"jobs": 50, "min_success": 0.9}' || p_trial;
+    END IF;
+    IF (trial - 'jobs' - 'min_success' = '{}' AND awa.is_number(trial -> 'jobs', 1, 1000, true)
+        AND awa.is_number(trial -> 'min_success', 0, 1, false)) IS NOT TRUE THEN
+        RAISE EXCEPTION 'expected jobs from 1 to 1000 and min_success from 0 to 1, got %',
+            left(p_trial::text, 200) USING ERRCODE = '22023', COLUMN = 'trial';
+    ELSIF awa.kind_is(p_op_kind, 'without_runs') THEN
+        RAISE EXCEPTION 'no job runs after %, so a trial has no result', p_op_kind
+            USING ERRCODE = '22023', COLUMN = 'trial';
+    END IF;
+    RETURN trial || '{"state": "sampling"}';
+END $$;
+
+-- Stops a leader that knows no trials. Its chunk is rolled back, and the operation fails.
+CREATE OR REPLACE FUNCTION awa.refuse_skipped_trial() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RAISE EXCEPTION 'the maintenance leader is too old to run a trial; upgrade it, and submit the '
+                    'operation again' USING ERRCODE = '0A000';
+END $$;
+
+CREATE OR REPLACE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations
+    FOR EACH ROW WHEN (new.trial ->> 'state' NOT IN ('passed', 'overridden')
+                       AND new.processed > (new.trial ->> 'jobs')::int)
+    EXECUTE FUNCTION awa.refuse_skipped_trial();

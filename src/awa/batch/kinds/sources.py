@@ -1,0 +1,164 @@
+"""Where the jobs of an operation are found: for its preview, and by its scan.
+
+Most operations search the backlog, and some also other jobs. An undo lists what another operation
+changed.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from psycopg import sql
+
+from awa.core.db import run
+from awa.core.query.filter import JobFilter
+from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
+
+LANE_PHASES: Final = ("window", "late", "owed", "since")
+
+
+@dataclass(frozen=True, slots=True)
+class JobSource:
+    """The relations that a preview reads, and the phases of the scan.
+
+    Both relations hold the same jobs. `by_id` finds a few of them by their ids, `by_walk` reads all
+    of them once.
+    """
+
+    by_id: sql.Composable
+    by_walk: sql.Composable
+    phases: Callable[[JobFilter], tuple[str, ...]]
+    ended: bool = False
+    """True if some of the jobs may have ended."""
+    letters: bool | None = False
+    """True for only dead letters, false for none of them, None for both."""
+    comparison: str | None = None
+    """The statement that selects among the matching jobs, if that depends on the others.
+
+    It has the holes {jobs} and {filter}, and adds the column `note`, which a pending item keeps.
+    """
+
+    def compared(self, jobs: sql.Composable, where: sql.Composable) -> sql.Composable:
+        """Return the jobs that the comparison selects among the matching ones."""
+        assert self.comparison is not None
+        return _statement(self.comparison, jobs=jobs, filter=where)
+
+
+def _waiting_phases(given: JobFilter) -> tuple[str, ...]:
+    """Return the phases in the order in which jobs pass through them, so that none is missed."""
+    if given.ids is not None:
+        return ("ids",)
+    # Available jobs are deferred, too, while they wait for their concurrency key.
+    if given.state in (None, JobState.AVAILABLE):
+        return ("deferred", *LANE_PHASES)
+    return ("deferred",)
+
+
+def _running_phases(given: JobFilter) -> tuple[str, ...]:
+    if given.ids is not None:
+        return ("ids",)
+    if given.state is JobState.RUNNING:
+        return ("running",)
+    return (
+        _waiting_phases(given) if given.state else ("running", *_waiting_phases(given), "started")
+    )
+
+
+def _retriable_phases(given: JobFilter) -> tuple[str, ...]:
+    if given.ids is not None:
+        return ("ids",)
+    if given.state is None:
+        return ("deferred", "ended")
+    return ("deferred",) if given.state is JobState.RETRYABLE else ("ended",)
+
+
+def _available_phases(given: JobFilter) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(_waiting_phases(given) + _retriable_phases(given)))
+
+
+def _editable_phases(given: JobFilter) -> tuple[str, ...]:
+    if given.ids is not None:
+        return ("ids",)
+    waiting = () if given.state in TERMINAL_STATES else _waiting_phases(given)
+    return waiting if given.state in WAITING_STATES else (*waiting, "ended")
+
+
+def _statement(name: str, **holes: sql.Composable) -> sql.Composed:
+    return sql.SQL("({})").format(run.statement(name).format(**holes))
+
+
+def _ended(*states: str, letters: bool = False) -> JobSource:
+    negation = sql.SQL("" if letters else "NOT")
+    jobs = _statement("kinds/ended", states=sql.Literal(list(states)), negation=negation)
+    return JobSource(
+        jobs,
+        jobs,
+        lambda given: ("ended" if given.ids is None else "ids",),
+        ended=True,
+        letters=letters,
+    )
+
+
+WAITING: Final = JobSource(
+    sql.SQL("awa.waiting_places"), sql.SQL("awa.waiting_backlog"), _waiting_phases
+)
+DUPLICATES: Final = JobSource(
+    WAITING.by_id, WAITING.by_walk, lambda _: ("compared",), comparison="kinds/duplicates"
+)
+UNENDED: Final = JobSource(
+    _statement("kinds/unended_by_id"), _statement("kinds/unended_by_walk"), _waiting_phases
+)
+UNENDED_OR_RUNNING: Final = JobSource(
+    _statement("kinds/unended_or_running", jobs=UNENDED.by_id),
+    _statement("kinds/unended_or_running", jobs=UNENDED.by_walk),
+    _running_phases,
+)
+FAILED: Final = _ended("failed")
+FAILED_OR_CANCELLED: Final = _ended("failed", "cancelled")
+DEAD_LETTERS: Final = _ended("failed", letters=True)
+_RETRIABLE: Final = _statement("kinds/retriable", jobs=FAILED_OR_CANCELLED.by_id)
+RETRIABLE: Final = JobSource(_RETRIABLE, _RETRIABLE, _retriable_phases, ended=True)
+RETRIABLE_OR_AVAILABLE: Final = JobSource(
+    _statement("kinds/or_available", jobs=_RETRIABLE, waiting=WAITING.by_id),
+    _statement("kinds/or_available", jobs=_RETRIABLE, waiting=WAITING.by_walk),
+    _available_phases,
+    ended=True,
+)
+EDITABLE: Final = JobSource(
+    _statement("kinds/or_unsuccessful", waiting=WAITING.by_id),
+    _statement("kinds/or_unsuccessful", waiting=WAITING.by_walk),
+    _editable_phases,
+    ended=True,
+    letters=None,
+)
+COMPLETED: Final = JobSource(
+    _statement("kinds/completed", jobs=sql.SQL("awa.job_places")),
+    _statement("kinds/completed", jobs=sql.SQL("awa.jobs")),
+    lambda _: ("stored",),
+)
+EVERYTHING: Final = JobSource(
+    sql.SQL("awa.job_places"),
+    sql.SQL("awa.jobs"),
+    lambda _: ("mentions", "edits", "stored"),
+    ended=True,
+    letters=None,
+)
+
+
+def _undone(name: str, source: JobSource, *, ended: bool = True) -> JobSource:
+    """Return the jobs that an operation changed, with their current values from `source`."""
+    items = _statement("kinds/undone_items")
+    by_id = _statement("kinds/undone_by_id", jobs=source.by_id)
+    by_walk = _statement("kinds/undone_by_walk", jobs=source.by_walk)
+    return JobSource(
+        _statement(name, items=items, current=by_id),
+        _statement(name, items=items, current=by_walk),
+        lambda _: ("undone",),
+        ended=ended,
+    )
+
+
+UNDONE: Final = _undone("kinds/undone", WAITING)
+UNDONE_EDITS: Final = _undone("kinds/undone_edits", EDITABLE)
+UNDONE_WAITING_EDITS: Final = _undone("kinds/undone_edits", WAITING, ended=False)
+UNDONE_COPIES: Final = _undone("kinds/undone_copies", WAITING, ended=False)

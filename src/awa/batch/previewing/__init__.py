@@ -1,0 +1,1 @@
+"""The preview: the counts, sample and warnings that a person sees before confirming."""

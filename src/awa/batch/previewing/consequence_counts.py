@@ -1,0 +1,135 @@
+"""Count the jobs of a change to which each case applies.
+
+The count of a preview also tests the hints of the cases, so a selection without ties needs no
+further statement. Cases that look up each job are counted in a sample if there are many.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from psycopg import sql
+
+from awa.batch.consequences.change import Applied, Change, Group
+from awa.batch.kinds.base import get
+from awa.batch.kinds.effects import CIRCUMSTANCES, Effect
+from awa.batch.selecting.candidates import Candidates, Counts, matching
+from awa.batch.selecting.plan import Count
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.query.ties import COLUMNS
+
+SAMPLE_MAX_JOBS: Final = 5_000
+_KEPT_COLUMNS: Final = ("id", "created_at", "run_at", "tags", "metadata")
+
+
+@dataclass(frozen=True, slots=True)
+class Counted:
+    """The number of jobs to which a case applies, and the detail of one of them."""
+
+    applied: Applied
+    jobs: int
+    detail: str | None = None
+    is_estimate: bool = False
+
+
+def with_hints(change: Change, jobs: Candidates) -> Candidates:
+    """Return the jobs of a change, so that their count has the dimension `hints`."""
+    return jobs if jobs.before_comparison else replace(jobs, hints=change.hints)
+
+
+async def count(
+    conn: Connection, change: Change, jobs: Candidates, hints: Counts, total: int
+) -> list[Counted]:
+    """Count the cases of an operation. `hints` is that dimension of the count of its jobs."""
+    if jobs.before_comparison:  # its skips, and the jobs that it keeps, aren't among the jobs
+        rows = await with_hints(change, jobs.before_comparison).read(conn, "consequences/hints")
+        hints = {row["hints"]: row["jobs"] for row in rows}
+    counted = []
+    for number, group in enumerate(change.groups):
+        if hinted := sum(n for bits, n in hints.items() if int(bits) >> number & 1):
+            counted += await _count_group(conn, change, group, jobs, hinted=hinted, total=total)
+    return counted
+
+
+def skipped(counted: Sequence[Counted], count: Count) -> int:
+    """Return how many of the counted jobs will be skipped. A dedupe doesn't even count those."""
+    skips = (c for c in counted if c.applied.case.skips and c.applied.effect != Effect.MERGES)
+    return min(sum(case.jobs for case in skips), count.changing)
+
+
+async def _count_group(
+    conn: Connection, change: Change, group: Group, jobs: Candidates, *, hinted: int, total: int
+) -> list[Counted]:
+    hint = group.hint
+    if jobs.before_comparison and group.is_skipping:
+        jobs = jobs.before_comparison
+    elif jobs.before_comparison:  # the tie may be that of the job that is kept
+        hint, hinted = "true", total
+    step = max(1, math.ceil(hinted / SAMPLE_MAX_JOBS)) if group.is_costly else 1
+    counted = await _read(conn, change, jobs, group.cases, hint=hint, step=step)
+    if step == 1:
+        return counted
+    return [replace(c, jobs=min(c.jobs * step, hinted), is_estimate=True) for c in counted]
+
+
+async def of_job(
+    conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id: int
+) -> list[Counted]:
+    """Count the warnings for a change that does to one job what this operation would."""
+    given = JobFilter(ids=[job_id])
+    change = Change(get(op_kind).model_construct(**spec), given)
+    jobs = replace(matching(change.spec, given), jobs=sql.SQL("awa.job_places"))
+    return await _read(conn, change, jobs, [a for a in change.cases if not a.case.skips])
+
+
+async def _read(
+    conn: Connection,
+    change: Change,
+    jobs: Candidates,
+    cases: Sequence[Applied],
+    *,
+    hint: str = "true",
+    step: int = 1,
+) -> list[Counted]:
+    if not cases:
+        return []
+    # A job that is skipped counts for its first reason only.
+    skips = [applied for applied in change.cases if applied.case.skips and not applied.hint]
+    conditions = []
+    for applied in cases:
+        earlier = skips[: skips.index(applied)] if applied in skips else skips
+        conditions.append([applied.condition, *(f"{a.condition} IS NOT TRUE" for a in earlier)])
+    details = ", ".join(
+        f"CASE WHEN {' AND '.join(condition)} THEN {applied.case.detail} END AS case_{number}"
+        for number, (applied, condition) in enumerate(zip(cases, conditions, strict=True))
+    )
+    numbers = range(len(cases))
+    statement = run.statement("consequences/cases").format(
+        jobs=jobs.jobs,
+        filter=jobs.where,
+        hint=sql.SQL(hint),
+        after=_after(change),
+        kept=sql.SQL(_kept() if jobs.before_comparison else ""),
+        details=sql.SQL(details),
+        counts=sql.SQL(", ".join(f"count(case_{number})" for number in numbers)),
+        examples=sql.SQL(", ".join(f"min(case_{number})" for number in numbers)),
+    )
+    (row,) = await run.rows_of(conn, statement, {**jobs.params, "step": step})
+    return list(map(Counted, cases, row["jobs"], row["details"]))
+
+
+def _after(change: Change) -> sql.Composable:
+    values = {name: f"j.{name}" for name in COLUMNS} | dict(CIRCUMSTANCES)
+    columns = ", ".join(
+        f"{value} AS {n}" for n, value in (values | dict(change.spec.after)).items()
+    )
+    before, new_args, rest = columns.partition("{new_args}")
+    edit = run.statement("kinds/new_args") if new_args else sql.SQL("")
+    return sql.Composed([sql.SQL(before), edit, sql.SQL(rest)])
+
+
+def _kept() -> str:
+    return ", ".join(f"j.kept_{name} AS {name}" for name in _KEPT_COLUMNS)

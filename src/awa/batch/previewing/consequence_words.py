@@ -1,0 +1,81 @@
+"""Put the counted cases of a change into words."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from awa.batch.consequences.change import Applied, Change
+from awa.batch.previewing import consequence_counts
+from awa.batch.previewing.consequence_counts import Counted
+from awa.batch.rows import Consequence, Preview
+from awa.core.db.run import Connection
+from awa.core.units.formatting import quantity
+
+_SAMPLED: Final = "There are so many jobs that their rules and keys were checked in a sample."
+
+
+def added_to(seen: Preview, change: Change, counted: Iterable[Counted]) -> Preview:
+    """Return a preview with the consequences of its jobs, which may be in several databases."""
+    cases = _added_up(counted)
+    consequences = [_consequence(change, case) for case in cases if case.jobs]
+    warnings = [_warning(consequence) for consequence in consequences]
+    if any(case.is_estimate for case in cases):
+        warnings.append(_SAMPLED)
+    return seen | {"consequences": consequences, "warnings": warnings + seen["warnings"]}
+
+
+async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id: int) -> list[str]:
+    """Return the warnings for a change that does to one job what this operation would.
+
+    Call it before the change, with a spec that has been checked.
+    """
+    counted = await consequence_counts.of_job(conn, op_kind, spec, job_id)
+    return [_text(case) for case in counted if case.jobs]
+
+
+def _added_up(counted: Iterable[Counted]) -> list[Counted]:
+    totals: dict[Applied, Counted] = {}
+    for part in counted:
+        total = totals.get(part.applied, Counted(part.applied, 0))
+        totals[part.applied] = replace(
+            total,
+            jobs=total.jobs + part.jobs,
+            detail=total.detail or part.detail,
+            is_estimate=total.is_estimate or part.is_estimate,
+        )
+    return list(totals.values())
+
+
+def _consequence(change: Change, counted: Counted) -> Consequence:
+    tie, case = counted.applied.tie, counted.applied.case
+    # An undo has no search, and a search can't both require a tie and exclude it.
+    has_search = case.has_search and change.filter is not None
+    is_required = change.filter is not None and tie in (change.filter.ties or ())
+    can_leave_out = has_search and not is_required and not counted.applied.is_enforced
+    return {
+        "tie": tie,
+        "jobs": counted.jobs,
+        "is_estimate": counted.is_estimate,
+        "skip_reason": case.skips,
+        "text": _text(counted),
+        "without": f"-is:{tie}" if can_leave_out else None,
+        "only": f"is:{tie}" if has_search and counted.applied.is_enforced else None,
+        "needs_consent": case.needs_consent and can_leave_out,
+    }
+
+
+def _text(counted: Counted) -> str:
+    case = counted.applied.case
+    jobs = ("about " if counted.is_estimate else "") + quantity(counted.jobs, case.noun)
+    text = case.text.format(jobs=jobs, detail=case.detail_in_words(counted.detail or ""))
+    return text[0].upper() + text[1:]
+
+
+def _warning(consequence: Consequence) -> str:
+    """Return a consequence with its search term, for programs that read only the warnings."""
+    text = consequence["text"]
+    if consequence["only"]:
+        return f"{text} (To change such jobs anyway, select them with {consequence['only']}.)"
+    if consequence["without"] and not consequence["skip_reason"]:
+        return f"{text} (To leave such jobs out, add {consequence['without']} to the search.)"
+    return text

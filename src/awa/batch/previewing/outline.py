@@ -1,0 +1,118 @@
+"""What a preview says before its sample: how many jobs change, the warnings, and what is left out.
+
+The console and the terminal show the same outline, for operations, undos and rules.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, cast
+
+from awa.batch import wording
+from awa.batch.kinds.base import KINDS, UNDO
+from awa.batch.rows import Consequence, Preview
+from awa.batch.selecting import unchecked
+from awa.core.query.filter import JobFilter
+from awa.core.units.formatting import quantity
+
+_STATES: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting for a callback"}
+_DEAD_LETTER: Final = "dead letter"
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """A sentence about some of the jobs."""
+
+    text: str
+    term: str | None = None
+    """The search term that leaves out the jobs of a warning, or selects those that are left out."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outline:
+    """The number of jobs that would change, and what an operator must know about them."""
+
+    jobs: int
+    warnings: list[Note]
+    left_out: list[Note]
+
+
+def outline(preview: Mapping[str, Any]) -> Outline:
+    """Return the outline of an operation's, an undo's or a rule's preview."""
+    consequences = sorted(preview.get("consequences", ()), key=lambda tied: -tied["jobs"])
+    not_evaluated = [
+        text for text in unchecked.warnings(preview["unchecked"]) if text in preview["warnings"]
+    ]
+    # For programs that read only the warnings, these repeat each consequence.
+    shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated)
+    warnings = [Note(c["text"], c["without"]) for c in consequences if not c["skip_reason"]]
+    warnings += [Note(text) for text in preview["warnings"] if not text.startswith(shown_apart)]
+    warnings += [
+        Note(f"{name} can't be reached, so its jobs aren't counted.{_for_later(preview)}")
+        for name in preview.get("unreachable", ())
+    ]
+    left_out = [Note(c["text"], c["only"]) for c in consequences if c["skip_reason"]]
+    left_out += map(Note, [*not_evaluated, *_unchanged(preview)])
+    if preview.get("op_kind") == UNDO:
+        return Outline(jobs_to_change(preview), _without_terms(warnings), _without_terms(left_out))
+    return Outline(jobs_to_change(preview), warnings, left_out)
+
+
+def jobs_to_change(preview: Mapping[str, Any]) -> int:
+    """Return the number of jobs that would change."""
+    return int(preview["total_matched"] - preview["noop"] - preview.get("skipped", 0))
+
+
+def with_fixed_search(preview: Preview) -> Preview:
+    """Return the preview without search terms, for an operation whose filter can't change."""
+    fixed = {"without": None, "only": None, "needs_consent": False}
+    consequences = [cast("Consequence", {**tied, **fixed}) for tied in preview["consequences"]]
+    return preview | {"consequences": consequences}
+
+
+def needing_consent(preview: Preview) -> list[Consequence]:
+    """Return the consequences that an operator is asked about separately."""
+    return [tied for tied in preview["consequences"] if tied["needs_consent"]]
+
+
+def leaving_out(given: JobFilter, declined: Sequence[Consequence]) -> JobFilter:
+    """Return the filter without the jobs that have these consequences."""
+    if not declined:
+        return given
+    fields = given.to_json()
+    ties = {*fields.get("ties_none", ()), *(tied["tie"] for tied in declined)}
+    return JobFilter.parse(fields | {"ties_none": sorted(ties)})
+
+
+def with_dead_letters_named(preview: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the preview with "dead letter" instead of the state `failed`, if all jobs are."""
+    kind = KINDS.get(preview["op_kind"])
+    if kind is None or not kind.source.letters or not preview["total_matched"]:
+        return preview
+    return {
+        **preview,
+        "sample": [job | {"state": _DEAD_LETTER} for job in preview["sample"]],
+        "breakdown": preview["breakdown"] | {"state": {_DEAD_LETTER: preview["total_matched"]}},
+    }
+
+
+def _for_later(preview: Mapping[str, Any]) -> str:
+    return " Its part can be submitted later." if "op_kind" in preview else ""
+
+
+def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
+    """Yield sentences about the jobs that need no change, and those that can't be changed."""
+    if noop := preview["noop"]:
+        yield wording.unchanged(preview.get("op_kind"), preview.get("spec") or {}, noop)
+    ineligible = preview.get("ineligible", {})
+    if ineligible is None:
+        yield "Jobs that match but can't be changed. Counting them would take too long."
+    elif preview.get("op_kind") == UNDO:
+        for reason, jobs in sorted(ineligible.items()):
+            yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}."
+    elif ineligible:
+        counts = (f"{jobs:,} {_STATES.get(why, why)}" for why, jobs in sorted(ineligible.items()))
+        yield f"Because of their state: {', '.join(counts)}."
+
+
+def _without_terms(notes: list[Note]) -> list[Note]:
+    return [replace(note, term=None) for note in notes]

@@ -1,0 +1,367 @@
+"""Count and sample the jobs that an operation would change, before it is submitted.
+
+A preview uses the same filter compiler and the same eligibility rules as the scan. It changes and
+locks nothing, so workers may take some of the jobs before the operation starts. Its counts are
+exact, which is why a plan token can bind a submission to them.
+"""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import zip_longest
+from typing import Any, Final, cast
+
+from awa.batch.consequences.change import Change
+from awa.batch.gates import approval
+from awa.batch.kinds.base import Kind
+from awa.batch.previewing import consequence_counts as cases
+from awa.batch.previewing import consequence_words as words
+from awa.batch.previewing import lists, relatives
+from awa.batch.records.arguments import shown_sample
+from awa.batch.records.parts import refuse_old_ids, total
+from awa.batch.rows import Estimate, Preview
+from awa.batch.selecting import plan, unchecked
+from awa.batch.selecting.candidates import (
+    Candidates,
+    Counts,
+    candidates,
+    count_of,
+    matching,
+    unless_skipped,
+)
+from awa.batch.selecting.plan import Bound, ParsedOperation, PlanSubject
+from awa.core.db import run
+from awa.core.db.errors import Failure, classify
+from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError
+from awa.core.fleet import controls
+from awa.core.fleet.gather import (
+    SOLE,
+    Databases,
+    Gathered,
+    as_databases,
+    borrowed,
+    gather,
+    named_errors,
+    only,
+)
+from awa.core.query import causes, remarks
+from awa.core.query.secrets import masked_spec
+from awa.core.query.sql import Predicate, compile_filter
+from awa.core.settings import PlanLimits
+from awa.core.states import JobState
+from awa.core.units.formatting import quantity
+from awa.toolkit.fleet import Target
+from awa.toolkit.merge import values
+
+RECENT_OPERATIONS: Final = 200
+# Smaller operations spend most of their time on starting and ending.
+MEASURED_MIN_JOBS: Final = 1_000
+# The rate of a small server, used until an operation has run here.
+ASSUMED_PER_S: Final = 20_000.0
+
+
+async def estimate(conn: Connection, op_kind: str, jobs: int) -> Estimate:
+    """Estimate the duration for a number of jobs, from what this database did last."""
+    params = {"op_kind": op_kind, "recent": RECENT_OPERATIONS, "min_jobs": MEASURED_MIN_JOBS}
+    measured = await run.value(conn, "running/latest_rate", params)
+    rate = measured or ASSUMED_PER_S
+    return {
+        "duration_s": round(jobs / rate, 3),
+        "rate_per_s": round(rate, 1),
+        "measured": measured is not None,
+    }
+
+
+SAMPLE_ROWS: Final = 10
+BREAKDOWN_MAX_VALUES: Final = 100
+INELIGIBLE_MAX_MS: Final = 500
+PREVIEW_MAX_MS: Final = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """The preview of one database, whose consequences aren't in words yet."""
+
+    seen: Preview
+    change: Change
+    counted: list[cases.Counted]
+    findings: Sequence[str] = ()
+    """The kind's own warnings, whose numbers can't be added to those of other databases."""
+
+    def having(self, **fields: Any) -> "Part":
+        """Return the part with other values in its preview."""
+        return replace(self, seen=cast("Preview", self.seen | fields))
+
+
+async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Preview:
+    """Count and sample the jobs that the operation would change now.
+
+    An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
+    changed; it is None if counting them takes longer than half a second. `plan_token` is None for a
+    database role that may not submit. Raises `ValidationError` as `submit` does, and `TooSlow`.
+    """
+    of_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
+    return await with_policy(target, await lists.previewed(target, filter, of_filter))
+
+
+async def preview_jobs(
+    target: Target, op_kind: str, filter: Any, spec: Any, *, is_subset: bool = False, **limits: Any
+) -> Preview:
+    """As `preview`, without the approval policy. A subset leaves out databases on purpose.
+
+    With `rule`, the consequences are those of a rule with this spec.
+    """
+    with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
+        operation = ParsedOperation.parse(op_kind, filter, spec)
+    async with borrowed(target) as databases:
+        refuse_old_ids(databases, operation.filter)
+        about_names = partial(remarks.about, databases, operation.filter, operation.subject.spec)
+        # Counting leaves a short time limit in the caller's transaction, so the names come first.
+        # A fleet checks them afterwards, so that it waits only once for a database that is down.
+        warnings = await about_names() if SOLE in databases else []
+        seen = added_up(await gather(databases, partial(_preview_part, operation, **limits)))
+        if SOLE not in databases:
+            warnings += [] if is_subset else await _unlisted_warnings(databases, seen)
+            warnings += await about_names(without=seen["unreachable"])
+    warnings += unchecked.warnings(seen["unchecked"])
+    warnings += lists.warnings(operation.filter, seen.get("unmatched"))
+    return seen | {"warnings": warnings + seen["warnings"]}
+
+
+async def _preview_part(
+    operation: ParsedOperation,
+    database: str,
+    conn: Connection,
+    *,
+    plan_limits: PlanLimits | None = None,
+    max_ms: int = PREVIEW_MAX_MS,
+    rule: Kind | None = None,
+) -> Part:
+    predicate = compile_filter(operation.filter)
+    warnings = await causes.merged_errors(conn, operation.filter)
+    given, report = operation.filter, None
+    jobs = matching(operation.spec, given)
+    skipped = 0
+    if operation.filter.compares_args:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            skipped = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
+    if operation.filter.has_list:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
+        jobs = matching(operation.spec, given)
+    part = await preview_candidates(
+        conn,
+        operation.subject,
+        Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
+        candidates(operation.spec, given),
+        partial(_ineligible, conn, operation, predicate),
+        plan_limits=plan_limits,
+        max_ms=max_ms,
+        findings=partial(operation.spec.findings, partial(jobs.read, conn)),
+    )
+    costs: list[Row] = [
+        {"field": name, "cost": condition.cost, "note": condition.note}
+        for name, condition in predicate.conditions.items()
+    ]
+    count = partial(rows_if_quick, conn, partial(jobs.read, conn, "previewing/relatives"))
+    family = await relatives.warnings(conn, operation.spec.relatives, count)
+    findings = [text for text in part.findings if text not in warnings]
+    part = replace(part, findings=findings + family)
+    if database != SOLE and operation.spec.fleet_warning:
+        warnings.append(operation.spec.fleet_warning)
+    if report is not None:
+        part = part.having(unmatched=report)
+    return part.having(
+        unchecked=skipped,
+        cost=predicate.cost,
+        costs=costs,
+        requires_allow_all=operation.filter.is_empty(),
+        warnings=warnings + operation.spec.warnings(),
+    )
+
+
+def added_up(gathered: Gathered[Part]) -> Preview:
+    """Return the preview of all databases, in the form that `parts.py` describes."""
+    parts = gathered.check().results
+    previews = {name: _in_words(part.seen, {SOLE: part}) for name, part in parts.items()}
+    if SOLE in parts:
+        return previews[SOLE]
+    seen = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
+    for name, own in seen["databases"].items():
+        own |= {field: previews[name][field] for field in ("consequences", "warnings")}
+    return _in_words(seen, parts)
+
+
+def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
+    """Return a preview with the consequences and the findings of these parts."""
+    findings = remarks.by_database({name: part.findings for name, part in parts.items()})
+    counted = [case for part in parts.values() for case in part.counted]
+    change = next(iter(parts.values())).change
+    return words.added_to(seen | {"warnings": seen["warnings"] + findings}, change, counted)
+
+
+def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
+    rows = list(parts.values())
+    tokens = {name: part.pop("plan_token") for name, part in parts.items()}
+    samples = [[job | {"database": name} for job in part["sample"]] for name, part in parts.items()]
+    in_turns = [job for jobs in zip_longest(*samples) for job in jobs if job]
+    estimates = values(rows, "estimate")
+    is_complete = len(values(rows, "ineligible")) == len(rows)
+    totals = {
+        "total_matched": total(rows, "total_matched"),
+        "noop": total(rows, "noop"),
+        "skipped": total(rows, "skipped"),
+        "unchecked": total(rows, "unchecked"),
+        "descendants": total(rows, "descendants"),
+        "sample": sorted(in_turns[:SAMPLE_ROWS], key=lambda job: job["id"]),
+        "breakdown": {
+            dimension: dict(Counter(counts).most_common(BREAKDOWN_MAX_VALUES))
+            for dimension, counts in total(rows, "breakdown").items()
+        },
+        "ineligible": total(rows, "ineligible") if is_complete else None,
+        "estimate": {
+            "duration_s": max(values(estimates, "duration_s")),
+            "rate_per_s": total(estimates, "rate_per_s"),
+            "measured": all(values(estimates, "measured")),
+        },
+        "warnings": list(dict.fromkeys(text for row in rows for text in row["warnings"])),
+        "plan_token": plan.fleet_token(tokens) if all(tokens.values()) else None,
+        "plan_expires_at": min(values(rows, "plan_expires_at"), default=None),
+        "databases": parts,
+        "unreachable": unreachable,
+    }
+    if reports := [row.pop("unmatched") for row in rows if "unmatched" in row]:
+        totals["unmatched"] = lists.merged(reports, is_complete=not unreachable)
+    return cast("Preview", rows[0] | totals)
+
+
+async def with_policy(target: Target, seen: Preview) -> Preview:
+    """Return a preview with a warning if the operation would wait for an approval."""
+    away = seen.get("unreachable", ())
+    reachable = {name: borrow for name, borrow in as_databases(target).items() if name not in away}
+    descendants = seen["descendants"] or 0
+    if why := await approval.reason_for(reachable, seen, seen["total_matched"] + descendants):
+        why += f", counting {quantity(descendants, 'descendant')}" if descendants else ""
+        warning = f"Somebody else must approve this operation, because {why}."
+        return seen | {"warnings": [*seen["warnings"], warning]}
+    return seen
+
+
+def with_limit(seen: Preview, max_jobs: int | None) -> Preview:
+    """Return a preview with a warning if `max_jobs` keeps some of its jobs from changing."""
+    if max_jobs is None or max_jobs >= seen["total_matched"]:
+        return seen
+    allowed = f"only {max_jobs:,}" if max_jobs > 0 else "none"
+    warning = f"The operation's limit allows {allowed} of these jobs to change."
+    return seen | {"warnings": [warning, *seen["warnings"]]}
+
+
+async def _unlisted_warnings(databases: Databases, seen: Preview) -> list[str]:
+    gathered = await gather(only(databases, seen["databases"]), lambda _, conn: controls.read(conn))
+    return [
+        f"The database {name} belongs to the fleet but isn't listed, so its jobs are left out."
+        for name in controls.dropped(gathered.results, databases)
+    ]
+
+
+async def preview_candidates(
+    conn: Connection,
+    subject: PlanSubject,
+    change: Change,
+    jobs: Candidates,
+    ineligible: Callable[[Counts], Awaitable[Counts | None]],
+    *,
+    plan_limits: PlanLimits | None,
+    max_ms: int,
+    findings: Callable[[], Awaitable[list[str]]] | None = None,
+) -> Part:
+    """Preview an operation over these jobs.
+
+    `ineligible` receives the reasons that the count has found already, and returns all of them.
+    """
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        rows = await cases.with_hints(change, jobs).read(conn, jobs.counts)
+        count, by = count_of(rows)
+        counted = await cases.count(conn, change, jobs, by.pop("hints", {}), count.jobs)
+        count = replace(count, skipped=cases.skipped(counted, count))
+        whole = next(row for row in rows if row["dimension"] == "all")
+        bound = Bound(whole.get("last_id"), whole.get("last_at"))
+        token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
+        has_policy = await approval.policy(conn) is not None
+        descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
+        sample = await _sample(conn, change, jobs, has_skips=count.skipped > 0)
+        takes = await estimate(conn, subject.op_kind, count.changing)
+        warnings = await findings() if findings else []
+        reasons = await ineligible(by.pop("why", {}))
+    seen: Preview = {
+        "op_kind": subject.op_kind,
+        "filter": subject.filter.to_json(),
+        "spec": masked_spec(subject.spec),
+        "total_matched": count.jobs,
+        "noop": count.noop,
+        "skipped": count.skipped,
+        "consequences": [],
+        "descendants": descendants,
+        "unchecked": 0,
+        "sample": shown_sample(sample, jobs.renames),
+        "breakdown": {
+            dimension: dict(list(counts.items())[:BREAKDOWN_MAX_VALUES])
+            for dimension, counts in by.items()
+        },
+        "ineligible": reasons,
+        "estimate": takes,
+        "cost": "index",
+        "costs": [],
+        "requires_allow_all": False,
+        "warnings": [],
+        "plan_token": token,
+        "plan_expires_at": until,
+    }
+    return Part(seen, change, counted, warnings)
+
+
+async def _sample(
+    conn: Connection, change: Change, jobs: Candidates, *, has_skips: bool
+) -> list[Row]:
+    """Return the first jobs that would change. A duplicate comes with the job that is kept."""
+    if jobs.before_comparison is None:
+        changing = replace(jobs, where=unless_skipped(change, jobs.where)) if has_skips else jobs
+        return await changing.read(conn, jobs.sample, limit=SAMPLE_ROWS)
+    sample = await jobs.read(conn, jobs.sample, limit=SAMPLE_ROWS)
+    rows = await run.rows(conn, "kinds/kept_jobs", {"ids": list({j["kept_id"] for j in sample})})
+    kept = {job["id"]: job for job in shown_sample(rows, None)}
+    for job in sample:
+        job["kept"] = kept.get(job.pop("kept_id"))
+    return sample
+
+
+async def rows_if_quick(
+    conn: Connection, read: Callable[[], Awaitable[list[Row]]]
+) -> list[Row] | None:
+    """Return the rows, or None if reading them takes longer than half a second."""
+    try:
+        async with conn.transaction():
+            await run.row(conn, "batch/bounds", {"statement_ms": INELIGIBLE_MAX_MS})
+            return await read()
+    except AwaError as error:
+        if classify(error) is Failure.TRY_AGAIN:
+            return None
+        raise
+
+
+async def _ineligible(
+    conn: Connection, operation: ParsedOperation, predicate: Predicate, _: Counts
+) -> Counts | None:
+    """Count matching jobs in other states, and dead letters if the kind skips them."""
+    given = operation.filter
+    if given.state not in (None, JobState.FAILED) or given.matches_nothing():
+        return {}
+    statement = run.statement("previewing/preview_ineligible").format(filter=predicate.sql)
+    params = predicate.params | {
+        "eligible": sorted(operation.spec.states),
+        "letters": operation.spec.jobs.letters,
+    }
+    rows = await rows_if_quick(conn, lambda: run.rows_of(conn, statement, params))
+    return None if rows is None else {row["state"]: row["jobs"] for row in rows}

@@ -1,0 +1,68 @@
+-- name: any_workflows
+-- Returns whether any workflow has a journal.
+-- index: workflow_steps primary key
+SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found
+
+
+-- name: relatives
+-- Counts the workflows with a journal among the matching jobs, and their relatives.
+-- index: that of {jobs}; those of awa.open_steps; finished_jobs_failed_children
+-- bound: as selecting/preview_counts; the caller sets a short statement timeout
+-- params: those of the filter
+WITH started AS MATERIALIZED (
+    SELECT awa.with_journal(ARRAY(
+        SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter})) AS ids
+), steps AS MATERIALIZED (
+    SELECT (SELECT sum(i.delta) FROM awa.workflow_inbox i
+             WHERE i.workflow_id = s.workflow_id AND i.step_id = s.step_id) AS open, e.*
+      FROM started w CROSS JOIN LATERAL awa.open_steps(w.ids) s
+     CROSS JOIN LATERAL (
+           SELECT count(*) AS ended,
+                  count((SELECT true FROM awa.dlq_entries q WHERE q.job_id = f.job_id)) AS letters
+             FROM awa.finished_jobs f WHERE f.parent_step = s.step_id AND f.state <> 'completed') e
+)
+SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
+       (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
+       (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
+       (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
+       (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters
+
+
+-- name: undone_relatives
+-- Counts the children that were cancelled with an operation's workflows.
+-- index: the primary keys of batch_operation_items and finished_jobs
+-- bound: cancelled_children; the caller sets a short statement timeout
+-- params: id (the operation)
+SELECT count(c.before) AS restored
+  FROM awa.cancelled_children c JOIN awa.finished_jobs f USING (job_id, finalized_at)
+  JOIN awa.batch_operation_items i
+    ON i.operation_id = %(id)s AND i.state = 'processed'
+   AND i.job_id = c.workflow_id
+
+
+-- name: descendants
+-- Counts the descendants of the matching workflows that don't match themselves, but would be
+-- cancelled or revived with them.
+-- index: that of {jobs}; those of awa.descendants; finished_jobs primary key
+-- bound: the matching jobs, the backlog, and the descendants
+-- params: operation (null, or only its confirmed jobs count), cancels, revives, and those of the
+--         filter
+WITH found AS MATERIALIZED (
+    SELECT j.id FROM {jobs} j
+     WHERE {filter} AND (%(operation)s::uuid IS NULL OR j.id <@ (
+           SELECT c.ids FROM awa.confirmed_jobs c
+            WHERE c.operation_id = %(operation)s AND c.block = j.id >> 12))
+), family AS MATERIALIZED (
+    SELECT range_agg(awa.descendants(w.id))
+           - (SELECT range_agg(int8range(f.id, f.id + 1)) FROM found f) AS ids
+      FROM unnest(awa.with_journal(ARRAY(SELECT f.id FROM found f))) w(id)
+)
+SELECT (SELECT count(*) FROM (SELECT w.id FROM awa.waiting_backlog w
+                              UNION ALL
+                              SELECT d.job_id FROM awa.deferred_jobs d
+                               WHERE d.state = 'waiting_external') k
+         WHERE %(cancels)s AND NOT isempty(y.ids) AND k.id <@ y.ids)
+     + (SELECT count(*) FROM unnest(y.ids) r
+          JOIN awa.finished_jobs f ON f.job_id >= lower(r) AND f.job_id < upper(r)
+         WHERE %(revives)s AND f.state <> 'completed') AS jobs
+  FROM family y

@@ -1,0 +1,1 @@
+"""Read stored operations with their items and events, and change their state."""

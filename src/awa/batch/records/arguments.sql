@@ -1,0 +1,30 @@
+-- name: item_page
+-- Returns a page of an operation's items, by job id, and the renames of an edit.
+-- bound: limit rows, and the items of other outcomes that lie between them
+-- params: id, outcome and reason (null: any), after (job id), limit
+-- Of an edit's `before`, only the arguments are returned. The digests would confirm a guess.
+SELECT i.operation_id, i.job_id, i.state, i.reason, i.error, i.processed_at,
+       CASE WHEN NOT i.before ? 'args' THEN awa.shown_before(i.before)
+            WHEN octet_length(i.before ->> 'args') <= 16384
+                 THEN jsonb_build_object('args', i.before -> 'args')
+            WHEN i.before IS NOT NULL THEN jsonb_build_object(
+                'args', jsonb_build_object('_awa_omitted', 'too large to show')) END AS before,
+       (SELECT o.spec -> 'rename' FROM awa.batch_operations o WHERE o.id = %(id)s) AS renames
+  FROM (SELECT * FROM awa.batch_operation_items
+         WHERE operation_id = %(id)s AND job_id > %(after)s
+           AND (%(outcome)s::text IS NULL OR state = %(outcome)s)
+           AND (%(reason)s::text IS NULL OR reason = %(reason)s)
+         ORDER BY job_id LIMIT %(limit)s) i
+ ORDER BY i.job_id
+
+
+-- name: item_page_with_jobs
+-- Returns the items of {page} with the current state of their jobs, or nulls for deleted jobs. For
+-- a rerun, these are the copies.
+-- index: that of {page}, then one look-up per job (views/120_find_job.sql)
+-- params: those of {page}
+SELECT i.*, j.state AS job_state, j.queue AS job_queue, j.priority AS job_priority,
+       j.attempt AS job_attempt, j.finalized_at AS job_finalized_at
+  FROM ({page}) i
+  LEFT JOIN LATERAL awa.find_job(coalesce((i.before -> 'copy_id')::bigint, i.job_id)) j ON true
+ ORDER BY i.job_id

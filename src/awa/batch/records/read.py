@@ -1,0 +1,214 @@
+"""Read operations, their items and events, and change their state.
+
+Every state change goes through `move`, which checks it and records an event.
+"""
+
+from datetime import datetime
+from typing import Any, cast
+from uuid import UUID
+
+from awa.batch import metrics
+from awa.batch.operation import (
+    ACTIVE_OPERATION_STATES,
+    FINAL_OPERATION_STATES,
+    BatchOperation,
+    ItemState,
+    OperationState,
+    check_operation_move,
+    chunk_times,
+    operation_from_row,
+)
+from awa.batch.records.arguments import shown_items
+from awa.batch.rows import Item, Operation
+from awa.core.checks import PAGE_DEFAULT_ROWS, check_page
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, NotFound, invalid_field
+from awa.core.paging import BY_JOB, BY_TIME
+from awa.core.query.secrets import mask_filters
+from awa.core.settings import Settings
+
+DAY_S = 86_400.0
+
+
+async def hold(conn: Connection, operation_id: UUID | str) -> dict[str, Any]:
+    """Lock an operation until the transaction ends, and return its row."""
+    row = await run.row(conn, "records/hold", {"id": as_uuid(operation_id)})
+    if row is None:
+        raise no_such_operation(operation_id)
+    return row
+
+
+async def locked(conn: Connection, operation_id: UUID | str) -> BatchOperation:
+    """As `hold`, for callers that go on to change the operation."""
+    return operation_from_row(await hold(conn, operation_id))
+
+
+async def move(
+    conn: Connection,
+    operation: BatchOperation,
+    after: OperationState,
+    *,
+    actor: str | None,
+    reason: str | None = None,
+    error: str | None = None,
+    runner: UUID | None = None,
+    retention_days: float | None = None,
+    now: datetime | None = None,
+) -> BatchOperation:
+    """Change the state of a locked operation. If `actor` is None, the event contains the
+    session_user.
+
+    Raises `Conflict` if the transition isn't allowed.
+    """
+    check_operation_move(operation.state, after)
+    final = after in FINAL_OPERATION_STATES
+    if final and retention_days is None:
+        retention_days = Settings.from_env().batch_op_retention_days
+    params = {
+        "id": operation.id,
+        "from_state": operation.state.value,
+        "to_state": after.value,
+        "actor": actor,
+        "reason": reason,
+        "error": error,
+        "runner": runner,
+        "final": final,
+        "retention_s": None if retention_days is None else retention_days * DAY_S,
+        "now": now,
+    }
+    row = await run.row(conn, "records/transition", params)
+    if row is None:  # the row is locked, so this is an error of the caller
+        raise Conflict(f"operation {operation.id} is no longer {operation.state}")
+    if final:
+        metrics.FINALIZED.add(1, operation.op_kind, after.value)
+    return operation_from_row(row)
+
+
+def no_such_operation(operation_id: object) -> NotFound:
+    """Return the error for an unknown id."""
+    return NotFound(f"there is no batch operation {operation_id}")
+
+
+def as_uuid(operation_id: UUID | str) -> UUID:
+    """Return the id as a UUID, or raise `NotFound` if it isn't one."""
+    if isinstance(operation_id, UUID):
+        return operation_id
+    try:
+        return UUID(operation_id)
+    except (ValueError, AttributeError, TypeError):
+        raise no_such_operation(operation_id) from None
+
+
+async def get(conn: Connection, operation_id: UUID | str) -> Operation:
+    """Return an operation with `pending`, `totals` by outcome and reason, and `chunk_times`. Raises
+    `NotFound`.
+    """
+    row = await run.row(conn, "records/get", {"id": as_uuid(operation_id)})
+    if row is None:
+        raise no_such_operation(operation_id)
+    mask_filters([row])
+    return cast("Operation", {**row, "chunk_times": chunk_times(row["chunks"])})
+
+
+async def submitted_with(conn: Connection, idempotency_key: str) -> UUID | None:
+    """Return the operation with this idempotency key, or None."""
+    operation_id: UUID | None = await run.value(
+        conn, "records/submitted_with", {"idempotency_key": idempotency_key}
+    )
+    return operation_id
+
+
+async def operations_page(
+    conn: Connection,
+    *,
+    state: str | None = None,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> tuple[list[Operation], str | None]:
+    """Return operations, newest first, and the cursor of the next page."""
+    before_at, before_id = BY_TIME.decode(cursor) or (None, None)
+    params = {
+        "state": None if state is None else _choice(OperationState, "state", state),
+        "before_at": before_at,
+        "before_id": before_id,
+        "limit": check_page(limit) + 1,
+    }
+    masked = mask_filters(await run.rows(conn, "records/list", params))
+    for row in masked:
+        del row["chunks"]  # `get` returns them as `chunk_times`
+    rows = cast("list[Operation]", masked)
+    return BY_TIME.page(rows, limit, lambda row: (row["submitted_at"], row["id"]))
+
+
+async def items_page(
+    conn: Connection,
+    operation_id: UUID | str,
+    *,
+    outcome: str | None = None,
+    reason: str | None = None,
+    limit: int = PAGE_DEFAULT_ROWS,
+    cursor: str | None = None,
+) -> tuple[list[Item], str | None]:
+    """Return items by job id, and the cursor of the next page."""
+    after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
+    page = await items(conn, operation_id, after, rows, outcome=outcome, reason=reason)
+    return BY_JOB.page(page, limit, lambda row: row["job_id"])
+
+
+async def items(
+    conn: Connection,
+    operation_id: UUID | str,
+    after: int,
+    limit: int,
+    *,
+    outcome: str | None = None,
+    reason: str | None = None,
+    with_jobs: bool = False,
+) -> list[Item]:
+    """Return the items after a job id. Raises `NotFound`.
+
+    `with_jobs` adds the current state of each job, which takes twenty times as long.
+    """
+    params = {
+        "id": as_uuid(operation_id),
+        "outcome": None if outcome is None else _choice(ItemState, "outcome", outcome),
+        "reason": reason,
+        "after": after,
+        "limit": limit,
+    }
+    page = run.statement("records/item_page")
+    statement = (
+        run.statement("records/item_page_with_jobs").format(page=page) if with_jobs else page
+    )
+    rows = shown_items(await run.rows_of(conn, statement, params))
+    if not rows:
+        await get(conn, operation_id)
+    return cast("list[Item]", rows)
+
+
+async def events(conn: Connection, operation_id: UUID | str) -> list[Row]:
+    """Return the events of an operation, oldest first. Raises `NotFound`."""
+    wanted = as_uuid(operation_id)
+    rows = await run.rows(conn, "records/events", {"id": wanted})
+    if not rows:
+        await get(conn, wanted)
+    return rows
+
+
+async def active_counts(conn: Connection) -> dict[str, int]:
+    """Return the number of operations in each active state."""
+    rows = await run.rows(conn, "records/active_counts")
+    counts = {row["state"]: row["operations"] for row in rows}
+    return {
+        state.value: counts.get(state, 0)
+        for state in OperationState
+        if state in ACTIVE_OPERATION_STATES
+    }
+
+
+def _choice(states: type[OperationState] | type[ItemState], field: str, given: object) -> str:
+    for state in states:
+        if given == state.value:
+            return state.value
+    raise invalid_field(field, f"expected one of {', '.join(states)}, got {given!r}")

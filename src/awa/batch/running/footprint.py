@@ -1,0 +1,288 @@
+"""Tell from two operations' kinds and filters whether their order can change the result.
+
+A footprint has the columns by which an operation selects jobs, and those that it changes. The first
+are derived from the SQL of the filter's fields, the others from the kind's `changes`. Each tag
+counts as a column of its own.
+
+Workers go on meanwhile, and a job that has run is lost to every repair. So a change that can let
+jobs start sooner must not pass an operation that selects them, and a stop should pass if it can.
+"""
+
+import re
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Any, Final, Self
+
+from awa.batch.kinds import Kind
+from awa.batch.kinds.changes import DEAD_LETTER, GONE
+from awa.batch.kinds.reschedule import Reschedule
+from awa.batch.selecting.plan import ParsedOperation
+from awa.core.query.field import Trait
+from awa.core.query.fields import FIELDS
+from awa.core.query.filter import JobFilter
+from awa.core.states import WAITING_STATES, JobState
+
+Values = frozenset[Hashable]
+
+# The filter fields that list the values of a column. Kinds name the new value like the column.
+LISTING_FIELDS: Final = {
+    "id": ("ids",),
+    "kind": ("kind", "kinds"),
+    "queue": ("queue", "queues"),
+    "priority": ("priority",),
+    "state": ("state", "states"),
+}
+TAG_FIELDS: Final = ("tag", "tags_any", "tags_all", "tags_none")
+ANY_TAG: Final = "tag:*"
+# Of two changes to these columns, the second doesn't replace the first.
+NOT_OVERWRITTEN: Final = frozenset({"state", "finalized_at", "errors", "tags"})
+# These decide when a job starts. Its arguments and tags only decide whether a rule holds it.
+START_COLUMNS: Final = frozenset({"state", "kind", "queue", "priority", "concurrency_key"})
+HELD_COLUMNS: Final = START_COLUMNS | {"args", "tags"}
+
+
+@dataclass(frozen=True, slots=True)
+class Footprint:
+    """What an operation selects by, and what it changes."""
+
+    conditions: Mapping[str, Any] = field(default_factory=dict)
+    """The fields of the filter, without the states."""
+    wants: Mapping[str, Values] = field(default_factory=dict)
+    """A selected job has one of these values in each column."""
+    reads: frozenset[str] | None = None
+    """The columns that decide in other ways. None: any."""
+    writes: Mapping[str, Values | None] = field(default_factory=dict)
+    """The new values of each column. None: unknown."""
+    postpones: bool = False
+    """True if it only makes every job due later."""
+    due_at: datetime | None = None
+    """If it only sets a due time: that time."""
+
+    @classmethod
+    def of(cls, parsed: ParsedOperation) -> Self:
+        """Return the footprint of an operation other than an undo."""
+        given, spec = parsed.filter.given(), parsed.spec
+        wants = {
+            column: frozenset.intersection(*listed)
+            for column, names in LISTING_FIELDS.items()
+            if (listed := [_values(given[name]) for name in names if name in given])
+        }
+        wants["state"] = _states(spec, wants.get("state"))
+        listing = {name for names in LISTING_FIELDS.values() for name in names}
+        columns = (_columns(name, given[name]) for name in given.keys() - listing)
+        # A kind that compares jobs with each other may read any column.
+        reads = None if spec.jobs.comparison else frozenset({"id"}).union(*columns)
+        conditions = {name: given[name] for name in given.keys() - LISTING_FIELDS["state"]}
+        footprint = cls(conditions, wants, reads, _writes(spec))
+        if isinstance(spec, Reschedule):
+            return replace(footprint, postpones=(spec.shift_seconds or 0) > 0, due_at=spec.run_at)
+        return footprint
+
+    @classmethod
+    def unknown(cls) -> Self:
+        """Return the footprint of an operation that may select and change anything."""
+        return cls(writes=_any_writes())
+
+    def undone(self) -> Self:
+        """Return the footprint of the undo, which takes only jobs that haven't changed since."""
+        wants = {name: values for name, values in {**self.wants, **self.writes}.items() if values}
+        writes = {column: self.wants.get(column) for column in self.writes}
+        if "id" in writes:  # the new jobs are cancelled
+            writes = {"state": frozenset({JobState.CANCELLED}), "errors": None}
+        elif states := writes.get("state"):
+            writes["state"] = _with_waiting(states)
+        if "state" in wants:
+            wants["state"] = _with_waiting(wants["state"])
+        conditions = self._conditions_without(frozenset(self.writes))
+        for column, name in (("kind", "kinds"), ("queue", "queues")):
+            conditions |= {name: list(wants[column])} if column in wants else {}
+        return type(self)(conditions, wants, None, writes)
+
+    @property
+    def stops_jobs(self) -> bool:
+        """True if no job runs after the change."""
+        return _within(self.writes.get("state"), frozenset({JobState.CANCELLED, GONE}))
+
+    @property
+    def prevents_runs(self) -> bool:
+        """True if it stops jobs that can start as long as it hasn't reached them."""
+        return self.stops_jobs and bool(self.wants.get("state", WAITING_STATES) & WAITING_STATES)
+
+    def can_outrun(self, earlier: "Footprint", *, with_holds: bool = False) -> bool:
+        """Return whether this operation can let a job start that an earlier one selects.
+
+        `with_holds`: a rule holds jobs, which an edit can release.
+        """
+        states = self.writes.get("state", self.wants.get("state"))
+        if self.postpones or (states is not None and not states & WAITING_STATES):
+            return False
+        columns = HELD_COLUMNS if with_holds else START_COLUMNS
+        return bool(columns & self.writes.keys()) and self._can_change_jobs_of(earlier)
+
+    def can_disturb(self, earlier: "Footprint") -> bool:
+        """Return whether this operation can change what an earlier one selects, or make a change
+        that the earlier one would overwrite. A stop that makes the earlier one needless doesn't.
+        """
+        if self._supersedes(earlier):
+            return False
+        overwritten = (self.writes.keys() & earlier.writes.keys()) - NOT_OVERWRITTEN
+        meets = overwritten or self._admitting(earlier) or self._can_remove(earlier)
+        return bool(meets) and not self._is_apart(earlier)
+
+    def can_stop(self, later: "Footprint") -> bool:
+        """Return whether this operation can stop a job that a later one selects."""
+        return self.stops_jobs and not self._is_apart(later)
+
+    def can_feed(self, later: "Footprint") -> bool:
+        """Return whether this operation can make jobs match a later one.
+
+        Filters with different tags or arguments count as unrelated, although a job can have both.
+        Otherwise, each retry of one customer's jobs would hold up the repairs of all others.
+        """
+        if "id" in self.writes and "id" in later.wants:
+            return False  # nobody knows the ids of the new jobs yet
+        own, other = self._labels(), later._labels()
+        is_unrelated = any(
+            name.partition(":")[0] not in self.writes and not own[name] & other[name]
+            for name in own.keys() & other.keys()
+        )
+        return bool(self._admitting(later)) and not is_unrelated and not self._is_apart(later)
+
+    def filter_around(
+        self, others: Iterable["Footprint"], among: "Footprint | None" = None
+    ) -> JobFilter:
+        """Return a filter for the jobs that this operation selects before or after the others.
+
+        With `among`, it may leave out the jobs whose state that operation doesn't change.
+        """
+        admitting = frozenset[str]().union(*(other._admitting(self) for other in others))
+        if "id" in admitting:  # a copy doesn't have the past of its original
+            admitting = admitting - {"id"} | {"errors", "metadata"}
+        conditions = self._conditions_without(admitting)
+        states = None if "state" in admitting else self.wants.get("state")
+        if states is None and among is not None and "state" in among.wants:
+            states = _with_waiting(among.wants["state"])
+        if states is not None:
+            conditions["states"] = [JobState.FAILED if s == DEAD_LETTER else s for s in states]
+        return JobFilter.model_construct(_fields_set=set(conditions), **conditions)
+
+    def _supersedes(self, earlier: "Footprint") -> bool:
+        """Return whether this operation stops their common jobs in either order."""
+        if not self.stops_jobs or self.reads is None or "id" in earlier.writes:
+            return False
+        states = earlier.wants.get("state")
+        if states is None or not states & self.wants["state"]:
+            return False  # the earlier one can only select what this one produces
+        if earlier.stops_jobs:
+            return earlier.reads is not None and earlier.writes["state"] == self.writes["state"]
+        only_edits = "state" not in earlier.writes or (
+            _within(earlier.writes["state"], WAITING_STATES) and states <= WAITING_STATES
+        )
+        return only_edits and not earlier._can_remove(self)
+
+    def _admitting(self, other: "Footprint") -> frozenset[str]:
+        """Return the changed columns that can bring a job into the other's selection."""
+        for column, new in self.writes.items():
+            if new is not None and column in other.wants and not new & other.wants[column]:
+                return frozenset()
+        return frozenset(
+            column
+            for column in self.writes
+            if other._reads(column) or other._may_refuse(column, self.wants.get(column))
+        )
+
+    def _can_remove(self, other: "Footprint") -> bool:
+        """Return whether the change can take a job out of the other's selection."""
+        return self._can_change_jobs_of(other) and any(
+            other._reads(column) or other._may_refuse(column, new)
+            for column, new in self.writes.items()
+        )
+
+    def _can_change_jobs_of(self, other: "Footprint") -> bool:
+        shared = self.wants.keys() & other.wants.keys()
+        return "id" not in self.writes and all(self.wants[c] & other.wants[c] for c in shared)
+
+    def _is_apart(self, other: "Footprint") -> bool:
+        """Return whether a column proves that no job belongs to both, before or after."""
+        for column in self.wants.keys() & other.wants.keys():
+            new = [one.writes.get(column, frozenset()) for one in (self, other)]
+            if new[0] is None or new[1] is None:
+                continue
+            if not (self.wants[column] | new[0]) & (other.wants[column] | new[1]):
+                return True
+        return False
+
+    def _reads(self, column: str) -> bool:
+        return self.reads is None or column in self.reads
+
+    def _may_refuse(self, column: str, values: Values | None) -> bool:
+        return column in self.wants and not _within(values, self.wants[column])
+
+    def _conditions_without(self, columns: frozenset[str]) -> dict[str, Any]:
+        conditions = self.conditions.items()
+        return {name: value for name, value in conditions if not _columns(name, value) & columns}
+
+    def _labels(self) -> dict[str, set[str]]:
+        """Return the tags and the values of arguments that the filter asks for."""
+        named = (self.conditions.get(name, []) for name in TAG_FIELDS if name != "tags_none")
+        tags = {str(tag) for value in named for tag in _values(value)}
+        args = self.conditions.get("args_contains")
+        pairs = args.items() if isinstance(args, dict) else ()
+        labels = {f"args:{key}": {str(v)} for key, v in pairs if isinstance(v, str | int)}
+        return labels | ({"tags": tags} if tags else {})
+
+
+def _values(value: Any) -> Values:
+    return frozenset(value if isinstance(value, list) else [value])
+
+
+def _within(values: Values | None, others: Values) -> bool:
+    return values is not None and values <= others
+
+
+def _with_waiting(states: Values) -> Values:
+    """Add the states between which a job moves by itself."""
+    return states | WAITING_STATES if states & {*WAITING_STATES, JobState.RUNNING} else states
+
+
+def _states(spec: Kind, listed: Values | None) -> Values:
+    """Return the states of the selected jobs. A chunk also takes those that have become due."""
+    states: set[Hashable] = set(spec.states)
+    if listed is not None:
+        states &= listed | {JobState.AVAILABLE} if listed & WAITING_STATES else listed
+    if JobState.FAILED in states and spec.jobs.letters is not False:
+        states.add(DEAD_LETTER)
+    return frozenset(states - {JobState.FAILED} if spec.jobs.letters else states)
+
+
+def _columns(name: str, value: Any) -> frozenset[str]:
+    """Return the columns that a condition reads."""
+    if name in TAG_FIELDS:
+        return frozenset({ANY_TAG, *(f"tag:{tag}" for tag in _values(value))})
+    if Trait.ARGS in FIELDS[name].traits:  # `anywhere` reads the state only to find the result
+        return frozenset({"args"})
+    columns = re.findall(r"\bj\.(\w+)", FIELDS[name].sql)
+    if FIELDS[name].topic == "ties":  # the key is looked up by the job's id
+        columns.append("concurrency_key")
+    return frozenset("state" if column == "finalized_at" else column for column in columns)
+
+
+def _writes(spec: Kind) -> dict[str, Values | None]:
+    if spec.changes is None:
+        return _any_writes()
+    writes: dict[str, Values | None] = dict.fromkeys(spec.changes.columns)
+    for column in writes.keys() & LISTING_FIELDS.keys() & type(spec).model_fields.keys():
+        if (value := getattr(spec, column)) is None:
+            del writes[column]
+        else:
+            writes[column] = _values(value)
+    if "tags" in writes:
+        tags = getattr(spec, "tags", None)
+        writes |= dict.fromkeys([f"tag:{tag}" for tag in tags] if tags else [ANY_TAG])
+    return writes | {"state": spec.changes.states} if spec.changes.states else writes
+
+
+def _any_writes() -> dict[str, Values | None]:
+    columns = {column for name in FIELDS for column in _columns(name, [])}
+    return dict.fromkeys((columns | {"tags", "max_attempts"}) - {"id"})

@@ -1,0 +1,88 @@
+-- name: due_later
+-- Returns the jobs of the {chunk} that a new due time brings forward.
+-- index: that of awa.job_places
+-- bound: the jobs of the chunk
+-- params: due_at, and those of {chunk}
+SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk})) OFFSET 0) j
+ WHERE j.run_at > %(due_at)s
+
+
+-- name: end_waits
+-- Ends the waits for operations that have changed their state, or now have a lower priority.
+-- index: the partial index of active operations, batch_operations primary key
+-- bound: the active operations
+-- The next step compares them again. An operation that is locked keeps waiting until then.
+UPDATE awa.batch_operations b SET waits_for = NULL
+ WHERE b.id = ANY (ARRAY(
+       SELECT o.id FROM awa.batch_operations o
+        WHERE o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
+          AND NOT EXISTS (SELECT FROM awa.batch_operations e
+                           WHERE e.id = (o.waits_for ->> 'id')::uuid
+                             AND e.state = o.waits_for ->> 'state' AND e.priority <= o.priority
+                          OFFSET 0)
+          FOR NO KEY UPDATE SKIP LOCKED))
+
+
+-- name: has_holds
+-- Returns whether a rule holds jobs, other than that of the operation's own hold_jobs.
+-- index: rules (created_at, id) WHERE ended_at IS NULL
+-- bound: the active rules
+-- params: id
+SELECT EXISTS (SELECT FROM awa.rules r
+                WHERE r.ended_at IS NULL AND r.action = 'hold' AND r.id <> %(id)s)
+
+
+-- name: has_listed
+-- Returns whether another operation has yet to change a job of the {chunk}.
+-- index: batch_operation_items primary key
+-- bound: a probe for each job of the chunk
+-- params: other (id), and those of {chunk}
+SELECT EXISTS (SELECT FROM awa.batch_operation_items k
+                WHERE k.operation_id = %(other)s AND k.job_id = ANY (ARRAY({chunk}))
+                  AND k.state = 'pending') AS selects
+
+
+-- name: has_listed_match
+-- Returns whether another operation has yet to change a job that matches a filter.
+-- index: those of the filter, batch_operation_items primary key
+-- bound: a search with the filter, and the caller's time limit
+-- params: other (id), and those of the filter
+-- Begins with the jobs, because a look-up of each item of a long operation would take much longer.
+SELECT EXISTS (SELECT FROM (SELECT j.id FROM awa.jobs j WHERE {filter} OFFSET 0) m
+                WHERE EXISTS (SELECT FROM awa.batch_operation_items k
+                               WHERE k.operation_id = %(other)s AND k.job_id = m.id
+                                 AND k.state = 'pending' OFFSET 0)) AS selects
+
+
+-- name: may_list
+-- Returns whether a job of the {chunk} matches a filter.
+-- index: that of awa.job_places
+-- bound: the jobs of the chunk
+-- params: those of {chunk} and of the filter
+SELECT EXISTS (SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk}))
+                            OFFSET 0) j
+                WHERE {filter}) AS selects
+
+
+-- name: next_jobs
+-- Returns the jobs that the next chunk of an operation can take.
+-- index: batch_operation_items primary key
+-- bound: `rows` items, and those with a result that a later pass has to skip
+-- params: id, after (job id), rows
+SELECT i.job_id FROM awa.batch_operation_items i
+ WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
+ ORDER BY i.job_id LIMIT %(rows)s
+
+
+-- name: operations
+-- Returns operations without locking them.
+-- index: batch_operations primary key
+-- params: ids
+SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])
+
+
+-- name: wait_for
+-- Makes the locked operation wait for another one, until running/end_waits ends that.
+-- params: id, other (its id, op_kind and state, and perhaps a warning)
+UPDATE awa.batch_operations SET waits_for = %(other)s, updated_at = clock_timestamp()
+ WHERE id = %(id)s

@@ -1,0 +1,72 @@
+"""Delete old operations in chunks.
+
+An operation keeps its row until its last item is deleted, so an interrupted deletion continues
+later. Active operations, and those that are being undone, stay.
+"""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.errors import invalid_field
+
+CHUNK_ITEMS: Final = 5_000
+
+
+async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
+    """Delete one chunk of expired data. Returns the number of deleted rows.
+
+    The duty runs again at once if that is `CHUNK_ITEMS`. Deleted operations count too.
+    """
+    await run.row(conn, "awa.drop_unused_lists", {"names": []})
+    deleted = 0
+    while deleted < CHUNK_ITEMS:
+        done = await _chunk(conn, None, now)
+        deleted += done["items"] + done["operations"]
+        if not done["found"]:
+            break
+    return min(deleted, CHUNK_ITEMS)
+
+
+@dataclass(frozen=True, slots=True)
+class Purged:
+    """The result of one chunk of a purge. Without `more`, nothing is left."""
+
+    operations: int
+    items: int
+    more: bool
+
+
+async def purge(conn: Connection, before: datetime, *, now: datetime | None = None) -> int:
+    """Delete all operations that ended before a time, regardless of their retention. Returns how
+    many.
+    """
+    operations = 0
+    while True:
+        done = await purge_chunk(conn, before, now=now)
+        operations += done.operations
+        if not done.more:
+            return operations
+
+
+async def purge_chunk(conn: Connection, before: datetime, *, now: datetime | None = None) -> Purged:
+    """Delete up to `CHUNK_ITEMS` items of one operation, and the operation with the last one."""
+    if before.utcoffset() is None:
+        raise invalid_field("before", f"expected a time with a UTC offset, got {before!r}")
+    if before > (now or datetime.now(UTC)):
+        raise invalid_field("before", f"must not lie in the future, got {before.isoformat()}")
+    done = await _chunk(conn, before, now)
+    return Purged(done["operations"], done["items"], more=bool(done["found"]))
+
+
+async def _chunk(conn: Connection, before: datetime | None, now: datetime | None) -> dict[str, Any]:
+    """Return what one transaction deleted."""
+    async with conn.transaction():
+        chosen = await run.value(conn, "running/expired", {"before": before, "now": now})
+        if chosen is None:
+            return {"found": False, "items": 0, "operations": 0}
+        done = await run.row(conn, "running/expire", {"id": chosen, "items": CHUNK_ITEMS})
+    assert done is not None, "a select without FROM returns a row"
+    return {"found": True, **done}

@@ -1,0 +1,319 @@
+"""Scan the backlog once, in pages, and store the matching jobs as the operation's items.
+
+The start of the scan fixes what it can see: the highest job id (`scan_bound`), and a snapshot
+(`seen`). After a crash, it continues from the stored cursor. A job that is found twice is stored
+once. If the operation has confirmed jobs, other matching jobs are only counted.
+
+Jobs may move during the scan. A waiting job passes through three places of its lane: past the
+cursor (`window`), late (`late`), and pending (`owed`). The scan visits them in this order, so no
+job escapes. Jobs that enter a lane during the scan belong to transactions that `seen` doesn't show;
+the last phase, `since`, finds them.
+
+A rule may take a job out of its lane after the deferred jobs were listed. If one was in force, the
+phase `ruled` looks up the jobs that rules have held.
+
+Some operations also list ended jobs (`ended`), or running ones before and after the waiting ones
+(`running`, `started`). An undo has a single phase, `undone`: the items that the other operation
+changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
+erasure has two more phases: see `leftovers`. A kind that compares the matching jobs with each other
+has to see all of them at once, and lists them in one statement (`compared`).
+"""
+
+from bisect import bisect_right
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from psycopg import sql
+
+from awa.batch.consequences.change import Change
+from awa.batch.erasing import leftovers
+from awa.batch.operation import BatchOperation
+from awa.batch.running import unmatched
+from awa.batch.selecting import unchecked
+from awa.batch.selecting.candidates import matching, unless_skipped
+from awa.batch.selecting.plan import ParsedOperation
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import RAW_FIELDS, Predicate, compile_filter
+from awa.core.states import JobState
+
+IDS_PAGE_ROWS: Final = 1_000
+PAGE_LANES: Final = 500
+COMPARE_MAX_MS: Final = 60_000
+SORTED_LANE_ROWS_MAX: Final = 100_000
+PLACES: Final = {
+    "running": sql.Identifier("awa", "running_jobs"),
+    "started": sql.Identifier("awa", "running_jobs"),
+    "ended": sql.Identifier("awa", "finished_places"),
+}
+# These phases see jobs again that an earlier one has counted.
+REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
+
+Cursor = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Walked:
+    """The result of one page: rows read, items added, and the next position (None: the phase is
+    over).
+    """
+
+    rows: int
+    listed: int
+    cursor: Cursor | None
+
+
+def _search(
+    operation: BatchOperation, parsed: ParsedOperation
+) -> tuple[tuple[str, ...], Predicate]:
+    """Return the phases and the condition of a scan.
+
+    With `hold_jobs`, a job that was scheduled or retryable at the submission is found although it
+    has become available.
+    """
+    given, phases = parsed.filter, parsed.spec.jobs.phases
+    states = {given.state} if given.state else set(given.states or ())
+    follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
+    if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
+        return phases(given), compile_filter(given, ids=False)
+    wide = compile_filter(given, recheck=True, ids=False)
+    narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("running/was_deferred")])
+    predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
+    return phases(given.model_copy(update={"state": None})), predicate
+
+
+def _row_check(given: JobFilter) -> dict[str, sql.Composable]:
+    """Return the parts of `running/scan_stored` that examine a row before its state is known."""
+    raw = JobFilter.model_construct(**{name: getattr(given, name) for name in RAW_FIELDS})
+    may_match = run.statement("running/may_match").format(
+        raw=compile_filter(raw).sql,
+        unchecked=unchecked.condition(raw).sql if raw.compares_args else sql.SQL("false"),
+    )
+    return {"may_match": may_match, "raw_columns": run.statement("running/raw_columns")}
+
+
+class Scan:
+    """One transaction of a scan. The caller has locked the operation, and stores the cursor."""
+
+    def __init__(
+        self, conn: Connection, operation: BatchOperation, parsed: ParsedOperation
+    ) -> None:
+        self._conn = conn
+        self._operation = operation
+        self._given = parsed.filter
+        self._spec = parsed.spec
+        self._sorted_ids = sorted(set(self._given.ids or ()))
+        self._listed = 0
+        self._later_in_page = 0
+        self.later = 0
+        """The matching jobs that were left out, because they aren't confirmed."""
+        self._phases, predicate = _search(operation, parsed)
+        self._predicate = unchecked.noting(predicate, self._given, self._spec.states)
+
+    @property
+    def left(self) -> int | None:
+        """The number of jobs that may still be added, or None."""
+        most = self._operation.max_jobs
+        return None if most is None else most - (self._operation.total_matched or 0) - self._listed
+
+    async def page(self, cursor: Cursor, rows: int) -> Walked:
+        """Read up to `rows` rows from the cursor on. Returns a cursor of None at the end, or after
+        `max_jobs` jobs.
+        """
+        if cursor["phase"] == unmatched.PHASE:
+            rest = await unmatched.page(self._conn, self._operation, self._given, cursor, rows)
+            return Walked(rows if rest else 0, 0, rest)
+        self._later_in_page = 0
+        walked = await self._walk(cursor, rows)
+        self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
+        self._listed += walked.listed
+        following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
+        if following is None:
+            await unchecked.store_total(self._conn, self._operation.id, self._given)
+        following = following or await unmatched.begin(self._conn, self._operation, self._given)
+        return Walked(walked.rows, walked.listed, following)
+
+    async def _walk(self, cursor: Cursor, rows: int) -> Walked:
+        match cursor["phase"]:
+            case "ids":
+                return await self._ids(cursor)
+            case "ruled":
+                return await self._ruled(cursor)
+            case "undone":
+                return await self._undone(cursor, rows)
+            case "stored":
+                return await self._stored(cursor, rows)
+            case "compared":
+                return await self._compared()
+            case "mentions":
+                await leftovers.erase_mentions(self._conn, self._operation.id)
+                return Walked(0, 0, None)
+            case "edits":
+                erasure = self._operation.id
+                rest = await leftovers.erase_edits(self._conn, erasure, self._given, cursor, rows)
+                return Walked(rows if rest and rest["after"] else 0, 0, rest)
+            case "deferred":
+                parked_only = self._given.state is JobState.AVAILABLE
+                return await self._by_id(
+                    "running/scan_deferred", cursor, rows, parked_only=parked_only
+                )
+            case phase if phase in PLACES:
+                return await self._by_id("running/scan_places", cursor, rows)
+            case _:
+                return await self._lanes(cursor, rows)
+
+    async def _next_phase(self, cursor: Cursor) -> Cursor | None:
+        phases = (*self._phases, "ruled") if "since" in self._phases else self._phases
+        following = phases[phases.index(cursor["phase"]) + 1 :]
+        if not following or (following[0] == "ruled" and not await self._held_ids(0)):
+            return None
+        begun = {"phase": following[0], "seen": cursor["seen"]}
+        if following[0] == "since":
+            begun["until"] = await run.value(self._conn, "running/snapshot")
+        return begun
+
+    def _next_ids(self, cursor: Cursor) -> list[int]:
+        first = bisect_right(self._sorted_ids, cursor.get("id", 0))
+        return self._sorted_ids[first : first + IDS_PAGE_ROWS]
+
+    async def _ids(self, cursor: Cursor) -> Walked:
+        page = self._next_ids(cursor)
+        if not page:
+            return Walked(0, 0, None)
+        scanned = await self._list("running/scan_ids", {"ids": page})
+        if scanned["listed"] < len(page):
+            await unmatched.note_ids(self._conn, self._operation, self._given, page)
+        return Walked(len(page), scanned["listed"], {**cursor, "id": page[-1]})
+
+    async def _stored(self, cursor: Cursor, rows: int) -> Walked:
+        given = self._given
+        ids = None if given.ids is None else self._next_ids(cursor)
+        by_lanes = ids is None and cursor.get("by_lanes", True)
+        params = {
+            "lane_rows_max": SORTED_LANE_ROWS_MAX if by_lanes else 0,
+            "after": cursor.get("id", 0),
+            "ids": ids,
+            "anywhere": given.anywhere,
+            "rows": rows if ids is None else 0,
+            "queues": given.queues if given.queue is None else [given.queue],
+            "states": sorted(self._spec.states),
+        }
+        scanned = await self._list("running/scan_stored", params, _row_check(given))
+        if "mentions" in self._phases:
+            only_ids = leftovers.conditions(given) == {"ids"} and scanned["listed"] < len(ids or ())
+            unlisted = ids if ids and only_ids else scanned["leftovers"]
+            await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
+        if ids is not None:
+            if scanned["listed"] < len(ids):
+                await unmatched.note_ids(self._conn, self._operation, given, ids)
+            return Walked(len(ids), scanned["listed"], cursor | {"id": ids[-1]} if ids else None)
+        following = cursor | {"id": scanned["last_id"], "by_lanes": scanned["by_lanes"]}
+        is_full = scanned["walked"] == rows
+        return Walked(scanned["walked"], scanned["listed"], following if is_full else None)
+
+    async def _compared(self) -> Walked:
+        """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
+        ids, jobs = self._given.ids, matching(self._spec, self._given)
+        where = run.statement("running/in_scan").format(filter=self._predicate.sql)
+        selected = self._spec.jobs.compared(
+            jobs.jobs, unless_skipped(Change(self._spec, self._given), where)
+        )
+        if ids is None:
+            await run.row(self._conn, "running/by_any_plan")
+        async with jobs.reading(self._conn, COMPARE_MAX_MS, "nothing was changed"):
+            params = {**self._spec.params(), "ids": ids}
+            scanned = await self._list("running/scan_compared", params, places=selected)
+        if ids is not None:
+            await unmatched.note_ids(self._conn, self._operation, self._given, self._sorted_ids)
+        return Walked(0, scanned["listed"], None)
+
+    async def _ruled(self, cursor: Cursor) -> Walked:
+        page = await self._held_ids(cursor.get("id", 0))
+        if not page:
+            return Walked(0, 0, None)
+        scanned = await self._list("running/scan_ids", {"ids": page})
+        return Walked(len(page), scanned["listed"], {**cursor, "id": page[-1]})
+
+    async def _held_ids(self, after: int) -> list[int]:
+        params = {"id": self._operation.id, "after": after, "rows": IDS_PAGE_ROWS}
+        ids: list[int] = await run.value(self._conn, "running/held_ids", params)
+        return ids
+
+    async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> Walked:
+        params = {
+            "after": cursor.get("id", 0),
+            "queue": self._given.queue,
+            "rows": rows,
+            "states": sorted(self._spec.states),
+            "letters": self._spec.jobs.letters,
+            **more,
+        }
+        scanned = await self._list(name, params, places=PLACES.get(cursor["phase"]))
+        if scanned["walked"] < rows:
+            return Walked(scanned["walked"], scanned["listed"], None)
+        return Walked(scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]})
+
+    async def _undone(self, cursor: Cursor, rows: int) -> Walked:
+        params = {
+            "undo_of": self._operation.undo_of,
+            "after": cursor.get("id", 0),
+            "rows": rows,
+        }
+        scanned = await self._list("running/scan_undone", params)
+        if scanned["walked"] < rows:
+            return Walked(scanned["walked"], scanned["listed"], None)
+        return Walked(scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]})
+
+    async def _lanes(self, cursor: Cursor, rows: int) -> Walked:
+        given = self._given
+        params = {
+            "queues": given.queues if given.queue is None else [given.queue],
+            "priority": given.priority,
+            "lanes": PAGE_LANES,
+            "lane": cursor.get("lane", 0),
+            "after": cursor.get("seq", 0),
+            "upto": self._operation.scan_bound,
+            "rows": rows,
+            "after_txid": cursor.get("txid", "0"),
+            "seen": cursor["seen"],
+            "until": cursor.get("until", cursor["seen"]),
+        }
+        scanned = await self._list(
+            "running/scan_lanes", params, walk=f"running/walk_{cursor['phase']}"
+        )
+        position = scanned["position"]
+        return Walked(scanned["walked"], scanned["listed"], position and cursor | position)
+
+    async def _list(
+        self,
+        name: str,
+        params: Mapping[str, Any],
+        parts: Mapping[str, sql.Composable] | None = None,
+        *,
+        walk: str | None = None,
+        places: sql.Composable | None = None,
+    ) -> dict[str, Any]:
+        """Run a statement that adds the jobs that match the filter."""
+        holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
+        holes |= parts or {}
+        holes["lane_rows"] = run.statement("running/lane_rows")
+        holes["confirmed"] = (
+            sql.SQL("true")
+            if self._operation.confirmed is None
+            else run.statement("running/confirmed")
+        )
+        if walk is not None:
+            holes["walk"] = run.statement(walk)
+        statement = run.statement(name).format(**holes, unlisted=run.statement("running/unlisted"))
+        common = {
+            "id": self._operation.id,
+            "bound": self._operation.scan_bound,
+            "left": self.left,
+        }
+        rows = await run.rows_of(
+            self._conn, statement, {**common, **params, **self._predicate.params}
+        )
+        self._later_in_page = rows[0].get("later", 0)
+        return rows[0]

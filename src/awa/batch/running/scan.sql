@@ -1,0 +1,324 @@
+-- name: confirmed
+-- Selects those jobs `p` of `found` that were confirmed for the operation.
+-- index: confirmed_jobs primary key
+p.id <@ (SELECT coalesce(range_agg(c.ids), int8multirange()) FROM awa.confirmed_jobs c
+          WHERE c.operation_id = %(id)s
+            AND c.block = ANY (ARRAY(SELECT DISTINCT f.id >> 12 FROM found f)))
+
+
+-- name: held_ids
+-- Returns the next ids of jobs that were affected by rules in force during an operation's scan.
+-- index: rules (ended_at) and the partial index, rule_jobs primary key
+-- bound: `rows` jobs of each such rule
+-- params: id (operation), after (job id), rows
+-- The margin covers a claim that had held a job, but not committed, when the scan began.
+SELECT ARRAY(
+    SELECT DISTINCT c.job_id
+      FROM awa.batch_operations o
+      JOIN awa.rules r ON (r.ended_at < o.started_at - interval '1 minute') IS NOT TRUE
+     CROSS JOIN LATERAL (
+           SELECT k.job_id FROM awa.rule_jobs k
+            WHERE k.rule_id = r.id AND k.job_id > %(after)s AND k.job_id <= o.scan_bound
+              AND k.outcome <> 'left_alone'
+            ORDER BY k.job_id LIMIT %(rows)s) c
+     WHERE o.id = %(id)s
+     ORDER BY c.job_id LIMIT %(rows)s)
+
+
+-- name: in_scan
+-- Selects the matching jobs `j` that are older than the scan.
+-- params: bound (greatest job id), ids (null: any), and those of the filter
+j.id <= %(bound)s AND (%(ids)s::bigint[] IS NULL OR j.id = ANY (%(ids)s::bigint[])) AND {filter}
+
+
+-- name: scan_compared
+-- Adds all jobs that a comparison selects. Until its result replaces it, `before` has their note.
+-- index: that of {places}
+-- bound: the backlog; the caller sets a statement timeout
+-- params: id (operation), left (items that may be listed; null: any number), and those of {places}
+WITH found AS MATERIALIZED (
+    SELECT j.id, j.lane_id, j.lane_seq, j.slot, j.note FROM {places} j
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, before)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot, p.note FROM found p
+     WHERE {confirmed} ORDER BY p.id LIMIT %(left)s
+    RETURNING 1
+)
+SELECT count(*) AS listed, (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later FROM listed
+
+
+-- name: scan_deferred
+-- Adds a page of matching deferred jobs, by job id.
+-- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_items
+--         primary key
+-- params: id (operation), after (job id), bound (greatest job id), queue (null: any), states
+--         (eligible ones), parked_only (available ones alone), rows, left (items that may still be
+--         listed; null: any number), and those of the filter
+-- Jobs that were added before don't count towards the limit.
+WITH page AS MATERIALIZED (
+    SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
+      FROM (SELECT d.job_id AS id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at,
+                   d.run_at, d.args, d.metadata,
+                   coalesce(d.tags, ARRAY[]::text[]) AS tags,
+                   coalesce(d.errors, jsonb_build_array()) AS errors,
+                   NULL::timestamptz AS finalized_at
+              FROM awa.deferred_jobs d
+             WHERE d.job_id > %(after)s AND d.job_id <= %(bound)s
+               AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
+               AND (NOT %(parked_only)s::boolean OR d.state = 'available')
+             ORDER BY d.job_id
+             LIMIT %(rows)s) j
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id)
+    SELECT %(id)s, p.id FROM found p
+     WHERE {confirmed} AND {unlisted}
+     ORDER BY p.id LIMIT %(left)s
+    RETURNING 1
+)
+SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+  FROM page k
+
+
+-- name: scan_ids
+-- Adds a page of matching jobs that are selected by id.
+-- index: that of {jobs} for ids; batch_operation_items primary key
+-- bound: the ids given
+-- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
+--         and those of the filter
+-- Jobs that were added before don't count towards the limit.
+WITH found AS MATERIALIZED (
+    SELECT j.id, j.lane_id, j.lane_seq, j.slot
+      FROM {jobs} j
+     WHERE j.id = ANY (%(ids)s::bigint[]) AND j.id <= %(bound)s AND {filter}
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
+      FROM found p
+     WHERE {confirmed} AND (%(left)s::bigint IS NULL OR NOT EXISTS (
+           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
+           OFFSET 0))
+     ORDER BY p.id
+     LIMIT %(left)s
+    ON CONFLICT (operation_id, job_id) DO NOTHING
+    RETURNING 1
+)
+SELECT count(*) AS listed, (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later FROM listed
+
+
+-- name: scan_lanes
+-- Adds a page of matching jobs in lanes. A page goes on in the next lane until it is full.
+-- index: lanes primary key; that of the walk; ready_tombstones (lane_id, first_seq)
+-- bound: `lanes` lanes and `rows` rows
+-- params: id (operation); lane, after_txid and after (where the page begins); queues and priority
+--         (null: any); bound (greatest job id); left (items that may still be listed; null: any
+--         number); those of the walk, and those of the filter
+-- Tombstones are read once per lane, because a probe per row would cost more than the row. The
+-- lateral joins keep the order of the lanes, and end when the page is full.
+WITH lanes AS MATERIALIZED (
+    SELECT lane_id
+      FROM awa.lanes
+     WHERE lane_id >= %(lane)s
+       AND (%(queues)s::text[] IS NULL OR queue = ANY (%(queues)s::text[]))
+       AND (%(priority)s::smallint IS NULL OR priority = %(priority)s::smallint)
+     ORDER BY lane_id
+     LIMIT %(lanes)s
+), page AS MATERIALIZED (
+    SELECT l.lane_id, k.*
+      FROM lanes l
+     CROSS JOIN LATERAL (
+           SELECT d.*, (SELECT g.trusted_from FROM awa.ring g),
+                  CASE WHEN d.lane_id = %(lane)s THEN %(after)s::bigint ELSE 0 END AS after,
+                  CASE WHEN d.lane_id = %(lane)s THEN %(after_txid)s
+                       ELSE '0' END::xid8 AS after_txid
+             FROM awa.lane_heads d WHERE d.lane_id = l.lane_id OFFSET 0) h
+     CROSS JOIN LATERAL (
+           WITH seen AS MATERIALIZED (
+               SELECT j.id, j.lane_seq, j.slot, j.txid,
+                      j.due AND j.unclaimed AND j.id <= %(bound)s AND ({filter}) AS matches
+                 FROM (SELECT r.job_id AS id, r.kind, h.queue, 'available'::text AS state,
+                              h.priority, r.attempt, r.created_at,
+                              coalesce(r.run_at, r.created_at) AS run_at, r.args, r.metadata,
+                              coalesce(r.tags, ARRAY[]::text[]) AS tags,
+                              coalesce(r.errors, jsonb_build_array()) AS errors,
+                              NULL::timestamptz AS finalized_at,
+                              r.lane_seq, r.slot, r.txid, r.due, r.unclaimed
+                         FROM ({walk}) r) j
+           )
+           SELECT s.*, s.lane_seq <= h.last_dead AND s.lane_seq <@ (
+                      SELECT awa.dead_between(h.lane_id, min(e.lane_seq), max(e.lane_seq))
+                        FROM seen e) AS dead
+             FROM seen s) k
+     LIMIT %(rows)s
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches AND p.dead IS NOT TRUE
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
+      FROM found p
+     WHERE {confirmed} AND {unlisted}
+     ORDER BY p.id
+     LIMIT %(left)s
+    RETURNING 1
+)
+-- Where the next page begins: after the last row of a full page, or else in the next lane.
+SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later,
+       coalesce((SELECT jsonb_build_object('lane', lane_id, 'txid', txid::text, 'seq', lane_seq)
+                   FROM (SELECT * FROM page OFFSET %(rows)s - 1) last),
+                (SELECT jsonb_build_object('lane', max(lane_id) + 1, 'txid', '0', 'seq', 0)
+                   FROM lanes HAVING count(*) = %(lanes)s)) AS position
+
+
+-- name: scan_places
+-- Adds a page of matching running or ended jobs, by job id.
+-- index: that of {places} for id; dlq_entries and batch_operation_items primary keys
+-- params: as scan_deferred, without parked_only; letters (see JobSource)
+WITH page AS MATERIALIZED (
+    SELECT j.id, j.state = ANY (%(states)s) AND ({filter})
+                 AND (%(letters)s::boolean IS NULL OR %(letters)s::boolean = EXISTS (
+                      SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id OFFSET 0)) AS matches
+      FROM (SELECT k.* FROM {places} k
+             WHERE k.id > %(after)s AND k.id <= %(bound)s
+               AND (%(queue)s::text IS NULL OR k.queue = %(queue)s)
+             ORDER BY k.id
+             LIMIT %(rows)s) j
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id)
+    SELECT %(id)s, p.id FROM found p
+     WHERE {confirmed} AND {unlisted}
+     ORDER BY p.id LIMIT %(left)s
+    RETURNING 1
+)
+SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
+       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+  FROM page k
+
+
+-- name: scan_undone
+-- Adds a page of jobs that an operation changed and no other undo has restored, by job id.
+-- index: batch_operation_items primary key, batch_operations (undo_of)
+-- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
+--         still be listed; null: any number)
+-- The operation has ended, so its items don't change, and the statement running/expire keeps them
+-- while the undo is active. Of a rerun, the copies are added.
+WITH page AS MATERIALIZED (
+    SELECT i.job_id, i.id, i.lane_id, i.lane_seq, i.slot,
+           i.state = 'processed' AND NOT EXISTS (
+               SELECT FROM awa.batch_operation_items k
+                WHERE k.operation_id = ANY (ARRAY(SELECT u.id FROM awa.batch_operations u
+                                                   WHERE u.undo_of = %(undo_of)s
+                                                       AND u.id <> %(id)s))
+                  AND k.job_id = i.id AND k.state = 'processed' OFFSET 0) AS matches
+      FROM (SELECT x.*, coalesce(  -- the `before` of other kinds may be large
+                       CASE (SELECT o.op_kind FROM awa.batch_operations o WHERE o.id = %(undo_of)s)
+                           WHEN 'rerun' THEN (x.before -> 'copy_id')::bigint END, x.job_id) AS id
+              FROM awa.batch_operation_items x
+             WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
+             ORDER BY x.job_id LIMIT %(rows)s) i
+), listed AS (
+    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM page p WHERE p.matches AND {unlisted}
+     ORDER BY p.id LIMIT %(left)s
+    RETURNING 1
+)
+SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM listed) AS listed
+  FROM page p
+
+
+-- name: snapshot
+-- Returns the current snapshot as text.
+SELECT pg_current_snapshot()::text AS snapshot
+
+
+-- name: unlisted
+-- Selects jobs `p` that aren't items of the operation yet. Most have a higher id than all items.
+-- Faster than ON CONFLICT. Only the runner adds items, and it has locked the operation.
+(p.id > coalesce((SELECT i.job_id FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s
+                   ORDER BY i.job_id DESC LIMIT 1), 0)
+ OR NOT EXISTS (SELECT FROM awa.batch_operation_items i
+                 WHERE i.operation_id = %(id)s AND i.job_id = p.id OFFSET 0))
+
+
+-- name: walk_late
+-- Returns late rows below the lane's cursor, by transaction.
+-- index: ready_entries (lane_id, txid, lane_seq)
+-- params: until (snapshot), rows
+SELECT w.*, w.lane_seq < h.cursor AND w.lane_seq >= h.trusted_from
+   AND NOT pg_visible_in_snapshot(w.txid, h.seen) AS due
+  FROM awa.lane_rows w
+ WHERE w.lane_id = h.lane_id AND w.txid >= pg_snapshot_xmin(h.seen)
+   AND (w.txid, w.lane_seq) > (h.after_txid, h.after)
+   AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
+ ORDER BY w.txid, w.lane_seq
+ LIMIT %(rows)s
+
+
+-- name: walk_owed
+-- Returns the pending ranges below the lane's cursor, by position.
+-- index: ready_entries (lane_id, lane_seq)
+-- params: upto (position), rows
+SELECT w.*, true AS due
+  FROM unnest(h.owed) WITH ORDINALITY g(span, n)
+ CROSS JOIN LATERAL (
+       SELECT k.* FROM awa.lane_rows k
+        WHERE k.lane_id = h.lane_id AND k.lane_seq >= greatest(lower(g.span), h.after + 1)
+          AND k.lane_seq < upper(g.span) AND k.lane_seq <= %(upto)s
+        ORDER BY k.lane_seq LIMIT %(rows)s) w
+ WHERE upper(g.span) > h.after
+ ORDER BY g.n, w.lane_seq
+ LIMIT %(rows)s
+
+
+-- name: walk_since
+-- Returns rows that entered the lane after the scan began, by transaction. Older jobs may be among
+-- them.
+-- index: ready_entries (lane_id, txid, lane_seq)
+-- params: seen (snapshot of the scan's beginning), until, rows
+SELECT w.*,
+       w.lane_seq >= h.trusted_from AND NOT pg_visible_in_snapshot(w.txid,
+           %(seen)s::text::pg_snapshot)
+       AND (w.lane_seq >= h.cursor OR w.lane_seq <@ h.owed
+            OR NOT pg_visible_in_snapshot(w.txid, h.seen)) AS due
+  FROM awa.lane_rows w
+ WHERE w.lane_id = h.lane_id AND w.txid >= pg_snapshot_xmin(%(seen)s::text::pg_snapshot)
+   AND (w.txid, w.lane_seq) > (h.after_txid, h.after)
+   AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
+ ORDER BY w.txid, w.lane_seq
+ LIMIT %(rows)s
+
+
+-- name: walk_window
+-- Returns rows from the lane's cursor on, by position, up to the last position before the scan.
+-- index: ready_entries (lane_id, lane_seq)
+-- params: upto (position), rows
+SELECT w.*, true AS due
+  FROM awa.lane_rows w
+ WHERE w.lane_id = h.lane_id AND w.lane_seq >= greatest(h.first_waiting, h.after + 1)
+   AND w.lane_seq <= %(upto)s
+ ORDER BY w.lane_seq
+ LIMIT %(rows)s
+
+
+-- name: was_deferred
+-- Selects jobs `j` that aren't available, or became so after the submission of the operation.
+-- params: id (operation), were (the states that its filter names)
+(j.state <> 'available'
+ OR (SELECT o.submitted_at FROM awa.batch_operations o WHERE o.id = %(id)s)
+    BETWEEN j.created_at AND j.run_at
+    AND CASE WHEN j.attempt > 0 THEN 'retryable' ELSE 'scheduled' END = ANY (%(were)s::text[])
+ OR EXISTS (SELECT FROM awa.rule_jobs c WHERE c.rule_id = %(id)s AND c.job_id = j.id OFFSET 0))
+
+
+-- name: confirmed_scanned
+-- Records how many jobs a scan has left out, and deletes the confirmed jobs, which are items now.
+-- params: id, later
+WITH deleted AS (
+    DELETE FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s
+)
+UPDATE awa.batch_operations o SET arrived_later = greatest(o.arrived_later, %(later)s)
+ WHERE o.id = %(id)s

@@ -1,0 +1,265 @@
+"""The steps of an operation. Each is one transaction.
+
+A step locks the operation, reads its state, and does what that state requires. A failed step is
+rolled back, and any later runner can continue.
+
+A step that leaves the state as it is commits together with its last statement. The runner commits
+the others.
+"""
+
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+from uuid import UUID
+
+from psycopg.types.json import Jsonb
+
+from awa.batch import metrics
+from awa.batch.erasing import last_phase
+from awa.batch.gates import approval
+from awa.batch.kinds import KINDS
+from awa.batch.operation import BatchOperation, OperationState, operation_from_row
+from awa.batch.previewing import relatives
+from awa.batch.records import read as batch
+from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_chunk
+from awa.batch.running.order import Earlier
+from awa.batch.running.scan import Scan
+from awa.batch.running.turns import Turns
+from awa.batch.selecting.candidates import candidates
+from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.submitting.submission import apply_policy
+from awa.core.db import run
+from awa.core.db.run import Connection, Statement
+from awa.core.engine.leases import Guard
+from awa.core.errors import ValidationError
+from awa.core.support.pace import Pace
+
+COUNT_MAX_MS: Final = 60_000
+ERROR_BUDGET_ITEMS: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class StepContext:
+    """The leader's guard, the retention of ended operations, and the time, for all steps."""
+
+    guard: Guard
+    retention_days: float
+    now: datetime | None = None
+
+    @property
+    def actor(self) -> str:
+        """The actor of the runner's events."""
+        return f"runtime {self.guard.holder}"
+
+    async def move(
+        self,
+        conn: Connection,
+        operation: BatchOperation,
+        after: OperationState,
+        *,
+        reason: str | None = None,
+        error: str | None = None,
+    ) -> BatchOperation:
+        """Change the state of the locked operation."""
+        return await batch.move(
+            conn,
+            operation,
+            after,
+            actor=self.actor,
+            reason=reason,
+            error=error,
+            runner=self.guard.holder,
+            retention_days=self.retention_days,
+            now=self.now,
+        )
+
+    async def fail(self, conn: Connection, operation: BatchOperation, why: str) -> BatchOperation:
+        """End an operation that can't continue."""
+        return await self.move(conn, operation, OperationState.FAILED, reason=why, error=why)
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """A locked operation, whether it passes others, and the operations that are ahead of it."""
+
+    operation: BatchOperation
+    has_passed: bool
+    earlier: Sequence[Earlier]
+
+
+async def enter(
+    conn: Connection,
+    context: StepContext,
+    turns: Turns,
+    only: UUID | None,
+    stepping: Collection[UUID] = (),
+) -> Turn | None:
+    """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
+    params = turns.params() | {"only": only, "stepping": list(stepping), "now": context.now}
+    *_, chosen = await context.guard.enter(
+        conn,
+        (run.statement("running/by_index"), None),
+        (run.statement("running/switch_shared"), None),
+        (run.statement("running/end_waits"), None),
+        (run.statement("running/next"), params),
+    )
+    if not chosen:
+        return None
+    return Turn(operation_from_row(chosen[0]), chosen[0]["has_passed"], chosen[0]["earlier"])
+
+
+async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:
+    """Start a pending operation: store the limits of its scan, or fail it if it is invalid.
+
+    A request for an approval is due only when it has expired.
+    """
+    if approval.is_requested(operation.approval):
+        # Another runner may have made the request while this one waited for the lock.
+        expires_at = datetime.fromisoformat(operation.approval["expires_at"])
+        if expires_at <= await run.value(conn, "db/now"):
+            reason = "not approved in time"
+            await context.move(conn, operation, OperationState.CANCELLED, reason=reason)
+        return
+    if (parsed := await _parse_or_fail(conn, operation, context)) is None:
+        return
+    is_free = operation.approval.get("state") == "not_needed" and operation.undo_of is None
+    if is_free and await _needs_approval_now(conn, operation, parsed):
+        return
+    await context.move(conn, operation, OperationState.SCANNING)
+    params = {
+        "id": operation.id,
+        "phase": parsed.spec.jobs.phases(parsed.filter)[0],
+        "now": context.now,
+    }
+    await run.row(conn, "running/begin_scan", params)
+
+
+async def _needs_approval_now(
+    conn: Connection, operation: BatchOperation, parsed: ParsedOperation
+) -> bool:
+    """Apply the approval policy to an operation that SQL has submitted, or whose workflows have
+    started more children while it waited.
+    """
+    jobs, subject = candidates(parsed.spec, parsed.filter), parsed.subject
+    counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
+    await run.row(conn, "running/by_any_plan")
+    await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
+    if counted is None:
+        return await apply_policy(conn, operation.id, subject, jobs)
+    only = None if operation.confirmed is None else operation.id
+    descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    if descendants <= known:
+        return False
+    stored = None if only is None else approval.counts_of(operation.approval)
+    return await apply_policy(conn, operation.id, subject, jobs, stored=stored)
+
+
+async def scan(
+    conn: Connection, operation: BatchOperation, context: StepContext, pace: Pace, travel_s: float
+) -> None:
+    """List jobs of a scanning operation for about the time of one chunk.
+
+    `travel_s` is the time of the round trips that a step needs besides its pages.
+    """
+    if (parsed := await _parse_or_fail(conn, operation, context)) is None:
+        return
+    walk = Scan(conn, operation, parsed)
+    cursor: dict[str, Any] | None = operation.cursor
+    listed, began = 0, time.perf_counter()
+    while cursor is not None:
+        page_began, rows = time.perf_counter(), pace.next_rows()
+        page = await walk.page(cursor, rows)
+        if page.rows >= rows:  # other pages may have spent their time on empty lanes
+            pace.took(page.rows, travel_s + time.perf_counter() - page_began)
+        listed, cursor = listed + page.listed, page.cursor
+        if time.perf_counter() - began >= pace.target_s / 2:
+            break
+    if operation.confirmed is not None:
+        later = operation.cursor.get("later", 0) + walk.later
+        if cursor is None:
+            await run.count(conn, "running/confirmed_scanned", {"id": operation.id, "later": later})
+        else:
+            cursor = cursor | {"later": later}
+    kept = {
+        "id": operation.id,
+        "listed": listed,
+        "cursor": Jsonb(cursor or {}),
+        "runner": context.guard.holder,
+    }
+    then = [] if cursor is None else _commit()
+    await run.together(conn, [(run.statement("running/account_scan"), kept), *then])
+    if cursor is None:
+        pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than those of the scan
+        await context.move(conn, operation, OperationState.RUNNING)
+
+
+async def change(
+    conn: Connection, operation: BatchOperation, context: StepContext, rows: int, pages: Pace
+) -> ChunkDone | None:
+    """Change one chunk of a running operation. Completes the operation after the last one, and
+    fails it after too many errors.
+    """
+    if (parsed := await _parse_or_fail(conn, operation, context)) is None:
+        return None
+    if not operation.pending:
+        await _end_if_due(conn, operation, context, pages)
+        return None
+    # An operation ends in the transaction of its last chunk, so that commit needs the result.
+    may_end = operation.pending <= rows or _too_many_errors(operation, more=rows)
+    then = [] if may_end else _commit()
+    done = await run_chunk(conn, operation, parsed, rows=rows, guard=context.guard, then=then)
+    if may_end and not await _end_if_due(conn, done.operation, context, pages):
+        await run.together(conn, _commit())
+    return done
+
+
+async def fail_first_item(
+    conn: Connection, operation: BatchOperation, context: StepContext, error: str, pages: Pace
+) -> None:
+    """Record the error of the first item of a running operation, and continue after it."""
+    job_id = await first_pending(conn, operation)
+    if job_id is not None:
+        operation = await give_up_on(conn, operation, job_id, error, guard=context.guard)
+        metrics.ROWS.add(1, operation.op_kind, "errored", "failed")
+    await _end_if_due(conn, operation, context, pages)
+
+
+async def _parse_or_fail(
+    conn: Connection, operation: BatchOperation, context: StepContext
+) -> ParsedOperation | None:
+    """Return the checked spec and filter, or fail an invalid operation and return None."""
+    try:
+        return ParsedOperation.of(operation)
+    except ValidationError as problem:
+        await context.fail(conn, operation, problem.message)
+        return None
+
+
+def _commit() -> list[Statement]:
+    return [run.COMMIT, (run.statement("running/give_way"), None)]
+
+
+def _too_many_errors(operation: BatchOperation, more: int = 0) -> bool:
+    """Return whether the operation must fail, or would have to after `more` errors."""
+    kind = KINDS.get(operation.op_kind)
+    if kind and kind.expects_conflicts and (operation.last_error or "").endswith("unique_conflict"):
+        return False
+    errored, others = operation.errored + more, operation.processed + operation.skipped
+    return errored + others >= ERROR_BUDGET_ITEMS and errored > others
+
+
+async def _end_if_due(
+    conn: Connection, operation: BatchOperation, context: StepContext, pages: Pace
+) -> bool:
+    """Fail or complete the operation if it can't continue. Returns whether it has ended."""
+    if _too_many_errors(operation):
+        accounted = operation.processed + operation.skipped + operation.errored
+        why = f"too many errors: {operation.errored} of {accounted} items errored"
+        await context.fail(conn, operation, f"{why}; the last: {operation.last_error}")
+        return True
+    if operation.pending or not await last_phase.is_done(conn, operation, pages):
+        return False
+    await context.move(conn, operation, OperationState.COMPLETED)
+    return True

@@ -1,0 +1,50 @@
+"""The last phase of a scan: find the values of the operation's list that got no item.
+
+It walks through the jobs in every state, from the newest, until no value is left. The report is
+made here and not at the submission, so that a job that starts in between isn't missed.
+"""
+
+from typing import Any, Final
+
+from awa.batch.operation import BatchOperation
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.query import listed_jobs
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
+from awa.core.query.walk import EVERYWHERE, next_range
+
+PHASE: Final = "unmatched"
+
+Cursor = dict[str, Any]
+
+
+async def begin(conn: Connection, operation: BatchOperation, given: JobFilter) -> Cursor | None:
+    """Return the first cursor of the phase, or None if the filter doesn't need it."""
+    if given.args_in is None and (given.ids_in is None or given.ids is not None):
+        return None
+    params = {"id": operation.id, "values": await listed_jobs.values_of(conn, given)}
+    await run.count(conn, "running/unmatched_begin", params)
+    return {"phase": PHASE, "id": (operation.scan_bound or 0) + 1}
+
+
+async def page(
+    conn: Connection, operation: BatchOperation, given: JobFilter, cursor: Cursor, rows: int
+) -> Cursor | None:
+    """Examine about `rows` jobs, and return the next cursor."""
+    _, least = await next_range(conn, EVERYWHERE, cursor["id"], rows)
+    predicate = compile_filter(listed_jobs.in_any_state(given))
+    statement = run.statement("running/unmatched_page").format(
+        key=listed_jobs.key_of(given), filter=predicate.sql
+    )
+    params = {"id": operation.id, "from_id": least, "below_id": cursor["id"], **predicate.params}
+    (row,) = await run.rows_of(conn, statement, params)
+    return {**cursor, "id": least} if row["are_left"] and least > 1 else None
+
+
+async def note_ids(
+    conn: Connection, operation: BatchOperation, given: JobFilter, ids: list[int]
+) -> None:
+    """Note the unmatched ones of a page of `ids`, which need no phase of their own."""
+    if given.args_in is None:
+        await run.count(conn, "running/unmatched_ids", {"id": operation.id, "ids": ids})

@@ -1,0 +1,142 @@
+"""The jobs that an operation would change now, for previews, submissions and approvals."""
+
+from collections import defaultdict
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from psycopg import sql
+
+from awa.batch.consequences.change import Change
+from awa.batch.kinds.base import Kind
+from awa.batch.selecting.plan import Count
+from awa.core.db import run
+from awa.core.db.errors import sqlstate
+from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError, TooSlow
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
+from awa.core.states import JobState
+
+_CANCELLED: Final = "57014"
+_ANY_TIME: Final = sql.SQL("NULL::timestamptz")
+
+Counts = dict[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Candidates:
+    """The jobs that an operation would change now, as parts of the statements that read them."""
+
+    jobs: sql.Composable
+    where: sql.Composable
+    unchanged: sql.Composable
+    """True for jobs that have the target values already."""
+    params: Mapping[str, Any]
+    counts: str = "selecting/preview_counts"
+    sample: str = "selecting/sample"
+    renames: object = None
+    """Those of an edit, whose values may have to be hidden under both names."""
+    by_hash_join: bool = False
+    """True if the planner has to be kept from looking up each job on its own."""
+    if_slow: str = "narrow the filter by queue, state or priority"
+    since: sql.Composable | None = None
+    """The time at which a job began to match, if its state tells."""
+    hints: str = "0"
+    """The ties that a job may have, as `Change.hints` describes them."""
+    before_comparison: "Candidates | None" = None
+    """The matching jobs, if these are chosen among them by a comparison."""
+
+    async def read(self, conn: Connection, name: str, **params: Any) -> list[Row]:
+        """Run a statement about these jobs."""
+        statement = run.statement(name).format(
+            jobs=self.jobs,
+            filter=self.where,
+            unchanged=self.unchanged,
+            new_args=_new_args(),
+            since=self.since or _ANY_TIME,
+            hints=sql.SQL(self.hints),
+        )
+        return await run.rows_of(conn, statement, {**self.params, **params})
+
+    @asynccontextmanager
+    async def reading(self, conn: Connection, max_ms: int, outcome: str) -> AsyncIterator[None]:
+        """Open a transaction in which each statement may take `max_ms`. Raises `TooSlow`."""
+        try:
+            async with conn.transaction():
+                await run.row(conn, "batch/bounds", {"statement_ms": max_ms})
+                if self.by_hash_join:
+                    await run.row(conn, "selecting/walk_once")
+                yield
+        except AwaError as error:
+            if sqlstate(error) != _CANCELLED:
+                raise
+            raise TooSlow(
+                f"counting these jobs would take longer than {max_ms / 1000:g} s; {outcome}",
+                hint=self.if_slow,
+            ) from error
+
+
+def candidates(spec: Kind, given: JobFilter) -> Candidates:
+    """Return the jobs that an operation would list."""
+    matches = matching(spec, given)
+    if spec.jobs.comparison is None:
+        return matches
+    jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, given), matches.where))
+    return replace(
+        matches,
+        jobs=jobs,
+        where=sql.SQL("true"),
+        sample="kinds/sample_duplicates",
+        before_comparison=matches,
+    )
+
+
+def unless_skipped(change: Change, where: sql.Composable) -> sql.Composable:
+    """Return the condition for the jobs that match, and aren't skipped because of a tie."""
+    return sql.SQL("{} AND {} IS NULL").format(where, sql.SQL(change.skip_reason))
+
+
+def matching(spec: Kind, given: JobFilter) -> Candidates:
+    """Return the eligible jobs that match the operation's filter."""
+    source = spec.jobs
+    predicate = compile_filter(given, whole_rows=True, reads_all=given.ids is None)
+    return Candidates(
+        jobs=source.by_walk if given.ids is None else source.by_id,
+        where=predicate.sql,
+        unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
+        if spec.has_noops
+        else sql.SQL("false"),
+        params={**predicate.params, **spec.preview_params()},
+        sample="selecting/sample_edited" if spec.changes_args else "selecting/sample",
+        renames=getattr(spec, "rename", None),
+        since=_since(spec, given),
+    )
+
+
+def _since(spec: Kind, given: JobFilter) -> sql.Composable | None:
+    """Return when a job entered the selected states, unless it passes through them as it waits."""
+    states = set(spec.states)
+    states &= {given.state} if given.state else states
+    states &= set(given.states or states)
+    if len(states) > 1 and states & {JobState.AVAILABLE, JobState.RUNNING}:
+        return None
+    keeps_failing = JobState.RETRYABLE in states
+    return run.statement("selecting/since_failing" if keeps_failing else "selecting/since_state")
+
+
+def _new_args() -> sql.SQL:
+    return run.statement("kinds/new_args")
+
+
+def count_of(rows: Sequence[Row]) -> tuple[Count, dict[str, Counts]]:
+    """Return the total, and the number of jobs by dimension and value."""
+    by: dict[str, Counts] = defaultdict(dict, queue={}, kind={}, state={}, priority={})
+    jobs = noop = 0
+    for row in rows:
+        if row["dimension"] == "all":
+            jobs, noop = row["jobs"], row["noop"]
+        else:
+            by[row["dimension"]][row["value"]] = row["jobs"]
+    return Count(jobs, noop, by["queue"], by["state"]), dict(by)

@@ -1,0 +1,72 @@
+-- name: plan_readable
+-- Returns whether this role may read the key that signs plan tokens.
+SELECT has_table_privilege('awa.plan_secret', 'SELECT') AS readable
+
+
+-- name: plan_secret
+-- Returns the key that signs plan tokens, and the database's time.
+SELECT secret, clock_timestamp() AS now FROM awa.plan_secret
+
+
+-- name: preview_counts
+-- Counts the eligible jobs, and those that need no change, in total and by queue, kind, state and
+-- priority. Also returns their bound, and counts them by the ties that they may have: {hints} has a
+-- bit for each group of cases.
+-- index: that of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to walk
+--         through all
+-- bound: the backlog
+-- params: those of the filter and of the kind
+SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 THEN 'kind'
+            WHEN grouping(g.state) = 0 THEN 'state' WHEN grouping(g.priority) = 0 THEN 'priority'
+            WHEN grouping(g.hints) = 0 THEN 'hints' ELSE 'all' END AS dimension,
+       coalesce(g.queue, g.kind, g.state, g.priority::text, g.hints::text, '') AS value,
+       coalesce(sum(g.jobs), 0)::bigint AS jobs, coalesce(sum(g.noop), 0)::bigint AS noop,
+       coalesce(max(g.last_id), 0) AS last_id, nullif(max(g.last_at), '-infinity') AS last_at
+  FROM (SELECT j.queue, j.kind, j.state, j.priority, {hints} AS hints, count(*) AS jobs,
+               count(*) FILTER (WHERE {unchanged}) AS noop, max(j.id) AS last_id,
+               max({since}) AS last_at
+          FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
+         GROUP BY 1, 2, 3, 4, 5) g
+ GROUP BY GROUPING SETS ((), (g.queue), (g.kind), (g.state), (g.priority), (g.hints))
+ ORDER BY dimension, jobs DESC, value
+
+
+-- name: since_failing
+-- The time at which job `j` began to fail. A later attempt doesn't take it out of a selection.
+coalesce((j.errors -> 0 ->> 'at')::timestamptz, j.finalized_at, j.ready_at)
+
+
+-- name: since_state
+-- The time at which job `j` entered its state.
+CASE j.state WHEN 'available' THEN j.run_at ELSE coalesce(j.finalized_at, j.ready_at) END
+
+
+-- name: sample
+-- Returns the first eligible jobs by id, with their arguments.
+-- index: that of {jobs}
+-- bound: the backlog; returns `limit` rows
+-- params: limit, and those of the filter
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args
+  FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args FROM {jobs} j WHERE {filter}
+         ORDER BY j.id LIMIT %(limit)s) k
+ ORDER BY k.id
+
+
+-- name: sample_edited
+-- As sample, with the arguments after an edit: null if it can't be applied, as to a workflow that
+-- has started.
+-- params: those of sample and {new_args}
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
+       unless_large(k.new_args, 64) AS new_args
+  FROM (SELECT j.*, CASE WHEN j.metadata ? '_awa_awaits' OR (j.metadata ? '_awa_workflow') IS TRUE
+                              AND cardinality(awa.with_journal(ARRAY[j.id])) > 0 THEN NULL
+                         ELSE {new_args} END AS new_args
+          FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args, j.metadata FROM {jobs} j
+                 WHERE {filter} ORDER BY j.id LIMIT %(limit)s) j OFFSET 0) k
+ ORDER BY k.id
+
+
+-- name: walk_once
+-- Makes the following statements join by hashing, because the planner has no statistics for new
+-- items.
+SELECT set_config('enable_nestloop', 'off', true)

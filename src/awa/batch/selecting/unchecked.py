@@ -1,0 +1,68 @@
+"""Count the jobs that a filter leaves out because it can't evaluate their arguments."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any, Final
+from uuid import UUID
+
+from psycopg import sql
+
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import Predicate, compile_filter
+from awa.core.units.formatting import quantity
+
+_ARGS_FIELDS: Final = ("args_contains", "args_match", "args_in")
+
+
+def condition(given: JobFilter, *, ids: bool = True) -> Predicate:
+    """Select the jobs that match the rest of a filter, and whose arguments can't be evaluated."""
+    whole = compile_filter(given, ids=ids)
+    rest = compile_filter(given.model_copy(update=dict.fromkeys(_ARGS_FIELDS)), ids=ids)
+    text = run.statement("selecting/is_unchecked").format(rest=rest.sql, filter=whole.sql)
+    params = {"f_args_match": given.args_match, "f_parses_large": given.large_args is not None}
+    return replace(whole, sql=text, params=whole.params | params)
+
+
+async def count(
+    conn: Connection, given: JobFilter, jobs: sql.Composable, params: Mapping[str, Any]
+) -> int:
+    """Count the unchecked jobs among the eligible `jobs` of a preview."""
+    predicate = condition(given)
+    statement = run.statement("selecting/count_unchecked").format(
+        jobs=jobs, unchecked=predicate.sql
+    )
+    (row,) = await run.rows_of(conn, statement, {**params, **predicate.params})
+    return int(row["jobs"])
+
+
+def noting(predicate: Predicate, given: JobFilter, states: Iterable[str]) -> Predicate:
+    """Return the condition of a scan, which also notes the unchecked jobs in these states."""
+    if not given.compares_args:
+        return predicate
+    unchecked = condition(given, ids=False)
+    text = run.statement("selecting/or_note_unchecked").format(
+        filter=predicate.sql, unchecked=unchecked.sql
+    )
+    params = unchecked.params | predicate.params | {"f_eligible": sorted(states)}
+    return replace(predicate, sql=text, params=params)
+
+
+async def store_total(conn: Connection, operation_id: UUID, given: JobFilter) -> None:
+    """Store the number of noted jobs with the operation, at the end of its scan."""
+    if given.compares_args:
+        await run.count(conn, "selecting/total_unchecked", {"id": operation_id})
+
+
+def warnings(jobs: int | None) -> list[str]:
+    """Return the sentence about this number of unchecked jobs, if there are any."""
+    if not jobs:
+        return []
+    warning = (
+        f"The filter can't evaluate the arguments of {quantity(jobs)}, and leaves "
+        f"{'it' if jobs == 1 else 'them'} out. Such arguments are very large (add large:include), "
+        "aren't stored as plain JSON, or have a value of another type than the filter compares. "
+        "Select these jobs by tag, by id or with anywhere:VALUE."
+    )
+    return [warning]

@@ -1,0 +1,1 @@
+"""Check an operation against its plan, and store it."""

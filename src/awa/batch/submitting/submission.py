@@ -1,0 +1,259 @@
+"""Check an operation and record it in one database.
+
+Everything that can be wrong is checked before anything is written, because an operation may change
+millions of jobs.
+
+A plan token carries the bound of its preview. The transaction that records the operation stores
+the ids of the jobs within that bound, and is rolled back if they differ too much from the preview.
+A request for an approval stores its jobs, too. However long the operation then waits, its scan
+leaves out every other job, and counts it in `arrived_later`.
+"""
+
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Any
+from uuid import UUID
+
+from psycopg.types.json import Jsonb
+
+from awa.batch import metrics
+from awa.batch.gates import approval
+from awa.batch.gates.trial import new_trial
+from awa.batch.kinds.base import UNDO
+from awa.batch.operation import SubmitOptions
+from awa.batch.previewing import relatives
+from awa.batch.previewing.preview import PREVIEW_MAX_MS
+from awa.batch.selecting import plan
+from awa.batch.selecting.candidates import Candidates, candidates, count_of
+from awa.batch.selecting.plan import Bound, ParsedOperation, PlanSubject
+from awa.batch.submitting.drift import PlanDrifted, drift_between
+from awa.core.checks import (
+    JOB_ID_MAX,
+    PRIORITY_DEFAULT,
+    check_actor,
+    check_idempotency_key,
+    check_priority,
+    check_reason,
+    check_rows_per_second,
+    check_whole_number,
+)
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, invalid_field, invalid_fields
+from awa.core.options import check_run_at
+from awa.core.pydantic_errors import unknown_field
+from awa.core.query.filter import JobFilter
+from awa.core.settings import PlanLimits
+
+
+class Options(SubmitOptions, total=False):
+    """The options of a submission, with those that the interface sets."""
+
+    actor: str | None  # the authenticated caller; None records the database's session_user
+    allow_all: bool  # confirms an empty filter
+    plan_limits: PlanLimits | None
+    plan_max_ms: int
+
+
+async def submission_of(
+    conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
+) -> "Submission":
+    """Check a request. Raises `ValidationError`."""
+    operation = ParsedOperation.parse(op_kind, filter, spec)
+    if operation.filter.is_empty() and not options.get("allow_all"):
+        raise empty_filter(operation.filter)
+    if operation.filter.args_match is not None:
+        await run.value(conn, "awa.json_predicate", {"text": operation.filter.args_match})
+    jobs = candidates(operation.spec, operation.filter)
+    return Submission(operation.subject, jobs, options, submit_params(operation.subject, options))
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A checked request, with what is needed to compare it with a plan."""
+
+    subject: PlanSubject
+    candidates: Candidates
+    options: Options
+    params: Row
+
+    async def count(self, conn: Connection, recorded: "Recorded | None" = None) -> tuple[int, int]:
+        """Return the number of jobs, and of the descendants that change with them.
+
+        These are the jobs that match now, unless `recorded` has confirmed ones.
+        """
+        stored, jobs = recorded and recorded.counts, self.candidates
+        only = recorded.id if recorded and stored and self.params["undo_of"] is None else None
+        async with self._reading(conn):
+            count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
+            return count.jobs, await relatives.descendants(conn, self.subject, jobs.read, only)
+
+    @property
+    def for_policy(self) -> Row:
+        """The subject of `approval.reason_for`."""
+        return {**self.params, "spec": self.subject.spec, "filter": self.subject.filter.to_json()}
+
+    def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
+        max_ms = self.options.get("plan_max_ms", PREVIEW_MAX_MS)
+        return self.candidates.reading(conn, max_ms, "nothing was submitted")
+
+    async def record(
+        self,
+        conn: Connection,
+        plan_token: str | None,
+        why: str | None = None,
+        *,
+        is_checked: bool = False,
+    ) -> UUID | None:
+        """Record the operation and return its id, or None if its idempotency key was used before.
+
+        Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
+        `is_checked` means that the plan was compared with the jobs a moment ago.
+        """
+        if why is None and await approval.policy(conn) is None:
+            recorded = await self.insert(conn, plan_token, is_checked=is_checked)
+        else:
+            async with self._reading(conn):
+                if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
+                    jobs, stored = self.candidates, recorded.counts
+                    why = why or await self._reason_with_others(conn, recorded)
+                    await apply_policy(
+                        conn, recorded.id, self.subject, jobs, stored=stored, why=why
+                    )
+        if recorded is None:
+            return None
+        metrics.SUBMITTED.add(1, self.subject.op_kind)
+        return recorded.id
+
+    async def _reason_with_others(self, conn: Connection, recorded: "Recorded") -> str | None:
+        """Return why it needs an approval, if its command submits other operations, too."""
+        if not approval.other_jobs.get():
+            return None
+        jobs, descendants = await self.count(conn, recorded)
+        jobs = min(jobs, self.params["max_jobs"] or jobs)
+        return await approval.reason_for(conn, self.for_policy, jobs + descendants)
+
+    async def insert(
+        self, conn: Connection, plan_token: str | None, *, is_checked: bool = False
+    ) -> "Recorded | None":
+        """As `record`, without counting the jobs for an approval."""
+        if plan_token is None:
+            submitted = await run.value(conn, "submitting/submit", self.params)
+            return None if submitted is None else Recorded(submitted)
+        planned, now = await plan.unsealed(conn, plan_token, self.subject)
+        async with self._reading(conn):
+            # A repeated request returns the first operation, however much has changed since.
+            if (submitted := await run.value(conn, "submitting/submit", self.params)) is None:
+                return None
+            if not is_checked:
+                planned.check_fresh(now)
+            jobs = self.candidates
+            counts = await _confirm_jobs(conn, submitted, self.subject, jobs, planned.bound)
+            limits = self.options.get("plan_limits") or PlanLimits()
+            tolerance = limits.tolerance(planned.count.jobs)
+            drift = drift_between(planned.count, count_of(counts)[0], tolerance)
+            if drift and not is_checked:
+                raise PlanDrifted.of(drift)
+        return Recorded(submitted, counts)
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded:
+    """A new operation, and the counts of its confirmed jobs if it had a plan token."""
+
+    id: UUID
+    counts: list[Row] | None = None
+
+
+async def _confirm_jobs(
+    conn: Connection, operation_id: UUID, subject: PlanSubject, jobs: Candidates, bound: Bound
+) -> list[Row]:
+    """Store the matching jobs within the bound, and return their counts."""
+    if subject.op_kind == UNDO:  # no job can join the items of an ended operation
+        return await jobs.read(conn, jobs.counts)
+    params = {"operation": operation_id, "last_id": bound.last_id, "last_at": bound.last_at}
+    return await jobs.read(conn, "submitting/confirm_jobs", **params)
+
+
+async def apply_policy(
+    conn: Connection,
+    operation_id: UUID,
+    subject: PlanSubject,
+    jobs: Candidates,
+    *,
+    stored: list[Row] | None = None,
+    why: str | None = None,
+) -> bool:
+    """Count the jobs of a pending operation for the approval policy. Returns whether it waits for
+    an approval, which then covers exactly these jobs.
+
+    `stored` is the result of `_confirm_jobs`, if it was called. With `why`, it waits in any case.
+    """
+    counts = stored or await jobs.read(conn, jobs.counts)
+    only = operation_id if stored and subject.op_kind != UNDO else None
+    descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
+        await approval.note_preview(conn, operation_id, counts, descendants)
+        return False
+    counts = stored or await _confirm_jobs(conn, operation_id, subject, jobs, Bound())
+    await approval.note_preview(conn, operation_id, counts, descendants, why)
+    return True
+
+
+def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None = None) -> Row:
+    """Check the options and return the parameters of the statements that record an operation."""
+    # An ignored `max_job` would change every matching job.
+    if unknown := sorted(options.keys() - Options.__annotations__.keys()):
+        known = SubmitOptions.__annotations__
+        raise invalid_fields("options", [unknown_field(name, known) for name in unknown])
+    rate, jobs = options.get("max_rows_per_second"), options.get("max_jobs")
+    key, not_before = options.get("idempotency_key"), options.get("not_before")
+    if not isinstance(hold := options.get("hold_jobs"), bool | None):
+        raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
+    trial, actor = new_trial(subject.op_kind, options.get("trial")), options.get("actor")
+    return {
+        "hold_jobs": bool(hold),
+        "trial": trial and Jsonb(trial),
+        "new_id": None,
+        "submitted_at": None,
+        "op_kind": subject.op_kind,
+        "filter": Jsonb(subject.filter.to_json()),
+        "spec": Jsonb(subject.spec),
+        "undo_of": undo_of,
+        "actor": None if actor is None else check_actor(actor),
+        "reason": check_reason(options.get("reason")),
+        "priority": check_priority(options.get("priority", PRIORITY_DEFAULT)),
+        "max_rows_per_second": None if rate is None else check_rows_per_second(rate),
+        "not_before": None if not_before is None else check_run_at(not_before, field="not_before"),
+        "max_jobs": None if jobs is None else check_whole_number(jobs, "max_jobs", 1, JOB_ID_MAX),
+        "idempotency_key": None if key is None else check_idempotency_key(key),
+    }
+
+
+def empty_filter(given: JobFilter) -> Exception:
+    """Return the error for an operation that would change every job."""
+    problem = "has an empty list of ids" if given.matches_nothing() else "is empty"
+    return invalid_field(
+        "filter",
+        f"{problem}; an operation without a filter changes every job",
+        hint="pass a filter, or confirm with allow_all=True (--all) that you mean every job",
+    )
+
+
+async def existing(conn: Connection, params: Row) -> UUID:
+    """Return the operation with this idempotency key. Raises `Conflict` if it isn't the same."""
+    row = await run.row(conn, "submitting/by_idempotency_key", params)
+    key = params["idempotency_key"]
+    if row is None:
+        raise Conflict(
+            f"the operation with idempotency key {key!r} has just been deleted",
+            hint="submit it again",
+        )
+    if not row["same"]:
+        raise Conflict(
+            f"idempotency key {key!r} belongs to another request",
+            hint="use a new key for a new request",
+            details={"id": str(row["id"])},
+        )
+    operation_id: UUID = row["id"]
+    return operation_id

@@ -1,0 +1,1 @@
+"""Undo an operation with a new one."""

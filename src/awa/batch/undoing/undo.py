@@ -1,0 +1,297 @@
+"""Undo an operation with a new one that restores what it changed.
+
+The undo covers the jobs that the first operation changed and that no earlier undo has restored. It
+skips jobs that have changed since. Everything else works as for any operation: preview,
+plan tokens, chunks, pause, rate, cancellation, and undoing the undo.
+
+Recording an undo locks the row of the first operation. So there is one undo at a time, and none of
+an operation whose items are being deleted, because retention takes the same lock.
+"""
+
+import re
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, Unpack
+from uuid import UUID
+
+from psycopg import sql
+
+from awa.batch.consequences.change import Change
+from awa.batch.kinds.base import UNDO, get
+from awa.batch.kinds.undo import Undo, undo_spec
+from awa.batch.kinds.undo import check_undoable as check_kind
+from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
+from awa.batch.previewing import relatives
+from awa.batch.previewing.preview import (
+    PREVIEW_MAX_MS,
+    Part,
+    added_up,
+    preview_candidates,
+    rows_if_quick,
+    with_policy,
+)
+from awa.batch.records import parts, read
+from awa.batch.records.read import hold, no_such_operation
+from awa.batch.records.short_ids import resolve
+from awa.batch.rows import Operation, Preview
+from awa.batch.selecting.candidates import Candidates, Counts
+from awa.batch.selecting.plan import PlanSubject
+from awa.batch.submitting.submission import Options, Submission, existing, submit_params
+from awa.batch.submitting.submit import Rounds, new_id
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, NotFound, ValidationError
+from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, only
+from awa.core.query.filter import JobFilter
+from awa.core.settings import PlanLimits
+from awa.toolkit.fleet import Target
+
+
+def check_undoable(operation: Mapping[str, Any], undos: Sequence[Mapping[str, Any]]) -> None:
+    """Raise `Conflict` unless the operation has ended and has changes that can be undone.
+
+    `operation` is its row, `undos` are its earlier undos as returned by `undoing/undos`.
+    """
+    state = OperationState(operation["state"])
+    if state in ACTIVE_OPERATION_STATES:
+        raise _refused(
+            operation,
+            f"an operation that is {state} can't be undone",
+            "wait until it has ended, or cancel it, then undo it",
+        )
+    _check_kept(operation)
+    active = [undo for undo in undos if undo["state"] in ACTIVE_OPERATION_STATES]
+    if active:
+        raise _refused(
+            operation,
+            f"operation {operation['id']} is being undone: {active[-1]['id']} is "
+            f"{active[-1]['state']}",
+            "wait until that has ended",
+            active[-1],
+        )
+    if undos and sum(undo["processed"] for undo in undos) >= operation["processed"]:
+        raise _refused(
+            operation,
+            f"operation {operation['id']} has already been undone by {undos[-1]['id']}",
+            "to apply its changes again, undo that operation, or submit a new one",
+            undos[-1],
+        )
+
+
+def why_not_undoable(
+    operation: Mapping[str, Any], undos: Sequence[Mapping[str, Any]]
+) -> str | None:
+    """Return why the operation can't be undone now, or None if it can."""
+    try:
+        check_undoable(operation, undos)
+    except Conflict as refused:
+        return refused.message
+    return None
+
+
+def _check_kept(operation: Mapping[str, Any]) -> None:
+    """Check that the operation changed jobs, and that their previous values are still stored."""
+    try:
+        check_kind(undo_spec(operation)["op_kind"])
+    except ValidationError as error:
+        raise _refused(operation, error.fields[0].message) from None
+    if not operation["processed"]:
+        raise _refused(
+            operation, f"operation {operation['id']} changed nothing, so there is nothing to undo"
+        )
+    if operation["purge_began_at"] is not None:
+        raise _refused(
+            operation,
+            f"operation {operation['id']} is being deleted, so the previous values are gone",
+            "submit a new operation that puts the jobs where they should be",
+        )
+    if not operation["keeps_places"]:
+        raise _refused(
+            operation,
+            f"operation {operation['id']} was run by an older version, which did not record what "
+            "an undo needs",
+            "submit a new operation that puts the jobs where they should be",
+        )
+
+
+def _refused(
+    operation: Mapping[str, Any],
+    message: str,
+    hint: str | None = None,
+    undo: Mapping[str, Any] | None = None,
+) -> Conflict:
+    details = {"state": operation["state"]}
+    if undo is not None:
+        details |= {"undo": str(undo["id"]), "undo_state": undo["state"]}
+    return Conflict(message, hint=hint, details=details)
+
+
+# Up to this many jobs are looked up one by one; for more, the backlog is read once.
+BY_ID_MAX_JOBS: Final = 2_000
+GONE_MAX_JOBS: Final = 10_000
+_NOT_WAITING: Final = "not_waiting"
+
+
+@dataclass(frozen=True, slots=True)
+class UndoTarget:
+    """The operation to undo, and its earlier undos."""
+
+    operation: Mapping[str, Any]
+    undos: list[Row]
+
+    @property
+    def subject(self) -> PlanSubject:
+        """Return what a plan token of this undo is bound to."""
+        return PlanSubject(UNDO, JobFilter(), undo_spec(self.operation))
+
+    @property
+    def candidates(self) -> Candidates:
+        """The jobs that are still as the operation left them."""
+        many = self.operation["processed"] > BY_ID_MAX_JOBS
+        kind = get(self.subject.spec["op_kind"])
+        return Candidates(
+            jobs=kind.undo_source.by_walk if many else kind.undo_source.by_id,
+            where=sql.SQL("j.why IS NULL"),
+            unchanged=sql.SQL("false"),
+            params={"undo_of": self.operation["id"], "undos": [undo["id"] for undo in self.undos]},
+            counts="undoing/undo_counts",
+            sample="undoing/undo_sample_edited" if kind.changes_args else "undoing/undo_sample",
+            renames=self.operation["spec"].get("rename"),
+            by_hash_join=many,
+            if_slow="undo it without a plan; each job is checked before it is changed",
+        )
+
+
+async def undo(target: Target, given: UUID | str, **options: Unpack[Options]) -> Operation:
+    """Submit an undo to the databases in which the operation has changed jobs, and return it.
+
+    Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
+    """
+    async with located(target, given) as (operation_id, databases):
+        prepare = partial(undo_submission, operation_id=operation_id, options=options)
+        if SOLE not in databases:
+            rounds = Rounds(as_databases(target), new_id(options), prepare)
+            return await rounds.submit(databases, options)
+        async with databases[SOLE]() as conn:
+            async with conn.transaction():
+                submission = await prepare(conn)
+                submitted = await submission.record(conn, options.get("plan_token"))
+                undo_id = submitted or await existing(conn, submission.params)
+            return await read.get(conn, undo_id)
+
+
+@asynccontextmanager
+async def located(target: Target, given: UUID | str) -> AsyncIterator[tuple[UUID, Databases]]:
+    """Yield the id of an operation, and the databases that have a part of it or may have one."""
+    try:
+        operation_id, databases = await resolve(target, given), as_databases(target)
+        if SOLE not in databases:
+            row = await parts.get(databases, operation_id)
+            names = {*row["databases"], *row["unreachable"]}.difference(row["missing"])
+            databases = only(databases, names)
+        yield operation_id, databases
+    except NotFound:
+        await _refuse_active_rule(target, given)
+        raise
+
+
+async def _refuse_active_rule(target: Target, given: UUID | str) -> None:
+    """Raise `NotFound` for the id of a rule, whose changes become an operation when it ends."""
+    prefix = str(given).replace("-", "").lower()
+    if not re.fullmatch(r"[0-9a-f]{4,32}", prefix):
+        return
+    params = {"prefix": prefix}
+    rules = await gather(target, lambda _, conn: run.row(conn, "undoing/active_rule", params))
+    if rule := next(filter(None, rules.results.values()), None):
+        advice = (
+            "end the rule first, and then repeat the undo"
+            if rule["changes_jobs"]
+            else "it only holds jobs, so there is nothing to undo; end it to release them"
+        )
+        raise NotFound(
+            f"{given} is an active rule, not a batch operation",
+            hint=f"{advice}: awa rule end {rule['id']}",
+        )
+
+
+async def undo_submission(
+    conn: Connection, operation_id: UUID | str, options: Options
+) -> Submission:
+    """Check the request for an undo, and lock the operation until the transaction ends."""
+    operation = await hold(conn, operation_id)
+    key = options.get("idempotency_key")
+    # A repeated request returns the existing undo instead of conflicting with it.
+    repeated = key is not None and await read.submitted_with(conn, key)
+    target = await _target(conn, operation, check=not repeated)
+    params = submit_params(target.subject, options, undo_of=operation["id"])
+    return Submission(target.subject, target.candidates, options, params)
+
+
+async def preview_undo(target: Target, given: UUID | str, **limits: Any) -> Preview:
+    """Count and sample the jobs that an undo would restore now, as `preview` does.
+
+    `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
+    """
+    return await with_policy(target, await preview_restored(target, given, **limits))
+
+
+async def preview_restored(target: Target, given: UUID | str, **limits: Any) -> Preview:
+    """As `preview_undo`, without the approval policy."""
+    async with located(target, given) as (wanted, databases):
+        gathered = await gather(databases, lambda _, conn: _preview_part(conn, wanted, **limits))
+    return added_up(parts.undoable(gathered))
+
+
+async def _preview_part(
+    conn: Connection,
+    operation_id: UUID,
+    *,
+    plan_limits: PlanLimits | None = None,
+    max_ms: int = PREVIEW_MAX_MS,
+) -> Part:
+    operation = await run.row(conn, "records/get", {"id": operation_id})
+    if operation is None:
+        raise no_such_operation(operation_id)
+    target = await _target(conn, operation)
+    spec = Undo.parse(undo_spec(operation))
+    part = await preview_candidates(
+        conn,
+        target.subject,
+        Change(spec),
+        target.candidates,
+        partial(_ineligible, conn, target.candidates),
+        plan_limits=plan_limits,
+        max_ms=max_ms,
+    )
+    read = partial(run.rows, conn, "previewing/undone_relatives", {"id": operation["id"]})
+    count = partial(rows_if_quick, conn, read)
+    family = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
+    return replace(part, findings=family).having(undo_of=operation["id"], warnings=spec.warnings())
+
+
+async def _target(
+    conn: Connection, operation: Mapping[str, Any], *, check: bool = True
+) -> UndoTarget:
+    """Read the undos in a statement of its own, so that it sees what was committed before the
+    lock.
+    """
+    undos = await run.rows(conn, "undoing/undos", {"id": operation["id"]})
+    if check:
+        check_undoable(operation, undos)
+    return UndoTarget(operation, undos)
+
+
+async def _ineligible(conn: Connection, candidates: Candidates, why: Counts) -> Counts:
+    """Add what has become of the jobs that no longer wait, if that can be found out quickly."""
+    reasons = {"moved" if reason == "moved_away" else reason: n for reason, n in why.items()}
+    if not 0 < reasons.get(_NOT_WAITING, 0) <= GONE_MAX_JOBS:
+        return reasons
+    rows = await rows_if_quick(
+        conn, lambda: candidates.read(conn, "undoing/undo_gone", looked_max=GONE_MAX_JOBS)
+    )
+    if rows is None:
+        return reasons
+    del reasons[_NOT_WAITING]
+    return reasons | {row["reason"]: row["jobs"] for row in rows}

@@ -1,0 +1,77 @@
+-- name: undo_counts
+-- Counts the jobs that can be undone, in total and by queue, kind, state and priority, and the
+-- others by reason. `hints` are as in selecting/preview_counts.
+-- index: that of {jobs}
+-- bound: the changed jobs, and the backlog if there are many
+-- params: those of {jobs}
+WITH j AS MATERIALIZED (
+    SELECT j.queue, j.kind, j.state, j.priority, j.why, {hints} AS hints FROM {jobs} j
+)
+SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 THEN 'kind'
+            WHEN grouping(j.state) = 0 THEN 'state' WHEN grouping(j.priority) = 0 THEN 'priority'
+                 ELSE 'all' END AS dimension,
+       coalesce(j.queue, j.kind, j.state, j.priority::text, '') AS value, count(*) AS jobs,
+       0 AS noop
+  FROM j
+ WHERE j.why IS NULL
+ GROUP BY GROUPING SETS ((), (j.queue), (j.kind), (j.state), (j.priority))
+UNION ALL
+SELECT 'why', j.why, count(*), 0 FROM j WHERE j.why IS NOT NULL GROUP BY j.why
+UNION ALL
+SELECT 'hints', j.hints::text, count(*), 0 FROM j WHERE j.why IS NULL AND j.hints > 0 GROUP BY 2
+ ORDER BY dimension, jobs DESC, value
+
+
+-- name: undo_gone
+-- Returns why changed jobs no longer wait: running, ended or deleted.
+-- index: that of {jobs} and of awa.explain_not_waiting
+-- bound: looked_max jobs; the caller sets a short statement timeout
+-- params: looked_max, and those of {jobs}
+SELECT e.reason, count(*) AS jobs
+  FROM (SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE j.why = 'not_waiting'
+                      LIMIT %(looked_max)s) AS ids) k
+ CROSS JOIN LATERAL awa.explain_not_waiting(k.ids) e
+ WHERE cardinality(k.ids) > 0
+ GROUP BY e.reason
+
+
+-- name: undo_sample
+-- Returns the first jobs that can be undone, with their old values.
+-- index: that of {jobs}
+-- bound: the changed jobs, and the backlog if there are many; returns `limit` rows
+-- params: limit, and those of {jobs}
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
+       awa.shown_before(k.before) AS before
+  FROM (SELECT * FROM {jobs} j WHERE j.why IS NULL ORDER BY j.id LIMIT %(limit)s) k
+ ORDER BY k.id
+
+
+-- name: undo_sample_edited
+-- As undo_sample, for an edit.
+SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
+       unless_large(k.new_args, 64) AS new_args
+  FROM (SELECT j.*, (j.before ->> 'args')::json AS new_args
+          FROM (SELECT * FROM {jobs} j WHERE j.why IS NULL ORDER BY j.id LIMIT %(limit)s) j
+        OFFSET 0) k
+ ORDER BY k.id
+
+
+-- name: undos
+-- Returns the undos of an operation, oldest first.
+-- index: batch_operations (undo_of)
+-- bound: the undos of one operation
+-- params: id
+SELECT u.id, u.state, u.total_matched, u.processed, u.submitted_by, u.submitted_at, u.finalized_at
+  FROM awa.batch_operations u
+ WHERE u.undo_of = %(id)s
+ ORDER BY u.submitted_at, u.id
+
+
+-- name: active_rule
+-- Returns an active rule whose id begins with these hexadecimal digits.
+-- bound: the active rules
+-- params: prefix
+SELECT r.id, a.changes_jobs
+  FROM awa.active_rules r JOIN awa.rule_actions a USING (action)
+ WHERE starts_with(replace(r.id::text, '-', ''), %(prefix)s)
+ LIMIT 1

@@ -1,0 +1,1 @@
+"""Report how far an operation is, and how it ended."""

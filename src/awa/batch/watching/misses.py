@@ -1,0 +1,30 @@
+"""Say which values of an ended operation's list have changed nothing."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from awa.batch import service
+from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.previewing import lists
+from awa.core.errors import Conflict, Forbidden
+from awa.core.query.filter import JobFilter
+from awa.core.units.formatting import quantity
+from awa.toolkit.fleet import Target
+
+TITLE: Final = "Not everything on the list was changed"
+_LIST_FIELDS: Final = frozenset({"args_in", "ids", "ids_in"})
+
+
+async def sentences(target: Target, operation: Mapping[str, Any]) -> list[str]:
+    """Return a sentence for each reason, or none if every listed value has had its effect."""
+    has_list = isinstance(operation["filter"], Mapping) and _LIST_FIELDS & set(operation["filter"])
+    if not has_list or operation["state"] not in FINAL_OPERATION_STATES:
+        return []
+    try:
+        missed = lists.summary(JobFilter(), await service.unmatched(target, operation["id"]))
+    except (Conflict, Forbidden):  # it ended before its scan, or the values are erased or hidden
+        return []
+    if unchanged := (operation["total_matched"] or 0) - operation["processed"]:
+        verb = "was" if unchanged == 1 else "were"
+        missed.append(f"{quantity(unchanged)} of the list {verb} found, but not changed.")
+    return missed

@@ -1,0 +1,243 @@
+"""Compute the progress, rate and remaining time of an operation, and what it waits for.
+
+The rate is that of the last ten seconds.
+"""
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any, Final
+from uuid import UUID
+
+from awa.batch import service, wording
+from awa.batch.gates import approval, trial
+from awa.batch.operation import (
+    FINAL_OPERATION_STATES,
+    OperationState,
+    throttle_in_words,
+    wait_in_words,
+)
+from awa.batch.records import read
+from awa.core.errors import NotFound
+from awa.core.units.formatting import known_sum
+from awa.core.units.rates import per_second, with_sample
+from awa.toolkit.fleet import Target
+
+RATE_WINDOW_S: Final = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The state of a watched operation, or None after its deletion. `samples` are times with the
+    number of finished items.
+    """
+
+    operation: dict[str, Any] | None
+    events: list[dict[str, Any]]
+    rate_per_s: float | None = None
+    samples: tuple[tuple[float, int], ...] = field(default=(), compare=False)
+
+    @property
+    def is_over(self) -> bool:
+        """Return whether the operation has ended."""
+        return self.operation is None or self.operation["state"] in FINAL_OPERATION_STATES
+
+    def as_document(self) -> dict[str, Any] | None:
+        """Return the operation with its rate (items per second) and remaining seconds."""
+        if self.operation is None:
+            return None
+        rate, pending = self.rate_per_s, self.operation["pending"]
+        left_s = round(pending / rate, 1) if rate and pending is not None else None
+        return {**self.operation, "rate_per_s": rate, "seconds_left": left_s}
+
+
+async def read_progress(
+    target: Target,
+    operation_id: UUID | str,
+    before: Progress | None,
+    *,
+    now_s: float | None = None,
+) -> Progress:
+    """Read the operation again. The first call raises `NotFound`."""
+    try:
+        operation: dict[str, Any] = {
+            **await service.get(target, operation_id),
+            "held": (await service.present_hold(target))["held"],
+        }
+        # The ids of events have no order across databases, so a stream couldn't be resumed.
+        events = [] if isinstance(target, Mapping) else await read.events(target, operation_id)
+    except NotFound:
+        if before is None:
+            raise
+        return Progress(None, before.events)
+    now_s = time.monotonic() if now_s is None else now_s
+    done = wording.accounted(operation)
+    samples = with_sample(before.samples if before else (), (now_s, done), RATE_WINDOW_S)
+    is_held = operation["held"] or _is_held_by_guard(operation)
+    is_moving = operation["state"] == OperationState.RUNNING and not is_held
+    rate = per_second(*samples) if is_moving else None
+    return Progress(operation, events, rate and round(rate, 1), samples)
+
+
+SILENT_AFTER_S: Final = 10.0
+_NO_LEADER_TEXT: Final = (
+    "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or awa "
+    "maintenance run."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class OperationStatus:
+    """Rate, time left, and why an operation is not progressing.
+
+    Each is None if unknown or not applicable.
+    """
+
+    active: bool
+    rate_per_s: float | None
+    seconds_left: float | None
+    held: str | None
+
+
+def operation_status(
+    operation: Mapping[str, Any],
+    *,
+    now: datetime,
+    led: bool,
+    ahead: int = 0,
+    side_by_side: int = 2,
+    hold: Mapping[str, Any] | None = None,
+) -> OperationStatus:
+    """Return the status of an operation, given as `read.get` returns it.
+
+    `led`: there is a maintenance leader; `ahead`: the number of operations before it; `hold`:
+    whether all are held, as returned by `present_hold`.
+    """
+    state = OperationState(operation["state"])
+    if state in FINAL_OPERATION_STATES:
+        return OperationStatus(False, _whole_rate(operation), None, None)
+    rate = _present_rate(operation, now) if state is OperationState.RUNNING else None
+    pending = operation.get("pending")
+    if (hold is not None and hold["held"]) or _is_held_by_guard(operation):
+        rate = None  # the past rate says nothing about the future
+    left = pending / rate if rate and pending and state is OperationState.RUNNING else None
+    held: str | None = None
+    if state is OperationState.PAUSED:
+        held = _by_whom("Paused by", wording.paused_by(operation), operation["paused_reason"])
+    elif approval.is_requested(operation.get("approval")):
+        held = "Waiting for an approval."
+    elif not led:
+        held = _NO_LEADER_TEXT
+    elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
+        held = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
+    elif operation.get("waits_for"):
+        rate, left, held = None, None, wait_in_words(operation["waits_for"])
+    elif state is OperationState.PENDING:
+        held = _not_begun(operation, now, ahead, side_by_side)
+    elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
+        rate, left, held = None, None, "Waiting for the result of the trial."
+    else:
+        held = _held(operation, state, now, _turn(ahead, side_by_side))
+    return OperationStatus(True, rate, left, held)
+
+
+def fleet_status(
+    operation: Mapping[str, Any], parts: Mapping[str, OperationStatus]
+) -> OperationStatus:
+    """Return the status of a fleet's operation, given that of each part."""
+    if operation["state"] in FINAL_OPERATION_STATES:
+        return OperationStatus(False, _whole_rate(operation), None, None)
+    active = [part for part in parts.values() if part.active]
+    reasons: dict[str, list[str]] = {}
+    for name, part in parts.items():
+        if part.held:
+            reasons.setdefault(part.held, []).append(name)
+    return OperationStatus(
+        True,
+        known_sum(part.rate_per_s for part in active),
+        max(filter(None, (part.seconds_left for part in active)), default=None),
+        " ".join(f"{', '.join(names)}: {why}" for why, names in reasons.items()) or None,
+    )
+
+
+def _is_held_by_guard(operation: Mapping[str, Any]) -> bool:
+    throttle = operation.get("throttle")
+    return throttle is not None and throttle["action"] == "held"
+
+
+def _by_whom(what: str, who: str, why: str | None) -> str:
+    return f"{what} {who}: “{why}”" if why else f"{what} {who}."
+
+
+def _not_begun(
+    operation: Mapping[str, Any], now: datetime, ahead: int, side_by_side: int
+) -> str | None:
+    not_before = operation.get("not_before")
+    if not_before is not None and not_before > now:
+        begins = not_before.astimezone(UTC)
+        return f"Scheduled to start at {begins:%Y-%m-%d %H:%M:%S} UTC."
+    return _turn(ahead, side_by_side)
+
+
+def _turn(ahead: int, side_by_side: int) -> str | None:
+    if ahead < side_by_side:
+        return None
+    return (
+        f"Waiting for its turn. Operations ahead: {ahead}. At most {side_by_side} run at the same "
+        "time."
+    )
+
+
+def _held(
+    operation: Mapping[str, Any], state: OperationState, now: datetime, turn: str | None
+) -> str | None:
+    if throttle := operation.get("throttle"):
+        return f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
+    wait_until = operation.get("wait_until")
+    if wait_until is not None and wait_until > now:
+        return _waits(operation)
+    limit, paced_until = operation.get("max_rows_per_second"), operation.get("paced_until")
+    if limit and paced_until is not None and paced_until > now:
+        return f"Limited to {limit:,} jobs per second, as requested."
+    silent_s = (now - operation["updated_at"]).total_seconds()
+    if silent_s > SILENT_AFTER_S and state is not OperationState.CANCELLING:
+        return turn or f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
+    return None
+
+
+def _waits(operation: Mapping[str, Any]) -> str:
+    passes = (operation.get("cursor") or {}).get("pass", 1)
+    if passes > 1:
+        return (
+            "Waiting for jobs that other transactions have locked. It retries every few seconds "
+            f"(pass {passes})."
+        )
+    return "Slowed down, because the database was busy (a lock or a timeout)."
+
+
+def _present_rate(operation: Mapping[str, Any], now: datetime) -> float | None:
+    """Return items per second over the last ten seconds of work, or None before the first chunk."""
+    points = operation.get("chunk_times") or []
+    if not points or operation.get("started_at") is None:
+        return None
+    newest = points[-1]["at_s"]
+    recent = [point for point in points if point["at_s"] > newest - RATE_WINDOW_S]
+    began = points[-len(recent) - 1]["at_s"] if len(recent) < len(points) else None
+    if began is None:
+        # The first chunk began before its recorded end.
+        first = recent[0]
+        began = first["at_s"] - first["mean_ms"] * first["chunks"] / 1000
+    since = max((now - operation["started_at"]).total_seconds(), newest) - began
+    items = sum(point["items"] for point in recent)
+    return items / since if since > 0 else None
+
+
+def _whole_rate(operation: Mapping[str, Any]) -> float | None:
+    """Return items per second for the whole operation, including the scan."""
+    began, ended = operation.get("started_at"), operation.get("finalized_at")
+    if began is None or ended is None:
+        return None
+    seconds = (ended - began).total_seconds()
+    accounted = wording.accounted(operation)
+    return accounted / seconds if seconds > 0 and accounted else None
