@@ -155,7 +155,8 @@ class Step(Call[T_co]):
                 is_read = value is not _UNREAD and not self.reader.annotation.has_factories
                 read: T_co = value if is_read else self._read(replay, entry, entry.value)
                 return read
-            failure = read_error(entry.value, self.key)
+            users = unwrapped(self.function), replay.workflow.signature.function
+            failure = read_error(entry.value, self.key, users)
         except ValueError as problem:
             hint = "deploy code that accepts the stored value"
             replay.changed(self.key, f"has a value that can't be read, because {problem}", hint)

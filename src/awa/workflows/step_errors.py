@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, NoReturn
 
@@ -47,16 +49,13 @@ def _comes_back(value: object, read: Any) -> bool:
         return False
 
 
-def read_error(text: str | bytes, step: str) -> TerminalError:
-    """Return the error that `write_error` has written. Raises ValueError if a class is gone."""
+def read_error(text: str | bytes, step: str, users: Sequence[object]) -> TerminalError:
+    """Return the error that `write_error` has written. `users` are the functions of the step and
+    the workflow. Raises ValueError if a class is gone.
+    """
     stored = from_json(text)
-    kinds = [TerminalError]
-    for kind in kinds:
-        kinds += kind.__subclasses__()
-    named = [kind for kind in kinds if kind.__qualname__ == stored["kind"]]
-    if not named:
-        raise ValueError(f"no TerminalError is named {stored['kind']}")
-    kind = max(reversed(named), key=lambda one: one.__module__ == stored["module"])
+    modules = [getattr(user, "__module__", "") for user in users]
+    kind = _class_named(stored["kind"], stored["module"], modules)
     error = kind.__new__(kind, stored["error"])
     attributes = stored["attributes"]
     attributes |= {name: untyped(pair) for name, pair in stored.get("typed", {}).items()}
@@ -65,6 +64,25 @@ def read_error(text: str | bytes, step: str) -> TerminalError:
     for name, value in attributes.items():
         object.__setattr__(error, name, value)
     return error
+
+
+def _class_named(name: str, module: str, users: Sequence[str]) -> type[TerminalError]:
+    """Find a class, which may have moved since, or have been defined in `__main__`."""
+    kinds = [TerminalError]
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+    # Within a module, the latest definition counts.
+    by_module = {kind.__module__: kind for kind in kinds if kind.__qualname__ == name}
+    if module in by_module:
+        return by_module[module]
+    known = [getattr(sys.modules.get(user), name, None) for user in (module, *users)]
+    fitting = [kind for kind in by_module.values() if kind in known]
+    if len(candidates := fitting or list(by_module.values())) == 1:
+        return candidates[0]
+    if not candidates:
+        raise ValueError(f"no TerminalError is named {name}")
+    homes = " and ".join(sorted(kind.__module__ for kind in candidates))
+    raise ValueError(f"{module} no longer has {name}, and {homes} each have a class of that name")
 
 
 def lost(what: str) -> Unavailable:
