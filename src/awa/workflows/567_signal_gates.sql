@@ -73,10 +73,16 @@ END $$;
 
 -- Returns an object with the id of the latest signal of each of these workflows that has one.
 -- index: workflow_signals primary key
--- bound: one row for each workflow
+-- bound: one probe, and one for each workflow if a signal lies between their ids
 CREATE OR REPLACE FUNCTION awa.latest_signals(p_ids bigint[]) RETURNS jsonb
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
+    IF NOT EXISTS (
+        SELECT FROM (SELECT min(id) AS low, max(id) AS high FROM unnest(p_ids) id) k
+         CROSS JOIN LATERAL (SELECT FROM awa.workflow_signals x
+                              WHERE x.workflow_id BETWEEN k.low AND k.high LIMIT 1) g) THEN
+        RETURN NULL;
+    END IF;
     RETURN (SELECT jsonb_object_agg(u.id, g.id) FROM unnest(p_ids) u(id)
              CROSS JOIN LATERAL (SELECT x.id FROM awa.workflow_signals x WHERE x.workflow_id = u.id
                                   ORDER BY x.id DESC LIMIT 1) g);
