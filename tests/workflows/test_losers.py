@@ -1,8 +1,9 @@
-"""Nothing overtakes the handler of a child that has lost a race or timed out."""
+"""Nothing overtakes the handler of a child that has lost a race, timed out or was cancelled."""
 
 import asyncio
 import threading
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -91,6 +92,89 @@ async def test_refund_waits_for_the_handler_of_a_child(client, way):
 
     await eventually(is_refunded)
     assert effects == ["charge", "refund"]
+
+
+class Bank:
+    """A workflow that refunds if its charge fails. The charge runs until `may_end` is set."""
+
+    def __init__(self, client, way):
+        self.client, self.effects, self.charges = client, [], []
+        self.may_end = threading.Event()
+
+        def pay() -> None:
+            self.charges.append(awa.current_job().id)
+            if self.charges[1:]:
+                raise awa.TerminalError("a charge is under way")
+            self.may_end.wait(60)
+            self.effects.append("charge")
+
+        charge = client.task(queue="bank", max_attempts=1)(pay)
+
+        @client.workflow(queue="bank")
+        async def payment():
+            await awa.step(pay)
+
+        @client.workflow(queue="bank" if way == "own step" else "flows")
+        async def flow():
+            with suppress(awa.TerminalError):
+                calls = {"own step": partial(awa.step, pay), "workflow": payment.run}
+                await calls.get(way, charge.run)()
+            await awa.step(self.effects.append, "refund")
+
+        self.flow = flow
+
+    async def charging(self, **options):
+        """Return the workflow, once its charge has begun."""
+        job = await self.flow.enqueue()
+        await drain(self.client, "flows")
+        await self.client.start([{"queue": "bank", "max_workers": 2, **options}])
+        await eventually(lambda: self.charges)
+        return job
+
+    async def has_refunded(self, now=None):
+        await drain(self.client, "flows", now=now)
+        return "refund" in self.effects
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["task", "workflow", "deadline", "own step"])
+async def test_refund_waits_for_a_handler_whose_job_has_ended(client, way):
+    bank = Bank(client, way)
+
+    async def is_in(job_id, *states):
+        return (await client.get_job(job_id)).state in states
+
+    try:
+        job = await bank.charging(**{"deadline_seconds": 2} if way == "deadline" else {})
+        if way != "deadline":
+            await client.cancel(bank.charges[0])
+        await eventually(partial(is_in, bank.charges[0], "cancelled", "failed"))
+        if way == "own step":
+            await client.retry(job.id)
+            await eventually(partial(is_in, job.id, "scheduled", "completed"))
+        assert not await bank.has_refunded()
+    finally:
+        bank.may_end.set()
+    await eventually(bank.has_refunded)
+    assert bank.effects == ["charge", "refund"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["ten minutes", "worker is gone", "older worker"])
+async def test_cancellation_gets_past_a_handler_that_hangs(client, conn, end):
+    bank = Bank(client, "task")
+    try:
+        await bank.charging()
+        if end == "older worker":
+            await conn.execute("UPDATE awa.runtimes SET version = '0.5.0'")
+        await client.cancel(bank.charges[0])
+        if end == "worker is gone":
+            await conn.execute("UPDATE awa.workflow_chores SET runtime_id = gen_random_uuid()")
+        now = later(minutes=11 if end == "ten minutes" else 1)
+        await eventually(partial(bank.has_refunded, now))
+        assert bank.effects == ["refund"]
+    finally:
+        bank.may_end.set()
 
 
 @pytest.mark.long

@@ -5,8 +5,8 @@ LANGUAGE sql STABLE
 
 -- Returns the children of a step that count as failed, with their last error. The others count as
 -- waiting: while the leader is about to restore or retry them, while a retried descendant hasn't
--- ended, while the losers of their own races are being stopped, and while there is time for an
--- undo.
+-- ended, while the losers of their own races are being stopped, while their handlers run on, and
+-- while there is time for an undo.
 -- index: finished_jobs_failed_children; for each failure the primary keys of workflow_steps and
 --        cancelled_children, and workflow_chores (workflow_id, step_id)
 -- bound: the failed and cancelled children of the step
@@ -25,7 +25,8 @@ BEGIN ATOMIC
                        AND c.step_id = p_step AND c.action IN ('restore', 'retry', 'await'))
                 THEN false
                 WHEN EXISTS (SELECT FROM awa.workflow_chores c
-                              WHERE c.workflow_id = f.job_id AND c.action = 'abandon' OFFSET 0)
+                              WHERE c.workflow_id = f.job_id AND c.action IN ('abandon', 'outlast')
+                             OFFSET 0)
                 THEN false
                 WHEN f.state = 'failed' THEN true
                 ELSE NOT EXISTS (
@@ -100,8 +101,16 @@ DECLARE
     seen record;
 BEGIN
     SELECT bool_or(e.parent_step IS NOT NULL) AS has_children,
-           array_agg(e.job_id) FILTER (WHERE e.state = 'cancelled') AS cancelled
-      INTO seen FROM ended e;
+           array_agg(e.job_id) FILTER (WHERE e.state = 'cancelled') AS cancelled,
+           array_agg(e.job_id) FILTER (WHERE k.runs_on) AS stopped,
+           array_agg(e.errors -> -1) FILTER (WHERE k.runs_on) AS errors
+      INTO seen FROM ended e CROSS JOIN LATERAL (
+           -- An undo brings back an older end.
+           SELECT e.state <> 'completed' AND e.finalized_at >= now()
+                  AND (e.parent_step IS NOT NULL OR e.metadata ? '_awa_workflow')
+                  AND e.errors -> -1 ? 'runtime_id'
+                  AND e.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded')) k(runs_on);
+    IF seen.stopped IS NOT NULL THEN PERFORM awa.outlast_handlers(seen.stopped, seen.errors); END IF;
     IF seen.has_children THEN
         INSERT INTO awa.workflow_inbox (workflow_id, step_id)
         SELECT s.workflow_id, k.parent_step

@@ -103,7 +103,7 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF p_awaits ? 'losers' THEN
         RETURN NOT EXISTS (SELECT FROM awa.workflow_chores c
-                            WHERE c.workflow_id = p_id AND c.action = 'abandon');
+                            WHERE c.workflow_id = p_id AND c.action IN ('abandon', 'outlast'));
     ELSIF EXISTS (
         SELECT FROM jsonb_path_query(p_awaits, '$.steps[*]') k
          CROSS JOIN LATERAL (SELECT x.id FROM awa.workflow_steps x

@@ -1,7 +1,8 @@
 -- Returns all that the replays of these workflows need, from one snapshot. `type` is that of an
 -- entry, or one of these:
 --   open       step `id` has children that haven't ended
---   stopping   step `id` was given up, and its children can still have an effect
+--   stopping   step `id` was given up, and its children can still have an effect; with the id 0,
+--              an earlier attempt of the workflow can
 --   result     child `number` of step `id` has returned `value`
 --   failure    child `number` of step `id` has failed; `value` has its state and error
 --   pending    signal `id`, named `key`, was sent at `time_s` and hasn't been received; `compensates`
@@ -58,7 +59,8 @@ BEGIN
                OFFSET 0) f ON true
         UNION ALL
         SELECT 'stopping', c.step_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
-          FROM awa.workflow_chores c WHERE c.workflow_id = w.id AND c.action = 'abandon'
+          FROM awa.workflow_chores c
+         WHERE c.workflow_id = w.id AND c.action IN ('abandon', 'outlast')
         UNION ALL
         SELECT 'pending', g.id, g.name, NULL, date_part('epoch', g.sent_at), g.payload::text, NULL,
                NULL, NULL, g.classes, g.was_skipped, NULL

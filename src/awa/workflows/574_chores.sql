@@ -26,7 +26,8 @@ BEGIN
            array_agg(k.id) FILTER (WHERE k.action = 'delete') AS deletions,
            array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND NOT k.waits) AS compensations,
            array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND k.waits) AS undoable,
-           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete', 'compensate'))
+           array_agg(k.id) FILTER (WHERE k.action = 'outlast') AS outlasting,
+           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete', 'compensate', 'outlast'))
                AS others INTO due
       FROM (SELECT c.id, c.action, c.is_undoable AND c.added_at + undo > now_ AS waits
               FROM awa.workflow_chores c WHERE c.due_at <= now_
@@ -40,6 +41,7 @@ BEGIN
         UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.wake);
         done := cardinality(due.wake);
     END IF;
+    IF due.outlasting IS NOT NULL THEN PERFORM awa.check_outlasting(due.outlasting, now_); END IF;
     IF due.others IS NOT NULL THEN done := done + awa.follow_workflows(due.others, p_limit); END IF;
     IF due.undoable IS NOT NULL THEN
         UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.undoable);

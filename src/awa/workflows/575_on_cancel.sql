@@ -70,7 +70,10 @@ BEGIN
                      WHERE e.reason IN ('claimed', 'locked'));
     -- A new statement, so that it sees the chores of a workflow that has just ended.
     RETURN active || ARRAY(SELECT w FROM unnest(awa.with_journal(p_ids)) w
-                            WHERE awa.is_winding_down(w));
+                            WHERE awa.is_winding_down(w)
+                           UNION
+                           SELECT c.workflow_id FROM awa.workflow_chores c
+                            WHERE c.workflow_id = ANY (p_ids) AND c.action = 'outlast');
 END $$;
 
 -- Counts the jobs of awa.on_cancel that cancelling these workflows and their descendants enqueues.

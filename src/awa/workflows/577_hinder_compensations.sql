@@ -10,7 +10,7 @@ LANGUAGE sql STABLE AS $$
                            + int8multirange(int8range(p_workflow, p_workflow + 1))) r
          CROSS JOIN LATERAL (SELECT FROM awa.workflow_chores x
                               WHERE x.workflow_id >= lower(r) AND x.workflow_id < upper(r)
-                                AND x.action IN ('cancel', 'abandon')
+                                AND x.action IN ('cancel', 'abandon', 'outlast')
                              UNION ALL
                              SELECT FROM awa.workflow_steps s
                               WHERE s.workflow_id >= lower(r) AND s.workflow_id < upper(r)

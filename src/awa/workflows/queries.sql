@@ -72,6 +72,15 @@ SELECT ARRAY(SELECT u.id FROM unnest(%(ids)b::bigint[], %(workflows)b::bigint[])
                                AND c.children @> u.id OFFSET 0))
 
 
+-- name: handlers_ended
+-- Reports that the handlers of these jobs have ended, which their workflows may be waiting for.
+-- index: workflow_chores (workflow_id, step_id)
+-- params: ids, runtime
+SELECT awa.end_outlasting(ARRAY(
+    SELECT c.id FROM awa.workflow_chores c
+     WHERE c.workflow_id = ANY (%(ids)b::bigint[]) AND c.runtime_id = %(runtime)s))
+
+
 -- name: hurry_chores
 -- Makes the chores due that wait for cancellations, for a test that doesn't wait for another pass.
 -- index: none; a test has few chores

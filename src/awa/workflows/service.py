@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any, Final
+from uuid import UUID
 
 from awa.core import context
 from awa.core.checks import check_actor, check_kind
@@ -82,6 +83,12 @@ async def losers(conn: Connection, parents: Mapping[int, int]) -> set[int]:
     """Return the children that have lost a race or timed out. `parents` has their workflows."""
     params = {"ids": int8_array(list(parents)), "workflows": int8_array(list(parents.values()))}
     return set(await run.value(conn, "workflows/losers", params))
+
+
+async def note_handlers_ended(conn: Connection, runtime_id: UUID, job_ids: list[int]) -> None:
+    """Report the end of handlers that have run on after a cancellation or a deadline."""
+    params = {"ids": int8_array(job_ids), "runtime": runtime_id}
+    await run.value(conn, "workflows/handlers_ended", params)
 
 
 async def advance(conn: Connection, workflow_ids: Collection[int]) -> None:

@@ -20,7 +20,14 @@ from time import monotonic
 from typing import Final
 from uuid import UUID
 
-from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts, Writes
+from awa.apps.worker.attempt import (
+    RETURNED,
+    Attempt,
+    AttemptResult,
+    HeldAttempts,
+    StopReason,
+    Writes,
+)
 from awa.apps.worker.endings import (
     UNSTORABLE,
     as_ascii,
@@ -35,7 +42,7 @@ from awa.apps.worker.failures import FailureLog
 from awa.apps.worker.follow_ups import insert_follow_ups
 from awa.apps.worker.hooks import Hooks
 from awa.apps.worker.pacing import Retry
-from awa.apps.worker.workflows import advance_after
+from awa.apps.worker.workflows import advance_after, is_in_workflow, release_workflows
 from awa.callbacks.service import keep_follow_ups
 from awa.core.db.errors import is_unstorable, may_have_committed
 from awa.core.db.pool import Pool, connection
@@ -87,6 +94,7 @@ class Finisher:
         self._is_saturated = is_saturated
         self._waiting: deque[Attempt] = deque()
         self._batch: list[Attempt] = []  # being sent
+        self._stopped: list[Attempt] = []  # whose handlers a workflow may be waiting for
         self._waiting_bytes = 0
         self._something = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -97,6 +105,8 @@ class Finisher:
 
     def end(self, attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
         """Add an ended attempt. If it is added twice, the first outcome counts."""
+        if attempt.why is not None:
+            self._note_stopped(attempt)
         if attempt.ended:
             return
         attempt.ended, attempt.ending, attempt.busy_s = True, ending, busy_s
@@ -107,6 +117,18 @@ class Finisher:
         if not self._waiting:
             self._something.set()
         self._waiting.append(attempt)
+
+    def _note_stopped(self, attempt: Attempt) -> None:
+        """Remember that a stopped handler has ended. A deadline first ends only the attempt."""
+        if is_in_workflow(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
+            self._stopped.append(attempt)
+            self._something.set()
+
+    async def _report_stopped(self) -> None:
+        """Report the stopped handlers whose jobs have ended in the database."""
+        stopped = self._stopped
+        self._stopped = [a for a in stopped if a.is_open() and not a.ledger.dead]
+        await release_workflows(self._pool, [a for a in stopped if not a.is_open()])
 
     def held(self) -> list[Attempt]:
         """Return the attempts whose end is being sent, or waits for that."""
@@ -124,6 +146,7 @@ class Finisher:
             while self._waiting or not self._stopping.is_set():
                 if not self._waiting:
                     self._something.clear()
+                    await self._report_stopped()
                     await self._something.wait()
                     continue
                 next_s = monotonic() + self.saturated_interval_s
@@ -171,6 +194,7 @@ class Finisher:
         for endings in split_into_calls(self._batch):
             await self._send(endings)
         batch, self._batch = self._batch, []
+        await self._report_stopped()
         await advance_after(self._pool, batch)
 
     async def wait_for_capacity(self) -> None:
@@ -243,6 +267,9 @@ class Finisher:
         runtime.
         """
         ledger.close(*endings)
+        if lost:  # cancelled before this worker has heard of it
+            late = (a for a in endings if a.row.lane_seq in lost and a.why is None)
+            self._stopped += filter(is_in_workflow, late)
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0

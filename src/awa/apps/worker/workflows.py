@@ -14,10 +14,11 @@ from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError
 from awa.core.logs import Log
+from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.tasks.task import Tasks
 from awa.jobs.client import Transaction
 from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
-from awa.workflows.service import advance, cancelled, losers
+from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
 from awa.workflows.store import DatabaseStore
 
 log = Log("awa.worker")
@@ -54,6 +55,23 @@ async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
                 await advance(conn, ids)
         except AwaError as problem:
             log.warning("waking workflows failed and is left to the leader: %s", problem)
+
+
+def is_in_workflow(attempt: Attempt) -> bool:
+    """Return whether the job is a workflow or the child of one."""
+    metadata = (attempt.row.metadata or {}) | (attempt.changes or {})
+    return PARENT_KEY in metadata or WORKFLOW_KEY in metadata
+
+
+async def release_workflows(pool: Pool, stopped: list[Attempt]) -> None:
+    """Report that the handlers of stopped attempts have ended. Their workflows wait for that."""
+    if alive := [attempt for attempt in stopped if not attempt.ledger.dead]:
+        ids = [attempt.row.job_id for attempt in alive]
+        try:
+            async with connection(pool) as conn:
+                await note_handlers_ended(conn, alive[0].ledger.runtime_id, ids)
+        except AwaError as problem:
+            log.warning("the workflows of the jobs %s wait ten minutes longer: %s", ids, problem)
 
 
 async def note_unwanted(conn: Connection, attempts: Iterable[Attempt], grace_s: float) -> None:

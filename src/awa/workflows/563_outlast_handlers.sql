@@ -1,0 +1,49 @@
+-- A cancellation or a deadline ends a job at once, but not its handler. Until the worker reports
+-- that end, the job has a chore `outlast`. Meanwhile its failure doesn't count for its workflow, and
+-- if it is a workflow itself, it doesn't replay. So no refund comes before its charge.
+
+-- Adds the chores for jobs that have just ended, with their last errors. Workers before 0.5.1
+-- wouldn't report.
+-- index: runtimes primary key
+CREATE OR REPLACE FUNCTION awa.outlast_handlers(p_ids bigint[], p_errors jsonb[]) RETURNS void
+LANGUAGE sql VOLATILE AS $$
+    INSERT INTO awa.workflow_chores (workflow_id, action, runtime_id)
+    SELECT u.id, 'outlast', r.id
+      FROM unnest(p_ids, p_errors) u(id, error)
+      JOIN awa.runtimes r ON r.id = awa.error_runtime(u.error)
+     WHERE r.state = 'alive'
+       AND string_to_array(substring(r.version FROM '^[0-9]+[.][0-9]+[.][0-9]+'), '.')::numeric[]
+           >= '{0,5,1}';
+$$;
+
+-- Deletes these chores, and has their jobs and the workflows of those checked again.
+-- index: the primary keys of workflow_chores, finished_jobs and workflow_steps
+CREATE OR REPLACE FUNCTION awa.end_outlasting(p_chores bigint[]) RETURNS void
+LANGUAGE sql VOLATILE AS $$
+    WITH ended AS (
+        DELETE FROM awa.workflow_chores c WHERE c.id = ANY (p_chores) RETURNING c.workflow_id
+    )
+    INSERT INTO awa.workflow_inbox (workflow_id)
+    SELECT e.workflow_id FROM ended e
+    UNION
+    SELECT s.workflow_id FROM ended e
+     CROSS JOIN LATERAL (SELECT x.parent_step FROM awa.finished_jobs x
+                          WHERE x.job_id = e.workflow_id OFFSET 0) f
+     CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
+                          WHERE x.id = f.parent_step OFFSET 0) s;
+$$;
+
+-- Ends those of these locked chores whose worker is gone, and postpones the others. A cancellation
+-- is also the way to get past a handler that hangs, so no chore lasts longer than ten minutes.
+-- index: the primary keys of workflow_chores and runtimes
+CREATE OR REPLACE FUNCTION awa.check_outlasting(p_chores bigint[], p_now timestamptz) RETURNS void
+LANGUAGE sql VOLATILE AS $$
+    SELECT awa.end_outlasting(ARRAY(
+        SELECT c.id FROM awa.workflow_chores c
+         WHERE c.id = ANY (p_chores)
+           AND (c.added_at + interval '10 minutes' <= p_now
+                OR NOT EXISTS (SELECT FROM awa.runtimes r
+                                WHERE r.id = c.runtime_id AND r.state = 'alive'))));
+    UPDATE awa.workflow_chores c SET due_at = clock_timestamp() + interval '5 s'
+     WHERE c.id = ANY (p_chores);
+$$;
