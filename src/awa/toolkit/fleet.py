@@ -10,12 +10,13 @@ import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import wraps
+from functools import update_wrapper, wraps
 from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
     Final,
+    Generic,
     ParamSpec,
     Protocol,
     TypeAlias,
@@ -25,8 +26,11 @@ from typing import (
 
 from awa.core import lazy
 from awa.core.errors import NotFound
-from awa.core.fleet.gather import SOLE, Databases, Errors, Gathered, as_databases, gather
+from awa.core.fleet.gather import SOLE, Borrow, Databases, Errors, Gathered, as_databases, gather
+from awa.core.fleet.gather import Target as Target
 from awa.core.job import Job
+from awa.core.logs import Log
+from awa.toolkit import merge as merges
 
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
@@ -37,8 +41,6 @@ P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
 
-Target: TypeAlias = Connection | Databases
-"""Databases by name, or a connection that the caller holds, which is a set of one."""
 Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 """Returns the name of the database that holds an object."""
 
@@ -51,6 +53,60 @@ _COMMAND: Final = re.compile(
     r"(?=(?:batch-ops|bulk|callback|cron|dlq|events|job|queue|storage|workflow) "
     r"|rule (?!end|change))"
 )
+
+
+log = Log("awa.fleet")
+
+
+class Service(Generic[P, T]):
+    """A function for one connection that `takes_target` has made to work on any target."""
+
+    def __init__(
+        self,
+        work: Callable[Concatenate[Connection, P], Awaitable[T]],
+        merge: Callable[..., Any],
+        ignore: Errors,
+    ) -> None:
+        update_wrapper(self, work)
+        self._work, self._merge, self._ignore = work, merge, ignore
+
+    async def __call__(self, target: Target, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Return the merged result, or raise the error that `Gathered.check` chooses."""
+        outcome = await self.parts(target, *args, **kwargs)
+        log_gaps(target, outcome)
+        options = (self._work.__kwdefaults__ or {}) | kwargs
+        limit = [options["limit"]] if "limit" in options else []
+        return outcome.check(self._ignore).merged(lambda parts: self._merge(parts, *limit))
+
+    async def parts(self, target: Target, /, *args: P.args, **kwargs: P.kwargs) -> Gathered[T]:
+        """Return the result or the error of each database."""
+        return await gather(target, lambda _, conn: self._work(conn, *args, **kwargs))
+
+
+def takes_target(
+    merge: Callable[..., Any] = merges.by_database, ignore: Errors = NotFound
+) -> Callable[[Callable[Concatenate[Connection, P], Awaitable[T]]], Service[P, T]]:
+    """Make a service of a function that does the same in each database, on its own.
+
+    `merge` combines the results of a fleet, see `merge.py`. If the function has the keyword
+    `limit`, `merge` gets it too. Errors in `ignore` count only if all databases raise them, so by
+    default it is enough if one has the object.
+
+    A limit or a decision for the whole fleet can't be made in one database. Such a service calls
+    `gather` itself.
+    """
+    return lambda work: Service(work, merge, ignore)
+
+
+class ProgramDatabases(dict[str, Borrow]):
+    """The databases of a program's `Fleet`, whose outages `log_gaps` reports."""
+
+
+def log_gaps(target: Target, outcome: Gathered[Any]) -> None:
+    """Log what a result leaves out, for a Python program, which may never look at `unreachable`."""
+    if isinstance(target, ProgramDatabases) and outcome.results:
+        for message in outcome.unreachable.values():
+            log.warning("continuing without %s", message)
 
 
 class Members(Protocol):

@@ -1,4 +1,4 @@
-"""Combine the results of a fleet's databases into one. Pass these to `in_each_database`."""
+"""Combine the results of a fleet's databases into one. Pass these to `takes_target`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from awa.core import lazy
-from awa.core.fleet.gather import SOLE, Gathered
+from awa.core.fleet.gather import Gathered, is_fleet
 from awa.core.job import Job
 from awa.core.states import JobState
 
@@ -41,9 +41,11 @@ class Listed(list[T]):
         self.unreachable = unreachable
 
 
-def listed(page: tuple[list[T], str | None], found: Gathered[Any]) -> tuple[Listed[T], str | None]:
+def listed(
+    page: tuple[list[T], str | None], outcome: Gathered[Any]
+) -> tuple[Listed[T], str | None]:
     """Add the unreachable databases to a page of rows and its cursor."""
-    return Listed(page[0], found.unreachable), page[1]
+    return Listed(page[0], outcome.unreachable), page[1]
 
 
 async def pages(read: Callable[..., Awaitable[tuple[list[T], str | None]]], limit: int) -> list[T]:
@@ -63,6 +65,11 @@ def first(outcome: Gathered[T]) -> T:
     return next(iter(outcome.results.values()))
 
 
+def by_database(outcome: Gathered[Any]) -> Row:
+    """Return the result of each of the `databases`, and the `unreachable` ones."""
+    return {"databases": outcome.results, "unreachable": outcome.unreachable}
+
+
 def total(outcome: Gathered[int]) -> int:
     """Return the sum. A number can't show that a database is missing, so that is an error."""
     changed = sum(outcome.results.values())
@@ -77,7 +84,7 @@ def row(outcome: Gathered[Row]) -> Row:
     if outcome.unreachable:  # the flag may be false there
         totals |= {name: None for name in _FLAGS if totals.get(name)}
     shared = {name: value for name, value in rows[0].items() if name != "warnings"}
-    whole = shared | totals | {"databases": outcome.results, "unreachable": outcome.unreachable}
+    whole = shared | totals | by_database(outcome)
     return remarks.added(whole, remarks.in_all(rows))
 
 
@@ -123,9 +130,9 @@ def jobs(outcome: Gathered[list[Job[Any]]], limit: int) -> Listed[Job[Any]]:
 def labelled(lists: Lists) -> list[Row]:
     """Return all rows. In a fleet, each has the name of its `database`."""
     return [
-        dict(one) if name == SOLE else dict(one, database=name)
+        dict(row, database=name) if is_fleet(lists) else dict(row)
         for name, rows in lists.items()
-        for one in rows
+        for row in rows
     ]
 
 
@@ -133,11 +140,11 @@ def parts_by(column: str, lists: Lists) -> dict[Any, dict[str, Any]]:
     """Return the row of each database for each value of a column."""
     parts: dict[Any, dict[str, Any]] = {}
     for name, rows in lists.items():
-        for one in rows:
-            parts.setdefault(one[column], {})[name] = one
+        for row in rows:
+            parts.setdefault(row[column], {})[name] = row
     return parts
 
 
 def values(rows: Iterable[Mapping[str, Any]], column: str) -> list[Any]:
     """Return the values of a column, without nulls."""
-    return [one[column] for one in rows if one.get(column) is not None]
+    return [row[column] for row in rows if row.get(column) is not None]

@@ -28,6 +28,7 @@ from awa.core.fleet.placement import Key, Placement, check_key, rendezvous
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.tasks.prepare import DEPENDENT
+from awa.toolkit.fleet import ProgramDatabases
 
 T = TypeVar("T")
 
@@ -54,7 +55,9 @@ class FleetMembers:
     ) -> None:
         self.clients = clients
         self.served = clients  # whose jobs this process runs; `--database` limits them to one
-        self.databases = {n: TimedBorrow(one.connection, timeout_s) for n, one in clients.items()}
+        self.databases = ProgramDatabases(
+            (name, TimedBorrow(client.connection, timeout_s)) for name, client in clients.items()
+        )
         self.placement = Placement(self.databases, citus_table, rule)
         self.stand_in: str | None = None  # the database that tests get for every name
         self.numbers: dict[str, int | None] = {}

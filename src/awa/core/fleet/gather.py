@@ -16,7 +16,7 @@ from contextlib import (
     nullcontext,
 )
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from awa.core import lazy
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated, ValidationError
@@ -37,6 +37,8 @@ T = TypeVar("T")
 
 Borrow: TypeAlias = Callable[[], AbstractAsyncContextManager[Connection]]
 Databases: TypeAlias = Mapping[str, Borrow]
+Target: TypeAlias = Connection | Databases
+"""Databases by name, or a connection that the caller holds, which is a set of one."""
 Errors: TypeAlias = type[AwaError] | tuple[type[AwaError], ...]
 
 SOLE: Final = ""
@@ -65,6 +67,15 @@ class Gathered(Generic[T]):
     def reasons(self) -> dict[str, str]:
         """The messages of all errors, without the names of their databases."""
         return {name: without_name(error.message, name) for name, error in self.errors.items()}
+
+    @property
+    def is_fleet(self) -> bool:
+        """False for the outcome of a single database."""
+        return SOLE not in self.results
+
+    def merged(self, merge: Callable[[Gathered[T]], Any]) -> T:
+        """Return the result of a single database as it is, and `merge` those of a fleet."""
+        return cast("T", merge(self)) if self.is_fleet else self.results[SOLE]
 
     def ignoring(self, ignore: Errors) -> Gathered[T]:
         """Leave out these errors, unless no database had another outcome."""
@@ -100,9 +111,14 @@ class Gathered(Generic[T]):
         return self
 
 
-def as_databases(target: Connection | Databases) -> Databases:
+def as_databases(target: Target) -> Databases:
     """Return the databases. A connection that the caller holds is a set of one."""
     return target if isinstance(target, Mapping) else {SOLE: lambda: nullcontext(target)}
+
+
+def is_fleet(target: Target | Mapping[str, object]) -> bool:
+    """Return whether a target, or a mapping with a value for each database, is that of a fleet."""
+    return isinstance(target, Mapping) and SOLE not in target
 
 
 def only(databases: Databases, names: Collection[str]) -> Databases:
@@ -111,7 +127,7 @@ def only(databases: Databases, names: Collection[str]) -> Databases:
 
 
 @asynccontextmanager
-async def borrowed(target: Connection | Databases) -> AsyncIterator[Databases]:
+async def borrowed(target: Target) -> AsyncIterator[Databases]:
     """Yield the databases for several steps. A single database lends one connection for all."""
     databases = as_databases(target)
     async with databases[SOLE]() if SOLE in databases else nullcontext(databases) as held:
@@ -119,7 +135,7 @@ async def borrowed(target: Connection | Databases) -> AsyncIterator[Databases]:
 
 
 async def gather(
-    target: Connection | Databases,
+    target: Target,
     work: Callable[[str, Connection], Awaitable[T]],
     *,
     others_wait_s: float | None = None,
@@ -176,6 +192,13 @@ def with_name(name: str, error: AwaError) -> AwaError:
         if not isinstance(error, ValidationError):
             _reworded(error, f"database {name}: {error.message}")
     return error
+
+
+def unnamed(name: str, error: AwaError) -> AwaError:
+    """Undo `with_name`, for a caller that shows the error beside the name."""
+    details = {key: value for key, value in (error.details or {}).items() if key != "database"}
+    error.details = details or None
+    return _reworded(error, without_name(error.message, name))
 
 
 def without_name(message: str, name: str) -> str:

@@ -14,18 +14,45 @@ from awa.toolkit.fleet import for_database
 DATABASE_COLUMN: Final = Column("database", "DATABASE", plain=True)
 
 
-class FleetOutput(Output):
-    """Labels the output with the current `database`.
-
-    Lists and JSON documents are kept until `finish` writes them as one.
-    """
+class FleetOutput:
+    """Keeps the lists and JSON documents of the databases, until `finish` writes them as one."""
 
     def __init__(self, *, as_json: bool) -> None:
-        super().__init__(as_json=as_json)
-        self._documents: dict[str, Any] = {}
-        self._tables: dict[tuple[Column, ...], list[Mapping[str, Any]]] = {}
-        self._empty = ""
-        self._more: list[str] = []
+        self.as_json = as_json
+        self.documents: dict[str, Any] = {}
+        self.tables: dict[tuple[Column, ...], list[Mapping[str, Any]]] = {}
+        self.if_empty: list[str] = []
+        self.next_pages: list[str] = []
+
+    def finish(self) -> None:
+        """Write the lists, or the JSON document."""
+        out = Output(as_json=self.as_json)
+        if self.documents:
+            out.json(self._document())
+        for number, (columns, rows) in enumerate(self.tables.items()):
+            if number:
+                out.say("")
+            out.listing(rows, (DATABASE_COLUMN, *columns), empty="")
+        if self.if_empty and not self.tables:
+            out.say("\n".join(dict.fromkeys(self.if_empty)))
+        for line in self.next_pages:
+            out.say(line, style="dim")
+
+    def _document(self) -> dict[str, Any]:
+        whole: dict[str, Any] = {"databases": self.documents}
+        for name, document in self.documents.items():
+            if "items" in document:
+                items = whole.setdefault("items", [])
+                items.extend({"database": name, **row} for row in document.pop("items"))
+        return whole
+
+
+class PartOutput(Output):
+    """The output about one database of a fleet. Its sentences begin with the database's name."""
+
+    def __init__(self, whole: FleetOutput, database: str) -> None:
+        super().__init__(as_json=whole.as_json, database=database)
+        self._whole = whole
 
     @property
     def label(self) -> str:
@@ -35,7 +62,7 @@ class FleetOutput(Output):
         if list(document) == ["progress"]:
             super().json({**document, "database": self.database})
         else:
-            self._documents[str(self.database)] = document
+            self._whole.documents[str(self.database)] = document
 
     def say(self, words: str, *, style: str | None = None) -> None:
         if words:
@@ -48,37 +75,15 @@ class FleetOutput(Output):
     def listing(
         self, rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], *, empty: str
     ) -> None:
-        self._empty = "\n".join(dict.fromkeys([*self._empty.splitlines(), *empty.splitlines()]))
+        self._whole.if_empty += empty.splitlines()
         if self.as_json:
             super().listing(rows, columns, empty=empty)
         elif rows:
-            table = self._tables.setdefault(tuple(columns), [])
+            table = self._whole.tables.setdefault(tuple(columns), [])
             table.extend({**row, "database": self.database} for row in rows)
 
     def more(self, option: str, value: object) -> None:
-        self._more.append(f"More: --database {self.database} {option} {value}")
-
-    def finish(self) -> None:
-        """Write the lists, or the JSON document."""
-        out = Output(as_json=self.as_json)
-        if self._documents:
-            out.json(self._document())
-        for number, (columns, rows) in enumerate(self._tables.items()):
-            if number:
-                out.say("")
-            out.listing(rows, (DATABASE_COLUMN, *columns), empty="")
-        if self._empty and not self._tables:
-            out.say(self._empty)
-        for line in self._more:
-            out.say(line, style="dim")
-
-    def _document(self) -> dict[str, Any]:
-        whole: dict[str, Any] = {"databases": self._documents}
-        for name, document in self._documents.items():
-            if "items" in document:
-                items = whole.setdefault("items", [])
-                items.extend({"database": name, **row} for row in document.pop("items"))
-        return whole
+        self._whole.next_pages.append(f"More: --database {self.database} {option} {value}")
 
 
 def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None:
@@ -93,14 +98,15 @@ def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None
         return
     reports = {name: describe(error) for name, error in failed.items()}
     name, first = next(iter(reports.items()))
-    if len(reports) == len(names) and all(one == first for one in reports.values()):
+    if len(reports) == len(names) and all(report == first for report in reports.values()):
         raise ReportedError(first)
     affected: dict[str, list[str]] = {}
-    for database, one in reports.items():
-        affected.setdefault(without_name(one.message, database), []).append(database)
+    for database, report in reports.items():
+        affected.setdefault(without_name(report.message, database), []).append(database)
     lines = [f"{', '.join(databases)}: {message}" for message, databases in affected.items()]
     if done:
         lines.append(f"The result covers only {', '.join(done)}.")
-    details = {"databases": {name: one.as_error_object()["error"] for name, one in reports.items()}}
+    objects = {name: report.as_error_object()["error"] for name, report in reports.items()}
+    details = {"databases": objects}
     hint = first.hint and for_database(first.hint, name)
     raise ReportedError(ErrorReport(first.code, "\n".join(lines), first.status, hint, (), details))

@@ -35,13 +35,13 @@ from awa.core.db.pool import connect
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, ValidationError
 from awa.core.fleet.config import from_context_file
-from awa.core.fleet.gather import Borrow, Databases, gather
+from awa.core.fleet.gather import Borrow, Databases, gather, only, unnamed
 from awa.core.fleet.nodes import locate
 from awa.core.query.masking import Mask, masking
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.flags import with_parameters
-from awa.toolkit.cli.fleet import FleetOutput, check_all_done
+from awa.toolkit.cli.fleet import FleetOutput, PartOutput, check_all_done
 from awa.toolkit.cli.options import (
     ALL_DATABASES,
     URL_VARIABLES,
@@ -52,7 +52,7 @@ from awa.toolkit.cli.options import (
 )
 from awa.toolkit.cli.output import Output
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import Locate, Target, repeating_in
+from awa.toolkit.fleet import Locate, Service, Target, repeating_in
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -81,6 +81,7 @@ class Session(Generic[C]):
     """The fleet, for the scope TOGETHER."""
     errors: dict[str, AwaError] = field(default_factory=dict)
     """The databases of the fleet in which the command has failed."""
+    fleet_out: FleetOutput | None = None
 
     def target(self) -> AbstractAsyncContextManager[Target]:
         """Yield the fleet, or a connection to the only database."""
@@ -99,6 +100,20 @@ class Session(Generic[C]):
         if isinstance(result, dict) and "unreachable" in result:
             self.errors = {name: DatabaseError(why) for name, why in result["unreachable"].items()}
         return result
+
+    async def parts(
+        self, service: Service[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> list[tuple[Output, T]]:
+        """Call a service, and return the result of each database with the output to write it to.
+
+        A fleet's errors are reported when the command ends. Later calls skip those databases.
+        """
+        if self.databases is None or self.fleet_out is None:
+            return [(self.out, await self.call(service, *args, **kwargs))]
+        usable = only(self.databases, self.databases.keys() - self.errors.keys())
+        outcome = await service.parts(usable, *args, **kwargs)
+        self.errors |= {name: unnamed(name, error) for name, error in outcome.errors.items()}
+        return [(PartOutput(self.fleet_out, name), part) for name, part in outcome.results.items()]
 
 
 def run(
@@ -181,13 +196,13 @@ async def _run_in_fleet(
         session.errors = checked.errors
         stack.enter_context(_as_role(is_viewer=any(checked.results.values())))
         down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
+        session.fleet_out = FleetOutput(as_json=session.out.as_json)
+        stack.callback(session.fleet_out.finish)
         if scope is Scope.TOGETHER:
             session.databases = {**databases, **down}
             if checked.results:
                 await work(session)
             return
-        session.out = FleetOutput(as_json=session.out.as_json)
-        stack.callback(session.out.finish)
         with repeating_in({**databases, **down}):
             await _run_in_each(session, clients, work)
 
@@ -219,7 +234,8 @@ async def _run_in_each(
     session: Session[C], clients: Mapping[str, C], work: Callable[[Session[C]], Awaitable[object]]
 ) -> None:
     for name in [name for name in clients if name not in session.errors]:
-        session.client, session.out.database = clients[name], name
+        assert session.fleet_out is not None
+        session.client, session.out = clients[name], PartOutput(session.fleet_out, name)
         try:
             await work(session)
         except AwaError as error:

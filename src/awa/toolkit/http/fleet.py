@@ -6,7 +6,13 @@ check is left out at once, so it doesn't slow down the pages of the others.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    nullcontext,
+    suppress,
+)
 from functools import partial
 from typing import Any, Final
 
@@ -15,7 +21,7 @@ from fastapi import Request
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated
-from awa.core.fleet.gather import SOLE, Databases, gather
+from awa.core.fleet.gather import SOLE, Borrow, Databases, gather, is_fleet
 from awa.core.fleet.nodes import locate
 from awa.core.logs import Log
 from awa.toolkit.fleet import Locate, Target
@@ -31,6 +37,34 @@ OUTDATED: Final = "the schema is not up to date"
 Begin = Callable[[ServerContext], AbstractAsyncContextManager[Connection]]
 
 log = Log("awa.api")
+
+
+class RequestTarget(dict[str, Borrow]):
+    """The databases of a request. Each step of a service is a transaction of its own.
+
+    In an `async with` block, all steps in a single database share one transaction.
+    """
+
+    async def __aenter__(self) -> Target:
+        self._held = AsyncExitStack()
+        if is_fleet(self):
+            return self
+        (begin,) = self.values()
+        return await self._held.enter_async_context(begin())
+
+    async def __aexit__(self, *error: Any) -> None:
+        await self._held.__aexit__(*error)
+
+
+def target_of(request: Request, use: Use = Use.READ) -> RequestTarget:
+    """Return the target for a service: the whole fleet, or the only database of the request.
+
+    `use` is READ or SEARCH as for `reading`, and CHANGE or URGENT as for `changing`.
+    """
+    begin: Begin = partial(reading, request, search=use is Use.SEARCH)
+    if use in (Use.CHANGE, Use.URGENT):
+        begin = partial(changing, request, urgent=use is Use.URGENT)
+    return RequestTarget(databases_of(served(request), begin, unreachable(request)))
 
 
 def reading_all(request: Request, *, search: bool = False) -> AbstractAsyncContextManager[Target]:
@@ -62,8 +96,9 @@ def stopping_each(request: Request) -> Databases:
 
 def unreachable(request: Request) -> dict[str, str]:
     """Return the databases that this request has had to leave out so far, with the reasons."""
-    found: dict[str, str] = request.scope.setdefault("state", {}).setdefault("awa_unreachable", {})
-    return found
+    state = request.scope.setdefault("state", {})
+    left_out: dict[str, str] = state.setdefault("awa_unreachable", {})
+    return left_out
 
 
 def with_gaps(request: Request, document: dict[str, Any]) -> dict[str, Any]:
@@ -74,7 +109,7 @@ def with_gaps(request: Request, document: dict[str, Any]) -> dict[str, Any]:
 async def select_database(request: Request, find: Locate) -> None:
     """Continue a request to a fleet in the database that holds its object."""
     if served(request).members:
-        request.state.awa_database = await find(reading_each(request))
+        request.state.awa_database = await find(target_of(request))
 
 
 async def select_job(request: Request, job_id: int) -> None:
