@@ -8,13 +8,12 @@ from pydantic import BaseModel, Field, StrictInt
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_queue
-from awa.core.db.reasons import because
 from awa.core.options import UNCHANGED
 from awa.queues import fleet, read, service
 from awa.queues.service import QueueSettings, queue_limits
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, changing_in_steps, reading, with_etag
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.openapi import (
     COUNT,
     NO_REASON,
@@ -142,8 +141,7 @@ async def list_queues(
     search: Search = None,
 ) -> Response:
     """List queues by name, with their depth, rates and workers."""
-    async with reading_all(request) as target:
-        page = await fleet.page(target, limit=limit, cursor=cursor, search=search)
+    page = await fleet.page(target_of(request), limit=limit, cursor=cursor, search=search)
     return page_response(request, page)
 
 
@@ -191,8 +189,8 @@ async def resume_queue(
     request: Request, queue: QueueName, body: Reason = NO_REASON
 ) -> QueueSettings:
     """Resume a queue. Returns 404 for a queue that was never paused or configured."""
-    async with changing(request) as conn, because(conn, body.reason):
-        return await service.resume(conn, queue, hint=_LIST_HINT)
+    async with changing(request) as conn:
+        return await service.resume(conn, queue, reason=body.reason, hint=_LIST_HINT)
 
 
 @router.post(

@@ -1,6 +1,6 @@
 """`awa queue …`: list, pause, resume, limit and drain queues."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from textwrap import shorten
 from typing import Annotated, Any, Final
 
@@ -9,17 +9,16 @@ import typer
 from awa import batch, rules
 from awa.core.checks import check_queue
 from awa.core.db import run as statements
-from awa.core.db.reasons import because
 from awa.core.query import remarks
 from awa.core.units.formatting import format_span, limit_words, outlook_words, quantity, rate_words
 from awa.core.units.formatting import rate as jobs_per_s
 from awa.core.units.rates import read_rate
-from awa.queues import read, service
+from awa.queues import fleet, service
 from awa.queues.client import QueueMethods
 from awa.toolkit.cli.flags import Yes
-from awa.toolkit.cli.output import Column, confirm, short_time
+from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.session import Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 app = typer.Typer(help="List, pause and limit queues.", no_args_is_help=True)
@@ -55,6 +54,7 @@ _COLUMNS: Final = (
     Column("paused", "", elastic=True, wrap=True),
 )
 _OUTLOOK: Final = ("trend", "empty_in_s", "worked_off_in_s", "rate_in_per_s", "started_per_s")
+_LIMITS: Final = ("max_running", "rate_limit", "rate_period_s")
 _GROUPS: Final = {
     "Waiting": {"available": "available", "scheduled": "scheduled", "retryable": "retryable"},
     "Started": {"running": "running", "waiting_external": "waiting for a callback"},
@@ -66,7 +66,7 @@ _ALWAYS_SHOWN: Final = frozenset({"queue", "available", "running"})
 @app.command("list")
 def list_queues(context: typer.Context) -> None:
     """List queues and their jobs."""
-    run(context, _list, QueueMethods)
+    run(context, _list, QueueMethods, Scope.TOGETHER)
 
 
 @app.command("stats")
@@ -81,21 +81,18 @@ def stats(
 ) -> None:
     """Show the statistics of a queue, and when its backlog will be gone."""
     if queue is None:
-        run(context, _list, QueueMethods)
+        run(context, _list, QueueMethods, Scope.TOGETHER)
         return
     check_queue(queue)
 
     async def work(session: Session[QueueMethods]) -> None:
-        async with session.client.connection() as conn:
-            row = await service.stats_of(conn, queue)
-            now = await read.detail(conn, queue)
-        outlook = {name: dict(now)[name] for name in _OUTLOOK}
-        if session.out.as_json:
-            session.out.json({**row, **outlook})
-        for sentence in _sentences(row, now):
-            session.out.say(sentence)
+        for out, (row, now) in await session.parts(fleet.outlook, queue):
+            if out.as_json:
+                out.json({**row, **{name: dict(now)[name] for name in _OUTLOOK}})
+            for sentence in _sentences(row, now):
+                out.say(sentence)
 
-    run(context, work, QueueMethods)
+    run(context, work, QueueMethods, Scope.TOGETHER)
 
 
 def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
@@ -123,18 +120,18 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
 
 
 async def _list(session: Session[QueueMethods]) -> None:
-    rows = await session.client.queue_stats()
-    shown = rows if session.out.as_json else [_line(row) for row in rows]
-    columns = list(_COLUMNS)
-    if session.out.is_terminal and session.out.database is None:
-        columns = [
-            c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in shown)
-        ]
-    session.out.listing(shown, columns, empty="There are no queues yet.")
-    if not session.out.as_json:
-        async with session.client.connection() as conn:
-            holding = [rule for rule in await rules.in_force(conn) if rule["held"]]
-        session.out.warn(
+    for out, rows in await session.parts(service.stats):
+        shown = rows if out.as_json else [_line(row) for row in rows]
+        columns = list(_COLUMNS)
+        if out.is_terminal and out.database is None:
+            columns = [
+                c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in shown)
+            ]
+        out.listing(shown, columns, empty="There are no queues yet.")
+    if session.out.as_json:
+        return
+    for out, holding in await session.parts(fleet.holding_rules):
+        out.warn(
             f"{rules.in_words(rule)} holds {'' if rule['held_is_exact'] else 'at least '}"
             f"{rule['held']:,} of the available jobs."
             for rule in holding
@@ -142,7 +139,7 @@ async def _list(session: Session[QueueMethods]) -> None:
 
 
 @app.command("pause")
-@in_session(QueueMethods)
+@in_session(QueueMethods, Scope.TOGETHER)
 async def pause(
     session: Session[QueueMethods],
     queue: QueueName,
@@ -152,17 +149,16 @@ async def pause(
     reason: Annotated[str | None, typer.Option(help="Why, shown with its waiting jobs.")] = None,
 ) -> None:
     """Pause a queue, which may be new. Running jobs finish, and new jobs wait."""
-    async with session.client.connection() as conn:
-        row = await service.pause(conn, queue, by, reason)
-    session.out.result(row, f"The queue {queue} is paused.")
+    for out, row in await session.parts(service.pause, queue, by, reason):
+        out.result(row, f"The queue {queue} is paused.")
 
 
 @app.command("resume")
-@in_session(QueueMethods)
+@in_session(QueueMethods, Scope.TOGETHER)
 async def resume(session: Session[QueueMethods], queue: QueueName, reason: Reason = None) -> None:
     """Resume a paused queue."""
-    row = await session.client.resume_queue(queue, reason=reason)
-    session.out.result(row, f"The queue {queue} is not paused.")
+    for out, row in await session.parts(service.resume, queue, reason=reason):
+        out.result(row, f"The queue {queue} is not paused.")
 
 
 @app.command("limit")
@@ -190,17 +186,18 @@ def limit(
     changes = _limits(max_running, rate)
 
     async def work(session: Session[QueueMethods]) -> None:
-        row: service.QueueState
-        async with session.client.connection() as conn, because(conn, reason):
-            if changes:
-                row = await service.set_limits(conn, queue, service.queue_limits(**changes))
-            else:
-                row = await service.stats_of(conn, queue)
-        limits = {name: dict(row)[name] for name in ("max_running", "rate_limit", "rate_period_s")}
-        result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
-        session.out.result(result, f"The queue {queue} {limit_words(limits)}.")
+        parts: Sequence[tuple[Output, service.QueueState]]
+        if changes:
+            checked = service.queue_limits(**changes)
+            parts = await session.parts(service.set_limits, queue, checked, reason=reason)
+        else:
+            parts = await session.parts(service.stats_of, queue)
+        for out, row in parts:
+            limits = {name: dict(row)[name] for name in _LIMITS}
+            result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
+            out.result(result, f"The queue {queue} {limit_words(limits)}.")
 
-    run(context, work, QueueMethods)
+    run(context, work, QueueMethods, Scope.TOGETHER)
 
 
 def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:

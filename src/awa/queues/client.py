@@ -12,12 +12,10 @@ from awa.toolkit.fleet import in_each_database
 
 if TYPE_CHECKING:
     from awa import batch
-    from awa.core.db.reasons import because
     from awa.core.query import remarks
     from awa.queues import service
     from awa.queues.service import Limit, QueueSettings, QueueStats, queue_limits
 else:
-    because = lazy.name("awa.core.db.reasons", "because")
     batch = lazy.module("awa.batch")
     remarks = lazy.module("awa.core.query.remarks")
     service = lazy.module("awa.queues.service")
@@ -30,19 +28,15 @@ else:
 class QueueMethods(ClientBase):
     """The client's methods for queues."""
 
-    @in_each_database(merge.row)
     async def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> QueueSettings:
         """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
-        async with self.connection() as conn:
-            return remarks.logged(await service.pause(conn, queue, paused_by, reason))
+        return remarks.logged(await service.pause(self._databases, queue, paused_by, reason))
 
-    @in_each_database(merge.row)
     async def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings:
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
-        async with self.connection() as conn, because(conn, reason):
-            return await service.resume(conn, queue)
+        return await service.resume(self._databases, queue, reason=reason)
 
     @in_each_database(merge.total)
     async def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
@@ -55,7 +49,6 @@ class QueueMethods(ClientBase):
         remarks.log(done.warnings)
         return done.changed
 
-    @in_each_database(merge.row)
     async def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings:
         """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
         lane.
@@ -63,10 +56,8 @@ class QueueMethods(ClientBase):
         With more lanes, more workers can claim at the same time. Jobs with the same ordering key
         stay in one. Raises Conflict while the queue has unfinished jobs with an ordering key.
         """
-        async with self.connection() as conn:
-            return remarks.logged(await service.set_enqueue_shards(conn, queue, shards))
+        return remarks.logged(await service.set_enqueue_shards(self._databases, queue, shards))
 
-    @in_each_database(merge.row)
     async def set_queue_limits(
         self,
         queue: str,
@@ -83,16 +74,14 @@ class QueueMethods(ClientBase):
         ValidationError.
         """
         changes = queue_limits(max_running, rate_limit, rate_period_seconds)
-        async with self.connection() as conn, because(conn, reason):
-            return remarks.logged(await service.set_limits(conn, queue, changes))
+        limits = await service.set_limits(self._databases, queue, changes, reason=reason)
+        return remarks.logged(limits)
 
-    @in_each_database(merge.rows_by("queue"))
     async def queue_stats(self, queue: str | None = None) -> list[QueueStats]:
         """Return each queue with its jobs by state, its pause, and the age of the oldest waiting
         job in seconds.
         """
-        async with self.connection() as conn:
-            rows = await service.stats(conn, queue)
-            if not rows:
-                await remarks.log_unknown(conn, queue)
+        rows = await service.stats(self._databases, queue)
+        if not rows:
+            await remarks.log_unknown(self._databases, queue)
         return rows

@@ -1,23 +1,28 @@
-"""The list of queues of one database, or their totals across a fleet."""
+"""Read queues in one database, or in all databases of a fleet."""
 
 from typing import Any, Final
 
-from awa.core.db.run import Row
-from awa.core.fleet.gather import Databases, Gathered, gather
+from awa import rules
+from awa.core.db.run import Connection, Row
+from awa.core.fleet.gather import Gathered, gather, is_fleet
 from awa.core.paging import BY_NAME
 from awa.core.units.formatting import known_sum, totals_by_key
-from awa.queues import read
+from awa.queues import read, service
 from awa.toolkit import merge
-from awa.toolkit.fleet import either
+from awa.toolkit.fleet import Target, takes_target
 
 _RATES: Final = ("rate_in_per_s", "rate_out_per_s", "failed_per_s")
 
 
-async def _page(databases: Databases, *, limit: int, **wanted: Any) -> tuple[list[Any], str | None]:
-    pages = await gather(
-        databases, lambda _, conn: read.page(conn, limit=limit, bytewise=True, **wanted)
-    )
-    return merge.page(BY_NAME, "queue", rows=merge.rows_by("queue", _total))(pages.check(), limit)
+async def page(
+    target: Target, *, limit: int, cursor: str | None = None, search: str | None = None
+) -> tuple[list[read.Queue], str | None]:
+    """Return queues by name, as `read.page` does. A fleet's rows are totals."""
+    # The databases of a fleet may have different collations.
+    wanted: Row = {"cursor": cursor, "search": search, "bytewise": is_fleet(target)}
+    pages = await gather(target, lambda _, conn: read.page(conn, limit=limit, **wanted))
+    one_page = merge.page(BY_NAME, "queue", rows=merge.rows_by("queue", _total))
+    return pages.check().merged(lambda parts: one_page(parts, limit))
 
 
 def _total(parts: Gathered[Row]) -> Row:
@@ -30,4 +35,13 @@ def _total(parts: Gathered[Row]) -> Row:
     }
 
 
-page: Final = either(read.page, _page)
+@takes_target()
+async def outlook(conn: Connection, queue: str) -> tuple[service.QueueStats, read.QueueDetail]:
+    """Return the exact counts of a queue, and its workers and rates. Raises NotFound."""
+    return await service.stats_of(conn, queue), await read.detail(conn, queue)
+
+
+@takes_target()
+async def holding_rules(conn: Connection) -> list[Any]:
+    """Return the rules that hold available jobs."""
+    return [rule for rule in await rules.in_force(conn) if rule["held"]]

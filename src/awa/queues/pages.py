@@ -9,10 +9,9 @@ from fastapi import APIRouter, Request, Response
 from awa import batch, rules, timeline
 from awa.core.checks import check_queue
 from awa.core.db.reading import clock
-from awa.core.errors import NotFound, ValidationError
+from awa.core.errors import ValidationError
 from awa.core.options import check_run_at
 from awa.core.query import count as query
-from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES
 from awa.core.units import formatting
@@ -27,11 +26,11 @@ from awa.toolkit.console.context import operation_url, queue_url
 from awa.toolkit.console.pages import PageRoute, go, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
-from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served
-from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.shares import Use
 
 # If the number of jobs grew by more than this share since the page was shown, the page asks
 # again.
@@ -54,13 +53,10 @@ async def pause(request: Request) -> Response:
     """Pause the queue."""
     form = await read_form(request)
     name = check_queue(form.one("queue"))
-    async with changing_all(request, urgent=True) as target:
-        found = await each(
-            target,
-            lambda conn: service.pause(conn, name, actor_of(request).name, form.get("reason")),
-        )
+    target, actor = target_of(request, Use.URGENT), actor_of(request).name
+    queue = await service.pause(target, name, actor, form.get("reason"))
     notice = f"The queue {name} is paused. Running jobs finish."
-    return _return_to_page(request, name, "\n".join([notice, *remarks.in_all(found.values())]))
+    return _return_to_page(request, name, "\n".join([notice, *queue.get("warnings", ())]))
 
 
 @router.post("/queue/resume")
@@ -68,8 +64,7 @@ async def pause(request: Request) -> Response:
 async def resume(request: Request) -> Response:
     """Resume the queue."""
     name = (await read_form(request)).one("queue")
-    async with changing_all(request) as target:
-        await each(target, lambda conn: service.resume(conn, name, hint=None), NotFound)
+    await service.resume(target_of(request, Use.CHANGE), name, hint=None)
     return _return_to_page(request, name, f"The queue {name} is resumed.")
 
 
@@ -196,8 +191,8 @@ async def set_limits(request: Request) -> Response:
         changes = _read(form)
     except ValidationError as refused:
         problems = {
-            one.field if one.field == "max_running" else "rate": one.message
-            for one in refused.fields
+            problem.field if problem.field == "max_running" else "rate": problem.message
+            for problem in refused.fields
         }
         return await _page(request, name, status=422, form=form, problems=problems)
     async with changing(request) as conn:
@@ -243,10 +238,9 @@ async def _page(
 async def queues_page(request: Request, search: str = "", cursor: str | None = None) -> Response:
     """Show the list. `search` is a part of the name."""
     search = search.strip()
-    async with reading_all(request) as target:
-        rows, next_cursor = await fleet.page(
-            target, limit=page_rows(request), cursor=cursor, search=search or None
-        )
+    rows, next_cursor = await fleet.page(
+        target_of(request), limit=page_rows(request), cursor=cursor, search=search or None
+    )
     return render(
         request,
         "queues/queues.html",

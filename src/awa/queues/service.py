@@ -16,6 +16,7 @@ from awa.core.checks import (
     check_whole_number,
 )
 from awa.core.db import run
+from awa.core.db.reasons import because
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.options import UNCHANGED, Unchanged
@@ -23,6 +24,8 @@ from awa.core.query import remarks
 from awa.core.rows import Result
 from awa.core.states import WAITING_STATES
 from awa.core.units import rates
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 MAX_RUNNING_MAX: Final = 1_000_000
 RATE_LIMIT_MAX: Final = 1_000_000
@@ -110,6 +113,7 @@ def _period(seconds: Any, field: str) -> float:
     return float(seconds)
 
 
+@takes_target(merge.row)
 async def pause(
     conn: Connection, queue: str, paused_by: str | None = None, reason: str | None = None
 ) -> QueueSettings:
@@ -119,19 +123,27 @@ async def pause(
     return await _configure(conn, "queues/pause_queue", queue, params)
 
 
-async def resume(conn: Connection, queue: str, *, hint: str | None = LIST_HINT) -> QueueSettings:
+@takes_target(merge.row)
+async def resume(
+    conn: Connection, queue: str, *, reason: str | None = None, hint: str | None = LIST_HINT
+) -> QueueSettings:
     """Resume a queue. Raises NotFound if it was never paused or configured."""
-    found = await run.row(conn, "queues/resume_queue", {"queue": check_queue(queue)})
-    return _settings(await existing(conn, queue, found, hint))
+    async with because(conn, reason):
+        row = await run.row(conn, "queues/resume_queue", {"queue": check_queue(queue)})
+        return _settings(await existing(conn, queue, row, hint))
 
 
+@takes_target(merge.row)
 async def set_enqueue_shards(conn: Connection, queue: str, shards: int) -> QueueSettings:
     """Spread new jobs of each priority over `shards` lanes, 1 to 64."""
     params = {"shards": check_shards(shards)}
     return await _configure(conn, "queues/set_enqueue_shards", queue, params)
 
 
-async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -> QueueSettings:
+@takes_target(merge.row)
+async def set_limits(
+    conn: Connection, queue: str, changes: Mapping[str, Any], *, reason: str | None = None
+) -> QueueSettings:
     """Store the result of `queue_limits`. Other limits don't change."""
     params = {
         "set_max_running": "max_running" in changes,
@@ -139,14 +151,15 @@ async def set_limits(conn: Connection, queue: str, changes: Mapping[str, Any]) -
         **dict.fromkeys(("max_running", "rate_limit", "rate_period_s")),
         **changes,
     }
-    return await _configure(conn, "queues/set_queue_limits", queue, params)
+    async with because(conn, reason):
+        return await _configure(conn, "queues/set_queue_limits", queue, params)
 
 
 async def _configure(conn: Connection, statement: str, queue: str, params: Row) -> QueueSettings:
     """Change a setting. The result has `warnings` if this has created the queue."""
     warnings = await remarks.about_setting(conn, check_queue(queue))
-    (found,) = await run.rows(conn, statement, {"queue": queue, **params})
-    return remarks.added(_settings(found), warnings)
+    (row,) = await run.rows(conn, statement, {"queue": queue, **params})
+    return remarks.added(_settings(row), warnings)
 
 
 def _settings(row: Row) -> QueueSettings:
@@ -174,19 +187,21 @@ async def require(conn: Connection, queue: str, *, hint: str = LIST_HINT) -> Non
 
 
 async def existing(
-    conn: Connection, queue: str, found: T | None, hint: str | None = LIST_HINT
+    conn: Connection, queue: str, result: T | None, hint: str | None = LIST_HINT
 ) -> T:
     """Return what was found for a queue. Raises NotFound with a similar name if it is empty."""
-    if not found:
+    if not result:
         raise await remarks.no_queue(conn, queue, hint)
-    return found
+    return result
 
 
+@takes_target(merge.rows_by("queue"))
 async def stats(conn: Connection, queue: str | None = None) -> list[QueueStats]:
     """Return all queues, or the one with this name if it exists."""
     return cast("list[QueueStats]", await run.rows(conn, "queues/queue_stats", {"queue": queue}))
 
 
+@takes_target(merge.row)
 async def stats_of(conn: Connection, queue: str) -> QueueStats:
     """Return one queue. Raises NotFound."""
     return (await existing(conn, queue, await stats(conn, check_queue(queue))))[0]

@@ -27,7 +27,7 @@ from typing import (
 from awa.core import lazy
 from awa.core.errors import NotFound
 from awa.core.fleet.gather import SOLE, Borrow, Databases, Errors, Gathered, as_databases, gather
-from awa.core.fleet.gather import Target as Target
+from awa.core.fleet.gather import Target as Target  # noqa: PLC0414
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.toolkit import merge as merges
