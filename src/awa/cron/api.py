@@ -6,7 +6,6 @@ from fastapi import Path, Query, Request, Response
 from pydantic import BaseModel, Field, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS
-from awa.core.db.reasons import because
 from awa.cron import backfill, history, service
 from awa.cron.backfill import Backfill
 from awa.cron.service import CronJob
@@ -162,8 +161,8 @@ async def backfill_schedule(request: Request, name: ScheduleName, body: Backfill
 @needs(Right.CHANGE)
 async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO_REASON) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor."""
-    async with changing(request) as conn, because(conn, body.reason):
-        return await service.pause(conn, name, actor_of(request).name)
+    async with changing(request) as conn:
+        return await service.pause(conn, name, actor_of(request).name, reason=body.reason)
 
 
 @router.post("/{name:name}/resume", summary="Resume", **like(_SCHEDULE, 404))
@@ -172,8 +171,8 @@ async def resume_schedule(
     request: Request, name: ScheduleName, body: Reason = NO_REASON
 ) -> CronJob:
     """Resume a schedule with its next run. The ticks of its pause stay missed."""
-    async with changing(request) as conn, because(conn, body.reason):
-        return await service.resume(conn, name)
+    async with changing(request) as conn:
+        return await service.resume(conn, name, reason=body.reason)
 
 
 @router.post(
@@ -192,8 +191,8 @@ async def trigger_schedule(
     """Enqueue the schedule's job now. This doesn't change its times, and a paused schedule stays
     paused.
     """
-    async with changing(request) as conn, because(conn, body.reason):
-        job = await service.trigger(conn, name)
+    async with changing(request) as conn:
+        job = await service.trigger(conn, name, reason=body.reason)
     return {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
 
 

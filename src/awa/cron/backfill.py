@@ -15,8 +15,9 @@ from awa.core.checks import check_reason
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify
 from awa.core.db.reasons import because
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, ValidationError, invalid_field
+from awa.core.fleet.gather import Gathered
 from awa.core.logs import Log
 from awa.core.rows import Result
 from awa.core.units.formatting import quantity
@@ -25,6 +26,8 @@ from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.cron.ticks import ticks_between
 from awa.cron.times import local_time, past_time, range_end
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 log = Log("awa")
 
@@ -52,8 +55,22 @@ class Backfill(Result):
     queued: int
 
 
-async def preview(conn: Connection, name: str, since: object, until: object = None) -> Backfill:
+def _of_fleet(outcome: Gathered[Row]) -> Row:
+    """Add up the backfills. A tick is listed once for each database that missed it."""
+    rows = outcome.results.values()
+    lists = {
+        name: sorted(value for row in rows for value in row[name]) for name in ("ticks", "job_ids")
+    }
+    counts = {name: sum(row[name] for row in rows) for name in ("recorded", "queued")}
+    return merge.row(outcome) | lists | counts | {"since": min(row["since"] for row in rows)}
+
+
+@takes_target(_of_fleet)
+async def preview(
+    conn: Connection, name: str, since: object, until: object = None, *, app: str | None = None
+) -> Backfill:
     """Return the missed ticks of a range. Raises NotFound, ValidationError, Conflict if retired."""
+    name = await service.own_name(conn, name, app)
     schedule = await service.get(conn, name)
     if schedule["state"] == "retired":
         raise Conflict(
@@ -90,11 +107,19 @@ async def preview(conn: Connection, name: str, since: object, until: object = No
     return plan
 
 
+@takes_target(_of_fleet)
 async def backfill(
-    conn: Connection, name: str, since: object, until: object = None, *, reason: str | None = None
+    conn: Connection,
+    name: str,
+    since: object,
+    until: object = None,
+    *,
+    reason: str | None = None,
+    app: str | None = None,
 ) -> Backfill:
     """Enqueue a job for each missed tick of a range. Raises as `preview` does."""
     check_reason(reason)
+    name = await service.own_name(conn, name, app)
     async with conn.transaction(), because(conn, reason):
         await run.rows(conn, "cron/lock", {"name": check_schedule_name(name)})
         done = await preview(conn, name, since, until)

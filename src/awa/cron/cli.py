@@ -7,9 +7,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from awa.core.errors import ValidationError
+from awa.core.errors import AwaError, ValidationError
 from awa.core.units.formatting import quantity
-from awa.cron import wording
+from awa.cron import backfill as backfills
+from awa.cron import history, service, wording
 from awa.cron.client import CronMethods
 from awa.cron.history import SHOWN_TICKS, CronHistory
 from awa.cron.schedule import check_schedule_name
@@ -17,7 +18,7 @@ from awa.cron.service import CronJob
 from awa.cron.times import local_time
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes
 from awa.toolkit.cli.output import Column, Output, confirm
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
 from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import wrong
 
@@ -53,7 +54,7 @@ _OPTIONS: Final = {"since": "--from", "until": "--to", "before": "--before", "ti
 
 
 @app.command("list")
-@in_session(CronMethods)
+@in_session(CronMethods, Scope.TOGETHER)
 async def list_schedules(
     session: Session[CronMethods],
     *,
@@ -64,11 +65,11 @@ async def list_schedules(
     limit: Limit = 100,
 ) -> None:
     """List schedules with their next run and the state of their last job."""
-    rows = await session.client.list_cron_jobs(retired=everything, limit=limit)
-    shown = rows if session.out.as_json else [_line(row) for row in rows]
-    session.out.listing(
-        shown, _COLUMNS, empty="No schedules. Programs declare them with client.periodic(…)."
-    )
+    for out, (rows, _) in await session.parts(service.page, retired=everything, limit=limit):
+        shown = rows if out.as_json else [_line(row) for row in rows]
+        out.listing(
+            shown, _COLUMNS, empty="No schedules. Programs declare them with client.periodic(…)."
+        )
 
 
 @app.command("show")
@@ -83,27 +84,31 @@ def show(
     """Show a schedule, and whether its last ticks have run, have failed or were missed."""
 
     async def work(session: Session[CronMethods]) -> None:
-        out = session.out
-        with _named_as_options():
-            row = await session.client.get_cron_job(name, ticks=ticks, before=before)
-        if out.as_json:
-            out.json(row)
-            return
-        for sentence in wording.schedule_words(row):
-            out.say(sentence)
-        out.say("")
-        zone = row["timezone"]
-        lines = [
-            {**tick, "time": local_time(tick["tick"], zone), "note": wording.tick_note(tick)}
-            for tick in row["ticks"]
-        ]
-        since = local_time(row["recorded_since"], zone)
-        out.listing(lines, _TICK_COLUMNS, empty=f"No ticks to show. Its records begin at {since}.")
-        if row["has_older_ticks"]:
-            out.more("--before", shlex.quote(str(lines[-1]["time"])))
-        _offer_backfill(context, out, row)
+        with _named_as_options(session):
+            parts = await session.parts(history.get, name, ticks=ticks, before=before)
+        for out, row in parts:
+            _show(context, out, row)
 
-    run(context, work, CronMethods)
+    run(context, work, CronMethods, Scope.TOGETHER)
+
+
+def _show(context: typer.Context, out: Output, row: CronHistory) -> None:
+    if out.as_json:
+        out.json(row)
+        return
+    for sentence in wording.schedule_words(row):
+        out.say(sentence)
+    out.say("")
+    zone = row["timezone"]
+    lines = [
+        {**tick, "time": local_time(tick["tick"], zone), "note": wording.tick_note(tick)}
+        for tick in row["ticks"]
+    ]
+    since = local_time(row["recorded_since"], zone)
+    out.listing(lines, _TICK_COLUMNS, empty=f"No ticks to show. Its records begin at {since}.")
+    if row["has_older_ticks"]:
+        out.more("--before", shlex.quote(str(lines[-1]["time"])))
+    _offer_backfill(context, out, row)
 
 
 @app.command("backfill")
@@ -128,9 +133,9 @@ def backfill(
     """
 
     async def work(session: Session[CronMethods]) -> None:
-        client, out = session.client, session.out
-        with _named_as_options():
-            plan = await client.preview_cron_backfill(name, since, until)
+        out = session.out
+        with _named_as_options(session):
+            plan = await session.call(backfills.preview, name, since, until)
         out.say(wording.preview_words(plan))
         for line in wording.preview_lines(plan):
             out.say(f"  {line}")
@@ -146,7 +151,9 @@ def backfill(
             )
         session.if_interrupted = "Interrupted. Run the command again to see what is left."
         # The previewed range, so that ticks that were missed since aren't included unseen.
-        done = await client.backfill_cron_job(name, plan["since"], plan["until"], reason=reason)
+        done = await session.call(
+            backfills.backfill, name, plan["since"], plan["until"], reason=reason
+        )
         if out.as_json:
             out.json(done | {"warnings": plan["warnings"]} if "warnings" in plan else done)
         out.say(wording.backfill_words(done))
@@ -155,23 +162,27 @@ def backfill(
 
 
 @app.command("trigger")
-@in_session(CronMethods, Scope.CHOSEN)
-async def trigger(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
+def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
     """Enqueue a schedule's job now. This doesn't change its times, and a paused schedule stays
     paused.
     """
-    job = await session.client.trigger_cron_job(name, reason=reason)
-    document = {"name": name, "job_id": job.id, "queue": job.queue, "insertion": job.insertion}
-    words = {
-        "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
-        "replaced": f"Job {job.id} holds the unique key and was updated.",
-        "ignored": f"Job {job.id} holds the unique key and was not changed.",
-    }
-    session.out.result(document, words[str(job.insertion)])
+    require_choice(context)
+
+    async def work(session: Session[CronMethods]) -> None:
+        for out, job in await session.parts(service.trigger, name, reason=reason):
+            words = {
+                "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
+                "replaced": f"Job {job.id} holds the unique key and was updated.",
+                "ignored": f"Job {job.id} holds the unique key and was not changed.",
+            }
+            result = {"name": name, "job_id": job.id, "queue": job.queue}
+            out.result(result | {"insertion": job.insertion}, words[str(job.insertion)])
+
+    run(context, work, CronMethods, Scope.TOGETHER)
 
 
 @app.command("pause")
-@in_session(CronMethods)
+@in_session(CronMethods, Scope.TOGETHER)
 async def pause(
     session: Session[CronMethods],
     name: ScheduleName,
@@ -181,8 +192,8 @@ async def pause(
     reason: Reason = None,
 ) -> None:
     """Pause a schedule. Jobs that it has enqueued still run."""
-    row = await session.client.pause_cron_job(name, paused_by=by, reason=reason)
-    session.out.result(row, f"The schedule {name} is paused.")
+    for out, row in await session.parts(service.pause, name, by, reason=reason):
+        out.result(row, f"The schedule {name} is paused.")
 
 
 @app.command("resume")
@@ -190,19 +201,19 @@ def resume(context: typer.Context, name: ScheduleName, reason: Reason = None) ->
     """Resume a paused schedule. The ticks of its pause stay missed until you backfill them."""
 
     async def work(session: Session[CronMethods]) -> None:
-        row = await session.client.resume_cron_job(name, reason=reason)
-        session.out.result(row, f"The schedule {name} is not paused.")
-        _offer_backfill(context, session.out, await session.client.get_cron_job(name, ticks=1))
+        for out, (row, missed) in await session.parts(history.resume, name, reason=reason):
+            out.result(row, f"The schedule {name} is not paused.")
+            _offer_backfill(context, out, missed)
 
-    run(context, work, CronMethods)
+    run(context, work, CronMethods, Scope.TOGETHER)
 
 
 @app.command("remove")
-@in_session(CronMethods)
+@in_session(CronMethods, Scope.TOGETHER)
 async def remove(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
     """Delete a retired schedule with its arguments. Its jobs stay."""
-    row = await session.client.remove_cron_job(name, reason=reason)
-    session.out.result(row, f"Removed the schedule {name}.")
+    for out, row in await session.parts(service.remove, name, reason=reason):
+        out.result(row, f"Removed the schedule {name}.")
 
 
 def _offer_backfill(context: typer.Context, out: Output, row: CronHistory) -> None:
@@ -214,15 +225,20 @@ def _offer_backfill(context: typer.Context, out: Output, row: CronHistory) -> No
 
 
 @contextmanager
-def _named_as_options() -> Iterator[None]:
-    """Report an invalid argument of the client as the option that it came from."""
+def _named_as_options(session: Session[CronMethods]) -> Iterator[None]:
+    """Report an invalid argument of a service as the option that it came from."""
     try:
         yield
     except ValidationError as error:
-        for problem in error.fields:
-            if option := _OPTIONS.get(problem.field):
-                raise wrong(option, f"{option}: {problem.message}", error.hint) from None
-        raise
+        raise _as_option(error) from None
+    session.errors = {name: _as_option(error) for name, error in session.errors.items()}
+
+
+def _as_option(error: AwaError) -> AwaError:
+    for problem in error.fields:
+        if option := _OPTIONS.get(problem.field):
+            return wrong(option, f"{option}: {problem.message}", error.hint)
+    return error
 
 
 def _line(row: CronJob) -> dict[str, Any]:

@@ -15,10 +15,13 @@ from awa.core.checks import check_page
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError
+from awa.core.fleet.gather import Gathered
 from awa.cron import service
 from awa.cron.service import CronJob
 from awa.cron.ticks import INSTANT, last_ticks, next_tick
 from awa.cron.times import past_time
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 SHOWN_TICKS: Final = 10
 # Missed ticks are counted among this many of the last ones.
@@ -60,11 +63,35 @@ class CronHistory(CronJob):
     first_missed_at: datetime | None
 
 
+def _of_fleet(outcome: Gathered[Row]) -> Row:
+    """Add up the missed ticks. The `ticks` of each database are in `databases`."""
+    rows = outcome.results.values()
+    return merge.row(outcome) | {
+        "missed_ticks": sum(row["missed_ticks"] for row in rows),
+        "first_missed_at": min(merge.values(rows, "first_missed_at"), default=None),
+    }
+
+
+@takes_target()
+async def resume(
+    conn: Connection, name: str, *, reason: str | None = None
+) -> tuple[CronJob, CronHistory]:
+    """Resume a schedule, and return it together with what it has missed. Raises NotFound."""
+    return await service.resume(conn, name, reason=reason), await get(conn, name, ticks=1)
+
+
+@takes_target(_of_fleet)
 async def get(
-    conn: Connection, name: str, *, ticks: int = SHOWN_TICKS, before: object = None
+    conn: Connection,
+    name: str,
+    *,
+    ticks: int = SHOWN_TICKS,
+    before: object = None,
+    app: str | None = None,
 ) -> CronHistory:
     """Return a schedule with its last ticks, or with those `before` a time. Raises NotFound."""
     limit = check_page(ticks, field="ticks")
+    name = await service.own_name(conn, name, app)
     schedule = await service.get(conn, name)
     end = (schedule["retired_at"] or schedule["now"]) + INSTANT
     recent = await _expected(schedule, end, COUNTED_TICKS + 1)

@@ -140,8 +140,7 @@ async def resume(request: Request) -> Response:
     """Resume it."""
     name = (await read_form(request)).one("name")
     async with changing(request) as conn:
-        await service.resume(conn, name)
-        row = await history.get(conn, name, ticks=1)
+        _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill
         return go(request, "/cron/schedule", name=name, notice=f"The schedule {name} is resumed.")
     return go(request, "/cron", notice=f"The schedule {name} is resumed.")

@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify
+from awa.core.db.reasons import because
 from awa.core.db.run import Connection, Row
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, Conflict, NotFound, UniqueConflict, ValidationError
@@ -27,6 +28,8 @@ from awa.cron import declarations
 from awa.cron.declarations import expression_of
 from awa.cron.schedule import Missed, check_schedule_name, explain
 from awa.cron.ticks import latest_tick, next_tick, next_ticks
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 log = Log("awa")
 
@@ -159,6 +162,7 @@ async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
     return changed
 
 
+@takes_target(merge.page(BY_NAME, "name", rows=merge.rows_by("name")))
 async def page(
     conn: Connection,
     *,
@@ -181,42 +185,74 @@ async def get(conn: Connection, name: str) -> CronJob:
     return _document(row)
 
 
-async def own_name(conn: Connection, name: str, app: str) -> str:
-    """Return the name that the schedule of an application has in the database."""
+async def own_name(conn: Connection, name: str, app: str | None) -> str:
+    """Return the name that the schedule of an application has in the database.
+
+    Without an `app`, the name is one that is listed.
+    """
+    if app is None:
+        return name
     params = {"name": declarations.name_with_app(check_schedule_name(name), app), "app": app}
     return str(params["name"]) if await run.rows(conn, "cron/owned", params) else name
 
 
-async def pause(conn: Connection, name: str, paused_by: str | None = None) -> CronJob:
+@takes_target(merge.row)
+async def pause(
+    conn: Connection,
+    name: str,
+    paused_by: str | None = None,
+    *,
+    reason: str | None = None,
+    app: str | None = None,
+) -> CronJob:
     """Pause a schedule. Pausing it again keeps the first actor. Raises NotFound."""
     by = None if paused_by is None else check_actor(paused_by, field="paused_by")
-    await run.rows(conn, "cron/pause", {"name": check_schedule_name(name), "paused_by": by})
-    return await get(conn, name)
+    async with because(conn, reason):
+        name = await own_name(conn, name, app)
+        await run.rows(conn, "cron/pause", {"name": check_schedule_name(name), "paused_by": by})
+        return await get(conn, name)
 
 
-async def resume(conn: Connection, name: str) -> CronJob:
+@takes_target(merge.row)
+async def resume(
+    conn: Connection, name: str, *, reason: str | None = None, app: str | None = None
+) -> CronJob:
     """Resume a schedule. Missed runs are skipped. Raises NotFound."""
-    row = await get(conn, name)
-    following = next_tick(row["cron_expr"], row["timezone"], row["now"])
-    await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": following})
-    return await get(conn, name)
+    async with because(conn, reason):
+        name = await own_name(conn, name, app)
+        row = await get(conn, name)
+        following = next_tick(row["cron_expr"], row["timezone"], row["now"])
+        await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": following})
+        return await get(conn, name)
 
 
-async def remove(conn: Connection, name: str) -> CronJob:
+@takes_target(merge.row)
+async def remove(
+    conn: Connection, name: str, *, reason: str | None = None, app: str | None = None
+) -> CronJob:
     """Delete a retired schedule, and return it. Raises NotFound, Conflict."""
-    row = await get(conn, name)
-    if not await run.value(
-        conn, "awa.remove_schedule", {"name": name, "actor": None, "reason": None}
-    ):
-        raise Conflict(
-            f"the schedule {name!r} isn't retired, so a program would declare it again",
-            hint="delete its declaration from your code; it retires when no worker declares it",
-        )
+    async with because(conn, reason):
+        name = await own_name(conn, name, app)
+        row = await get(conn, name)
+        params = {"name": name, "actor": None, "reason": None}
+        if not await run.value(conn, "awa.remove_schedule", params):
+            raise Conflict(
+                f"the schedule {name!r} isn't retired, so a program would declare it again",
+                hint="delete its declaration from your code; it retires when no worker declares it",
+            )
     return row
 
 
-async def trigger(conn: Connection, name: str) -> Job[Any]:
+@takes_target(merge.first)
+async def trigger(
+    conn: Connection, name: str, *, reason: str | None = None, app: str | None = None
+) -> Job[Any]:
     """Enqueue a schedule's job now. Raises NotFound, UniqueConflict."""
+    async with because(conn, reason):
+        return await _trigger(conn, await own_name(conn, name, app))
+
+
+async def _trigger(conn: Connection, name: str) -> Job[Any]:
     params = {"name": check_schedule_name(name)}
     ((job_id, outcome),) = await run.tuples(conn, "awa.trigger_cron", params)
     if job_id is None:

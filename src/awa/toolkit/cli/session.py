@@ -154,6 +154,22 @@ def run(
     check_all_done(list(urls), session.errors)
 
 
+def require_choice(context: typer.Context, *, allow_all: bool = True) -> None:
+    """Raise ValidationError if a command would cover a fleet only because that is the default.
+
+    Commands that create jobs call this. So do those with the cursor of one database, without
+    `allow_all`.
+    """
+    options = options_of(context)
+    urls = whole_fleet(options, quiet=True)
+    if urls is not None and (options.database is None or not allow_all):
+        everywhere = f", or --database {ALL_DATABASES} to run it in each" if allow_all else ""
+        raise ValidationError(
+            "this command needs one database of the fleet",
+            hint=f"add --database NAME ({', '.join(urls)}){everywhere}",
+        )
+
+
 def in_session(
     methods: Callable[[str], C], scope: Scope = Scope.EACH
 ) -> Callable[[Callable[Concatenate[Session[C], ...], Awaitable[None]]], Callable[..., None]]:
