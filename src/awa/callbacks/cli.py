@@ -73,7 +73,7 @@ def show(context: typer.Context, callback_id: CallbackId) -> None:
     check_callback_id(callback_id, field="ID")
 
     async def work(session: Session[CallbackMethods]) -> None:
-        session.out.record(await session.client.get_callback(callback_id))
+        session.out.record(await session.call(service.get, callback_id))
 
     run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
@@ -86,24 +86,23 @@ def _respond(context: typer.Context, callback_id: str, action: Action, **respond
     check_callback_id(callback_id, field="ID")
 
     async def work(session: Session[CallbackMethods]) -> None:
-        async with session.client.connection() as conn:
-            came = await service.respond(conn, callback_id, action, **respond)
-        session.out.result(came, _result_text(came))
+        response = await session.call(service.respond, callback_id, action, **respond)
+        session.out.result(response, _result_text(response))
 
     run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
 
 
-def _result_text(came: service.CallbackResult) -> str:
-    match came["outcome"]:
+def _result_text(response: service.CallbackResult) -> str:
+    match response["outcome"]:
         case "extended":
             return (
-                f"Job {came['job_id']} continues to wait until "
-                f"{came['expires_at']:%Y-%m-%d %H:%M:%S %Z}."
+                f"Job {response['job_id']} continues to wait until "
+                f"{response['expires_at']:%Y-%m-%d %H:%M:%S %Z}."
             )
         case "recorded":
             return (
-                f"The attempt of job {came['job_id']} is still running. It will receive the "
+                f"The attempt of job {response['job_id']} is still running. It will receive the "
                 "response when it waits for the callback."
             )
         case _:
-            return f"Job {came['job_id']} is now {came['state']}."
+            return f"Job {response['job_id']} is now {response['state']}."

@@ -8,9 +8,7 @@ from uuid import UUID
 
 from awa.core import lazy
 from awa.core.callback import Action
-from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import in_each_database
 
 if TYPE_CHECKING:
     from awa.callbacks import service
@@ -74,15 +72,11 @@ class CallbackMethods(ClientBase):
             callback_id, Action.HEARTBEAT, timeout_seconds=timeout_seconds, by=by
         )
 
-    @in_each_database(merge.first)
     async def get_callback(self, callback_id: UUID | str) -> Callback:
         """Return a callback and the state of its job. Raises NotFound."""
-        async with self.connection() as conn:
-            return await service.get(conn, callback_id)
+        return await service.get(self._databases, callback_id)
 
-    @in_each_database(merge.first)
     async def _respond(
         self, callback_id: UUID | str, action: Action, **respond: Any
     ) -> CallbackResult:
-        async with self.connection() as conn:
-            return await service.respond(conn, callback_id, action, **respond)
+        return await service.respond(self._databases, callback_id, action, **respond)

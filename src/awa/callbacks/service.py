@@ -31,6 +31,8 @@ from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.logs import Log
 from awa.core.tasks.prepare import NewJob
 from awa.core.telemetry.metrics import Counter
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 log = Log("awa")
 
@@ -117,9 +119,9 @@ async def register(
     """Register a callback for an attempt. None if this runtime no longer owns it."""
     lane_id, claim_no, lane_seq = attempt
     params = {"runtime": runtime_id, "lane": lane_id, "claim_no": claim_no, "seq": lane_seq}
-    found = await run.row(conn, "awa.register_callback", {**params, "timeout_s": timeout_s})
-    _registered.add(int(found is not None))
-    return None if found is None else Registered(**found)
+    row = await run.row(conn, "awa.register_callback", {**params, "timeout_s": timeout_s})
+    _registered.add(int(row is not None))
+    return None if row is None else Registered(**row)
 
 
 async def resolve(
@@ -133,7 +135,7 @@ async def resolve(
     timeout_s: float | None = None,
 ) -> Resolved:
     """Record the response to a callback."""
-    found = await run.row(
+    row = await run.row(
         conn,
         "awa.resolve_callback",
         {
@@ -145,8 +147,8 @@ async def resolve(
             "timeout_s": timeout_s,
         },
     )
-    assert found is not None
-    return Resolved(**found)
+    assert row is not None
+    return Resolved(**row)
 
 
 async def time_out(
@@ -159,10 +161,10 @@ async def time_out(
 
 async def read_response(conn: Connection, callback_id: UUID) -> Row:
     """Return resolution (None without a response), payload, error and left_s. Raises NotFound."""
-    found = await run.row(conn, "callbacks/callback_response", {"callback_id": callback_id})
-    if found is None:
+    row = await run.row(conn, "callbacks/callback_response", {"callback_id": callback_id})
+    if row is None:
         raise _unknown(callback_id)
-    return found
+    return row
 
 
 async def keep_follow_ups(
@@ -201,11 +203,11 @@ async def retain(
 
 def _as_document(jobs: Sequence[NewJob]) -> list[dict[str, Any]]:
     """Return what awa.insert_kept_follow_ups reads. The arguments are text, to stay unchanged."""
-    found = [{"args": job.args_json.decode(), **job.options} for job in jobs]
-    for document in found:
+    stored = [{"args": job.args_json.decode(), **job.options} for job in jobs]
+    for document in stored:
         if document.get("run_at") is not None:
             document["run_at"] = document["run_at"].isoformat()
-    return found
+    return stored
 
 
 async def time_out_due(conn: Connection, now: datetime | None = None) -> int:
@@ -266,6 +268,7 @@ _DONE: Final = {
 }
 
 
+@takes_target(merge.first)
 async def respond(
     conn: Connection,
     callback_id: UUID | str,
@@ -277,13 +280,13 @@ async def respond(
     by: str | None = None,
 ) -> CallbackResult:
     """Respond to a callback. Raises ValidationError, NotFound, and Conflict if it has no effect."""
-    found_id, checked_action = check_callback_id(callback_id), check_action(action)
+    checked_id, checked_action = check_callback_id(callback_id), check_action(action)
     if timeout_seconds is not None and checked_action is not Action.HEARTBEAT:
         raise invalid_field("timeout_seconds", "is for a heartbeat only")
     detail = check_error(error)
     resolved = await resolve(
         conn,
-        found_id,
+        checked_id,
         checked_action.value,
         payload=check_payload(payload),
         error=detail if checked_action in {Action.FAIL, Action.RETRY} else None,
@@ -291,9 +294,9 @@ async def respond(
         timeout_s=None if timeout_seconds is None else check_timeout(timeout_seconds),
     )
     _responses.add(1, checked_action.value, resolved.outcome)
-    _refuse(found_id, resolved)
+    _refuse(checked_id, resolved)
     return {
-        "callback_id": found_id,
+        "callback_id": checked_id,
         "action": checked_action.value,
         "outcome": resolved.outcome,
         "job_id": cast("int", resolved.job_id),
@@ -302,13 +305,14 @@ async def respond(
     }
 
 
+@takes_target(merge.first)
 async def get(conn: Connection, callback_id: UUID | str) -> Callback:
     """Return a callback with its state. Raises NotFound, ValidationError."""
-    found_id = check_callback_id(callback_id)
-    found = await run.row(conn, "callbacks/get_callback", {"callback_id": found_id})
-    if found is None:
-        raise _unknown(found_id)
-    return cast("Callback", found)
+    checked_id = check_callback_id(callback_id)
+    row = await run.row(conn, "callbacks/get_callback", {"callback_id": checked_id})
+    if row is None:
+        raise _unknown(checked_id)
+    return cast("Callback", row)
 
 
 def _refuse(callback_id: UUID, resolved: Resolved) -> None:

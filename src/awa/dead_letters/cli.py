@@ -9,7 +9,6 @@ import typer
 
 from awa import batch
 from awa.core.checks import check_queue
-from awa.core.db.reading import omitting_large
 from awa.core.query import remarks
 from awa.core.units.formatting import attempts, quantity
 from awa.dead_letters import service
@@ -17,9 +16,9 @@ from awa.dead_letters.client import DeadLetterMethods
 from awa.dead_letters.service import REASONS, DeadLetterFilter
 from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
-from awa.toolkit.cli.output import Column, confirm
+from awa.toolkit.cli.output import Column, Output, confirm
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
 from awa.toolkit.cli.values import past_time, start_time, wrong
 
 app = typer.Typer(
@@ -101,35 +100,37 @@ def list_letters(
 ) -> None:
     """List dead letters, newest first."""
     chosen = flags.filter(context)
+    if cursor is not None:
+        require_choice(context, allow_all=False)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
-        async with session.client.connection() as conn, omitting_large(conn):
-            rows, more = await service.page(conn, chosen, limit=limit, cursor=cursor)
-            warnings = [] if rows else await remarks.about(conn, chosen.for_jobs())
-        shown = rows if session.out.as_json else [_line(row) for row in rows]
-        session.out.page(
-            shown, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings
-        )
+        pages = await session.parts(service.page_for_reader, chosen, limit=limit, cursor=cursor)
+        for out, (rows, more, warnings) in pages:
+            shown = rows if out.as_json else [_line(row) for row in rows]
+            out.page(shown, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings)
 
-    run(context, work, DeadLetterMethods)
+    run(context, work, DeadLetterMethods, Scope.TOGETHER)
 
 
 @app.command("depth")
-@in_session(DeadLetterMethods)
+@in_session(DeadLetterMethods, Scope.TOGETHER)
 async def depth(session: Session[DeadLetterMethods], queue: Queue = None) -> None:
     """Show the number of dead letters by queue and cause."""
-    async with session.client.connection() as conn:
-        summary = await service.summary(conn, queue)
+    for out, summary in await session.parts(service.summary, queue):
+        _show_depth(out, summary)
+
+
+def _show_depth(out: Output, summary: service.Summary) -> None:
     queues, causes = summary["queues"], summary["causes"]
-    if session.out.as_json:
-        session.out.json(summary)
+    if out.as_json:
+        out.json(summary)
         return
     nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
     shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
-    session.out.listing(shown, _DEPTHS, empty=nothing)
-    session.out.warn(summary.get("warnings", ()))
+    out.listing(shown, _DEPTHS, empty=nothing)
+    out.warn(summary.get("warnings", ()))
     if causes:
-        session.out.say("")
+        out.say("")
         lines: list[dict[str, object]] = []
         for cause in causes:
             own = [
@@ -137,7 +138,7 @@ async def depth(session: Session[DeadLetterMethods], queue: Queue = None) -> Non
                 for variant in cause["variants"]
             ]
             lines += [{**cause, **variant} for variant in own or [{}]]
-        session.out.listing(lines, _GROUPS, empty="")
+        out.listing(lines, _GROUPS, empty="")
 
 
 @app.command("keep")
@@ -151,12 +152,11 @@ def keep(
     check_queue(queue)
 
     async def work(session: Session[DeadLetterMethods]) -> None:
-        async with session.client.connection() as conn:
-            row = await service.enable(conn, queue, not off)
         words = "no longer become" if off else "become"
-        session.out.result(row, f"Jobs of the queue {queue} that fail {words} dead letters.")
+        for out, row in await session.parts(service.enable, queue, not off):
+            out.result(row, f"Jobs of the queue {queue} that fail {words} dead letters.")
 
-    run(context, work, DeadLetterMethods)
+    run(context, work, DeadLetterMethods, Scope.TOGETHER)
 
 
 @app.command("retry")

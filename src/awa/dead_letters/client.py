@@ -14,13 +14,11 @@ from awa.toolkit.fleet import in_each_database, in_job_database
 
 if TYPE_CHECKING:
     from awa import batch
-    from awa.core.db import reading
     from awa.core.query import remarks
     from awa.dead_letters import service
     from awa.dead_letters.service import DeadLetter, DeadLetterFilter, Depth, DlqSetting
 else:
     batch = lazy.module("awa.batch")
-    reading = lazy.module("awa.core.db.reading")
     remarks = lazy.module("awa.core.query.remarks")
     service = lazy.module("awa.dead_letters.service")
     DeadLetter = lazy.hint("awa.dead_letters.service", "DeadLetter")
@@ -30,20 +28,16 @@ else:
 
 _ALL_HINT = "pass a filter, or allow_all=True"
 
-_CURSOR = lazy.name("awa.core.paging", "BY_TIME_AND_JOB")
-
 
 class DeadLetterMethods(ClientBase):
     """The client's methods for dead letters."""
 
-    @in_each_database(merge.row)
     async def set_dlq(self, queue: str, enabled: bool) -> DlqSetting:
         """Set whether failed jobs of a queue become dead letters from now on.
 
         The default is off.
         """
-        async with self.connection() as conn:
-            return remarks.logged(await service.enable(conn, queue, enabled))
+        return remarks.logged(await service.enable(self._databases, queue, enabled))
 
     async def list_dlq(
         self,
@@ -68,7 +62,6 @@ class DeadLetterMethods(ClientBase):
             await remarks.log_unknown(self._databases, queue, kind)
         return rows
 
-    @in_each_database(merge.page(_CURSOR, "dlq_at", "id", descending=True))
     async def dlq_page(
         self,
         *,
@@ -82,14 +75,11 @@ class DeadLetterMethods(ClientBase):
     ) -> tuple[list[DeadLetter], str | None]:
         """As `list_dlq`, with the cursor of the next page (None: the last page)."""
         chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
-        async with self.connection() as conn, reading.omitting_large(conn, reading.PYTHON_FACTOR):
-            return await service.page(conn, chosen, limit=limit, cursor=cursor)
+        return await service.page_for_program(self._databases, chosen, limit=limit, cursor=cursor)
 
-    @in_each_database(merge.rows_by("queue"))
     async def dlq_depth(self) -> list[Depth]:
         """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
-        async with self.connection() as conn:
-            return await service.depth(conn)
+        return await service.depth(self._databases)
 
     @in_job_database()
     async def retry_from_dlq(

@@ -22,7 +22,7 @@ from awa.core.checks import (
     check_queue,
 )
 from awa.core.db import run
-from awa.core.db.reading import clock
+from awa.core.db.reading import PYTHON_FACTOR, clock, omitting_large
 from awa.core.db.run import Connection
 from awa.core.engine.change import Retried, check_job_id, check_retried, get_job, record_change
 from awa.core.errors import Conflict, NotConfirmed, invalid_field
@@ -33,6 +33,8 @@ from awa.core.query import remarks
 from awa.core.query.variants import Variant, variants
 from awa.core.rows import Result, StoredJob
 from awa.core.units.formatting import Count
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 MAX_ROWS = 1_000
 MAX_GROUPS = 200
@@ -143,6 +145,7 @@ async def count_to_change(conn: Connection, chosen: DeadLetterFilter) -> int:
     return preview["total_matched"]
 
 
+@takes_target(merge.rows_by("queue"))
 async def depth(conn: Connection) -> list[Depth]:
     """Return each queue that has or keeps dead letters."""
     return cast("list[Depth]", await run.rows(conn, "dead_letters/depth"))
@@ -159,6 +162,7 @@ async def groups(conn: Connection, *, queue: str | None = None) -> list[Group]:
     return cast("list[Group]", rows)
 
 
+@takes_target()
 async def summary(conn: Connection, queue: str | None) -> Summary:
     """Return the dead letters of one queue or of all, with `warnings` if it doesn't exist."""
     result: Summary = {
@@ -189,6 +193,7 @@ async def retain(
     return int(await run.value(conn, "dead_letters/retain", params))
 
 
+@takes_target(merge.row)
 async def enable(conn: Connection, queue: str, enabled: bool) -> DlqSetting:
     """Set whether failed jobs of a queue become dead letters from now on. The queue may be new."""
     if not isinstance(enabled, bool):
@@ -211,6 +216,25 @@ async def page(
     statement = run.statement("dead_letters/list").format(selected=run.statement(_SELECTED))
     rows = cast("list[DeadLetter]", await run.rows_of(conn, statement, asdict(chosen) | paging))
     return BY_TIME_AND_JOB.page(rows, limit, lambda row: (row["dlq_at"], row["id"]))
+
+
+@takes_target(merge.page(BY_TIME_AND_JOB, "dlq_at", "id", descending=True))
+async def page_for_program(
+    conn: Connection, chosen: DeadLetterFilter, *, limit: int, cursor: str | None
+) -> tuple[list[DeadLetter], str | None]:
+    """As `page`, with placeholders only for the values that are too large for a program."""
+    async with omitting_large(conn, PYTHON_FACTOR):
+        return await page(conn, chosen, limit=limit, cursor=cursor)
+
+
+@takes_target()
+async def page_for_reader(
+    conn: Connection, chosen: DeadLetterFilter, *, limit: int, cursor: str | None
+) -> tuple[list[DeadLetter], str | None, list[str]]:
+    """As `page`, with placeholders for large values, and with remarks if the page is empty."""
+    async with omitting_large(conn):
+        rows, next_cursor = await page(conn, chosen, limit=limit, cursor=cursor)
+        return rows, next_cursor, [] if rows else await remarks.about(conn, chosen.for_jobs())
 
 
 async def frozen(conn: Connection, chosen: DeadLetterFilter) -> DeadLetterFilter:
