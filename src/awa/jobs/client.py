@@ -5,33 +5,30 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import datetime
 from os import PathLike
 from typing import IO, TYPE_CHECKING, Any, TypeVar, Unpack
 
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.errors import Conflict, invalid_field
+from awa.core.errors import Conflict
 from awa.core.job import Job
 from awa.core.options import JobOptions, UniqueOpts, check_options
 from awa.core.states import JobState
 from awa.core.tasks.task import Tasks
-from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import in_each_database, in_home_database, in_job_database
+from awa.toolkit.fleet import in_job_database
 
 if TYPE_CHECKING:
     import psycopg
 
-    from awa.core.db import reading, run
+    from awa.core.db import reading
     from awa.core.db.errors import mapped_errors
     from awa.core.engine import change as engine
     from awa.core.engine.insert import insert_job, insert_jobs
     from awa.core.engine.task_keys import publish_keys
-    from awa.core.query import near_matches, remarks, search, walk
     from awa.core.query.filter import JobFilter
-    from awa.jobs import change, placeholders
+    from awa.jobs import change, fleet, placeholders
     from awa.jobs.edit import edit_job_args
     from awa.jobs.export import export_to
 else:
@@ -39,18 +36,14 @@ else:
     edit_job_args = lazy.name("awa.jobs.edit", "edit_job_args")
     export_to = lazy.name("awa.jobs.export", "export_to")
     psycopg = lazy.module("psycopg")
-    run = lazy.module("awa.core.db.run")
-    search = lazy.module("awa.core.query.search")
     mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
     reading = lazy.module("awa.core.db.reading")
     engine = lazy.module("awa.core.engine.change")
     insert_job = lazy.name("awa.core.engine.insert", "insert_job")
     insert_jobs = lazy.name("awa.core.engine.insert", "insert_jobs")
-    near_matches = lazy.module("awa.core.query.near_matches")
-    remarks = lazy.module("awa.core.query.remarks")
-    walk = lazy.module("awa.core.query.walk")
     JobFilter = lazy.name("awa.core.query.filter", "JobFilter")
     change = lazy.module("awa.jobs.change")
+    fleet = lazy.module("awa.jobs.fleet")
     placeholders = lazy.module("awa.jobs.placeholders")
 
 A = TypeVar("A")
@@ -160,7 +153,6 @@ class JobMethods(ClientBase):
         async with self.connection() as conn, reading.omitting_large(conn, factor):
             return await engine.get_job(conn, job_id)
 
-    @in_each_database(merge.jobs)
     async def list_jobs(
         self,
         filter: JobFilter | Mapping[str, Any] | str | None = None,
@@ -179,16 +171,10 @@ class JobMethods(ClientBase):
         """
         given = {"state": state, "kind": kind, "queue": queue, "tag": tag}
         fields = {name: value for name, value in given.items() if value is not None}
-        wanted = JobFilter.parse(fields)
-        async with self.connection() as conn, reading.omitting_large(conn, reading.PYTHON_FACTOR):
-            if filter is not None:
-                wanted = await _with_fields(conn, filter, fields)
-            listed = await near_matches.for_listing(conn, wanted, is_first_page=before_id is None)
-            remarks.log(listed.remarks)
-            jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
-            ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
-            results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
-        return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
+        JobFilter.parse(fields)  # invalid fields are reported without connecting
+        return await fleet.jobs_for_program(
+            self._databases, filter, fields, limit=limit, before_id=before_id
+        )
 
     async def export_jobs(
         self,
@@ -214,7 +200,6 @@ class JobMethods(ClientBase):
         async with self.connection() as conn:
             return await change.cancel_job(conn, job_id, reason=reason)
 
-    @in_home_database()
     async def cancel_by_unique_key(
         self,
         args: object = None,
@@ -239,7 +224,7 @@ class JobMethods(ClientBase):
             "run_at": run_at,
         }
         wanted = change.key_of(args, options, self.tasks, key=key)
-        async with self.connection() as conn:
+        async with (await self._home()).connection() as conn:
             return await change.cancel_by_unique_key(conn, wanted, reason=reason)
 
     @in_job_database()
@@ -286,15 +271,3 @@ class JobMethods(ClientBase):
         """Move a waiting job to another queue. Raises NotFound, Conflict, UniqueConflict."""
         async with self.connection() as conn:
             return await change.move_job(conn, job_id, queue, priority)
-
-
-async def _with_fields(
-    conn: run.Connection, given: JobFilter | Mapping[str, Any] | str, fields: dict[str, Any]
-) -> JobFilter:
-    """Return a filter or a search with more fields. Raises ValidationError."""
-    if isinstance(given, str):
-        given = search.parse(given, now=await reading.clock(conn)).filter
-    own = JobFilter.parse(given).given()
-    if twice := own.keys() & fields.keys():
-        raise invalid_field(min(twice), "is in the filter and in an argument; keep one of them")
-    return JobFilter.parse(own | fields)

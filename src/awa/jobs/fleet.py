@@ -1,36 +1,59 @@
 """Search for jobs in one database, or in all databases of a fleet."""
 
 import heapq
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import datetime
 from itertools import islice
-from typing import Final
+from typing import Any, Final, NamedTuple
 
-from awa.core.db.run import Connection
-from awa.core.fleet.gather import Databases, gather
+from awa import workflows
+from awa.core.db import reading, run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import invalid_field
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, sole
+from awa.core.job import Job
 from awa.core.paging import BY_JOB, Cursor
-from awa.core.query import count
+from awa.core.query import causes, count, history, near_matches, remarks, search, walk
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
+from awa.core.states import JobState
 from awa.core.units.formatting import Count, totals_by_key
-from awa.jobs import read
-from awa.toolkit.fleet import Target, each, either
+from awa.jobs import change, read, suggest, table
+from awa.toolkit import merge
+from awa.toolkit.fleet import Target, each, takes_target
 
 # The cursor of each database that has more jobs.
 _BY_DATABASE: Final = Cursor[dict[str, str | None]](dict[str, str | None])
 
 
-async def _list_jobs(
+async def list_jobs(
+    target: Target, given: JobFilter, *, limit: int, cursor: str | None, mask: Mask, sort: str = ""
+) -> read.Page:
+    """Return a page of jobs, newest first. A single database can `sort` them by a column."""
+    if is_fleet(target):
+        return await _merged_page(
+            as_databases(target), given, limit=limit, cursor=cursor, mask=mask
+        )
+    async with sole(target) as conn:
+        if sort.removeprefix("-") in table.COLUMNS:
+            return await table.sorted_page(conn, given, sort, limit=limit, cursor=cursor, mask=mask)
+        return await read.list_jobs(conn, given, limit=limit, cursor=cursor, mask=mask)
+
+
+async def _merged_page(
     databases: Databases, given: JobFilter, *, limit: int, cursor: str | None, mask: Mask
 ) -> read.Page:
     """Merge a page of each database, newest first. Each job gets the name of its `database`."""
     cursors = _BY_DATABASE.decode(cursor) or dict.fromkeys(databases)
 
-    async def search(name: str, conn: Connection) -> read.Page:
+    async def page_of(name: str, conn: Connection) -> read.Page:
         if name not in cursors:
             return read.Page([], None)
         page = await read.list_jobs(conn, given, limit=limit, cursor=cursors[name], mask=mask)
         return read.Page([{**row, "database": name} for row in page.rows], page.next_cursor)
 
-    pages = (await gather(databases, search)).check().results
+    pages = (await gather(databases, page_of)).check().results
     lists = (page.rows for page in pages.values())
     rows = list(islice(heapq.merge(*lists, key=lambda row: row["created_at"], reverse=True), limit))
     for name, page in pages.items():
@@ -44,15 +67,107 @@ async def _list_jobs(
     return read.Page(rows, _BY_DATABASE.encode(cursors) if cursors.keys() & pages else None)
 
 
-list_jobs: Final = either(read.list_jobs, _list_jobs)
-
-
 async def counts_by_state(
     target: Target, given: JobFilter, *, waiting: int | None = None, exact: bool = False
 ) -> dict[str, Count]:
     """Count the matching jobs by state. With `exact`, only completed jobs are estimated."""
     at_most = count.ALL_JOBS if exact else count.AT_MOST_JOBS
-    found = await each(
+    counts = await each(
         target, lambda conn: count.counts_by_state(conn, given, at_most=at_most, waiting=waiting)
     )
-    return totals_by_key(found.values())
+    return totals_by_key(counts.values())
+
+
+async def add_workers(target: Target, jobs: list[Row]) -> None:
+    """Add the `worker` of each running job."""
+    await each(target, lambda conn: table.add_workers(conn, jobs))
+
+
+async def similar_searches(target: Target, wanted: search.Search) -> list[str]:
+    """Return the suggestions of the database that has the most."""
+    suggestions = await each(target, lambda conn: suggest.similar_searches(conn, wanted))
+    return max(suggestions.values(), key=len)
+
+
+async def clock(target: Target) -> datetime:
+    """Return the latest time of the databases."""
+    return max((await each(target, reading.clock)).values())
+
+
+@takes_target(merge.jobs)
+async def jobs_for_program(
+    conn: Connection,
+    filter: JobFilter | Mapping[str, Any] | str | None,
+    fields: dict[str, Any],
+    *,
+    limit: int,
+    before_id: int | None,
+) -> list[Job[Any]]:
+    """Return the jobs that match a filter or a search and more `fields`, with their results."""
+    async with reading.omitting_large(conn, reading.PYTHON_FACTOR):
+        wanted = await _with_fields(conn, filter, fields)
+        listed = await near_matches.for_listing(conn, wanted, is_first_page=before_id is None)
+        remarks.log(listed.remarks)
+        jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
+        ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
+        results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
+    return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
+
+
+async def _with_fields(
+    conn: Connection, given: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
+) -> JobFilter:
+    """Return a filter or a search with more fields. Raises ValidationError."""
+    if isinstance(given, str):
+        given = search.parse(given, now=await reading.clock(conn)).filter
+    own = JobFilter.parse(given).given()
+    if twice := own.keys() & fields.keys():
+        raise invalid_field(min(twice), "is in the filter and in an argument; keep one of them")
+    return JobFilter.parse(own | fields)
+
+
+class Listing(NamedTuple):
+    """Jobs, with what a reader should know about the search."""
+
+    jobs: list[Job[Any]]
+    warnings: list[str]
+    waits: dict[int, Any]
+    """For the ids of workflows, what they wait for."""
+    advice: list[str]
+    reach: list[str]
+    """If nothing was found, how far back the search could look, and then the retention."""
+
+
+@takes_target()
+async def jobs_for_reader(
+    conn: Connection, chosen: JobFilter, *, limit: int, before_id: int | None
+) -> Listing:
+    """Return jobs with placeholders for large values, and explain an empty result."""
+    async with reading.omitting_large(conn):
+        check = near_matches.settle if before_id else near_matches.for_export
+        wanted = (settled := await check(conn, chosen)).filter
+        jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
+        warnings = remarks.about_spelling(wanted)
+        if not jobs or wanted.tags_none:
+            warnings = await remarks.about(conn, wanted)
+        is_empty = not (jobs or before_id)
+        return Listing(
+            jobs,
+            [*warnings, *settled.remarks],
+            await workflows.waits(conn, [job.id for job in jobs]),
+            history.advice(wanted) if is_empty else [],
+            await history.reach(conn, wanted) if is_empty else [],
+        )
+
+
+@takes_target()
+async def failure_causes(
+    conn: Connection, *, queue: str | None, kind: str | None
+) -> tuple[list[Row], list[str]]:
+    """Return the causes of failed and retryable jobs, and remarks if there are none."""
+    rows = await causes.causes(conn, queue=queue, kind=kind)
+    terms = {name: value for name, value in (("queue", queue), ("kind", kind)) if value is not None}
+    return rows, [] if rows else await remarks.about(conn, terms)
+
+
+cancel_by_unique_key: Final = takes_target(merge.first)(change.cancel_by_unique_key)

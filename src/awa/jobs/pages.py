@@ -1,10 +1,9 @@
 """The console pages of jobs."""
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
@@ -22,7 +21,6 @@ from awa.core.units.formatting import Count, total
 from awa.jobs import change as jobs
 from awa.jobs import fleet, headings, read, table, whereabouts
 from awa.jobs.causes.panels import Panels, panels_of
-from awa.jobs.suggest import similar_searches
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import job_url, new_operation_url
@@ -30,7 +28,6 @@ from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
-from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
 from awa.toolkit.http.fleet import reading_all, select_job, unreachable
@@ -139,16 +136,12 @@ async def _find(
         listed = await near_matches.for_listing(target, wanted.filter, is_first_page=cursor is None)
         wanted = replace(wanted, filter=listed.filter)
         try:
-            if sort.removeprefix("-") in table.COLUMNS and not isinstance(target, Mapping):
-                page = await table.sorted_page(target, wanted.filter, sort, **paging)
-            else:
-                page = await fleet.list_jobs(target, wanted.filter, **paging)
+            page = await fleet.list_jobs(target, wanted.filter, sort=sort, **paging)
             if wanted.filter.state == "running":
-                await each(target, partial(table.add_workers, jobs=page.rows))
+                await fleet.add_workers(target, page.rows)
             await workflows.add_waits(target, page.rows)
             if not page.rows and cursor is None:
-                by_database = await each(target, lambda conn: similar_searches(conn, wanted))
-                similar = max(by_database.values(), key=len)
+                similar = await fleet.similar_searches(target, wanted)
         except TooSlow as refusal:
             slow = refusal
         try:

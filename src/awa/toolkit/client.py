@@ -79,6 +79,10 @@ class ClientBase:
         """The databases for a service that also works in a fleet."""
         return {SOLE: self.connection}
 
+    async def _home(self) -> ClientBase:
+        """Return the client of the database that has the unique jobs without a `key`."""
+        return self
+
     @property
     def settings(self) -> Settings:
         """The settings of the client. Raises ValidationError for an invalid variable."""

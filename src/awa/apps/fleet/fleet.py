@@ -281,6 +281,9 @@ class Fleet(AsyncClient):
     def _databases(self) -> Databases:
         return self._members.databases
 
+    async def _home(self) -> AsyncClient:
+        return await self._members.home()
+
     def _member(self, name: str, url: Url, listen_url: Url | None, *, alone: bool) -> Member:
         member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
         member.name, member.tasks, member.hooks = name, self.tasks, self.hooks

@@ -121,6 +121,11 @@ def is_fleet(target: Target | Mapping[str, object]) -> bool:
     return isinstance(target, Mapping) and SOLE not in target
 
 
+def sole(target: Target) -> AbstractAsyncContextManager[Connection]:
+    """Borrow the connection of a target that isn't a fleet."""
+    return as_databases(target)[SOLE]()
+
+
 def only(databases: Databases, names: Collection[str]) -> Databases:
     """Return the databases with these names, in their original order."""
     return {name: borrow for name, borrow in databases.items() if name in names}

@@ -25,7 +25,6 @@ from pydantic import (
     model_validator,
 )
 
-from awa.core.db.reading import clock
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_fields
 from awa.core.json import loads_strictly
 from awa.core.options import JobOptions, UniqueOpts, options_of
@@ -36,8 +35,8 @@ from awa.core.query.filter import JobFilter, Moment
 from awa.core.query.masking import NO_MASK, Mask
 from awa.core.query.search import SEARCH_MAX_CHARS, parse
 from awa.core.states import JobState
-from awa.jobs import read
-from awa.toolkit.fleet import Target, each
+from awa.jobs import fleet, read
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.openapi import COUNT, JOB, fields_of, shown
 from awa.toolkit.http.route import mask_of
@@ -284,7 +283,7 @@ vars(filter_fields)["__signature__"] = Signature(
 
 async def from_query(request: Request, target: Target) -> JobFilter:
     """Return the filter of a request, by the clock of its databases. Raises ValidationError."""
-    query, now = request.query_params, max((await each(target, clock)).values())
+    query, now = request.query_params, await fleet.clock(target)
     searched = parse(query["q"], now=now).filter.given() if "q" in query else {}
     fields: dict[str, Any] = {}
     doubled: list[str] = []

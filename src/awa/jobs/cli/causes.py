@@ -7,13 +7,13 @@ import typer
 
 from awa.core.db.run import Row
 from awa.core.query import remarks
-from awa.core.query.causes import causes
 from awa.core.query.filter import JobFilter
 from awa.core.query.search_words import word
 from awa.core.units.formatting import counted
+from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Scope, Session, run
 from awa.toolkit.cli.suggestions import command
 from awa.toolkit.client import ClientBase
 
@@ -35,26 +35,26 @@ def list_causes(
     limit: Annotated[int, typer.Option(help="Maximum number of causes.", min=1)] = 10,
 ) -> None:
     """Group failed and retryable jobs by their last error."""
-    terms = {name: one for name, one in {"queue": queue, "kind": kind}.items() if one is not None}
-    wanted = JobFilter.parse(terms)
+    given = {"queue": queue, "kind": kind}
+    terms = {name: value for name, value in given.items() if value is not None}
+    JobFilter.parse(terms)  # invalid options are reported without connecting
 
     async def work(session: Session[ClientBase]) -> None:
-        out = session.out
-        async with session.client.connection() as conn:
-            every = await causes(conn, queue=queue, kind=kind)
-            warnings = [] if every else await remarks.about(conn, wanted)
-        if out.as_json:
-            out.json(remarks.added({"items": every[:limit]}, warnings))
-            return
-        for cause in every[:limit]:
-            _show(context, out, cause, terms)
-        if every[limit:]:
-            out.say(f"There are {len(every):,} causes. To see more, raise --limit.", style="dim")
-        elif not every:
-            out.say("No jobs are failing.")
-        out.warn(warnings)
+        parts = await session.parts(fleet.failure_causes, queue=queue, kind=kind)
+        for out, (causes, warnings) in parts:
+            if out.as_json:
+                out.json(remarks.added({"items": causes[:limit]}, warnings))
+                continue
+            for cause in causes[:limit]:
+                _show(context, out, cause, terms)
+            if causes[limit:]:
+                more = f"There are {len(causes):,} causes. To see more, raise --limit."
+                out.say(more, style="dim")
+            elif not causes:
+                out.say("No jobs are failing.")
+            out.warn(warnings)
 
-    run(context, work, ClientBase)
+    run(context, work, ClientBase, Scope.TOGETHER)
 
 
 def _show(context: typer.Context, out: Output, cause: Row, terms: dict[str, Any]) -> None:

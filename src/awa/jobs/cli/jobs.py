@@ -1,7 +1,5 @@
 """`awa job …`: list, show and change single jobs. Use `awa bulk` to change many."""
 
-from collections.abc import Sequence
-from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import zip_longest
@@ -13,13 +11,12 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
-from awa import rules, workflows
+from awa import rules
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
-from awa.core.fleet.gather import SOLE, Databases
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
-from awa.core.query import history, near_matches, remarks, walk
+from awa.core.query import history, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import hidden_in_output
 from awa.core.query.shown import shown
@@ -27,6 +24,7 @@ from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import attempts, brief
 from awa.jobs import change as jobs_change
+from awa.jobs import fleet
 from awa.jobs.causes.cli import count
 from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, export, whereabouts
@@ -39,7 +37,7 @@ from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
 from awa.toolkit.cli.search import SearchWords, read_search
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
 
 ARGS_SHOWN_LINES = 40
@@ -165,43 +163,29 @@ def list_jobs(
     """List jobs, newest first."""
     refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
     options = {"state": state, "kind": kind, "queue": queue, "tag": tag}
-    given = {name: one for name, one in options.items() if one is not None}
+    given = {name: value for name, value in options.items() if value is not None}
     searched = read_search(words).given()
     if twice := given.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
     chosen = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
+    if before_id is not None:
+        require_choice(context, allow_all=False)
 
     async def work(session: Session[JobMethods]) -> None:
-        async with session.client.connection() as conn, omitting_large(conn):
-            check = near_matches.settle if before_id else near_matches.for_export
-            wanted = (settled := await check(conn, chosen)).filter
-            jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
-            warnings = remarks.about_spelling(wanted)
-            if not jobs or wanted.tags_none:
-                warnings = await remarks.about(conn, wanted)
-            warnings += settled.remarks
-            here: Databases = {session.out.database or SOLE: lambda: nullcontext(conn)}
-            hints = [] if jobs or before_id else await history.hints(here, wanted)
-            waits = await workflows.waits(conn, [job.id for job in jobs])
-        if session.out.as_json:
-            warnings += list_read(context).values()
-        _list(session.out, jobs, limit, warnings, waits, hints=hints)
+        pages = await session.parts(fleet.jobs_for_reader, chosen, limit=limit, before_id=before_id)
+        for out, listing in pages:
+            _list(context, out, listing, limit)
 
-    run(context, work, JobMethods)
+    run(context, work, JobMethods, Scope.TOGETHER)
 
 
-def _list(
-    out: Output,
-    jobs: Sequence[Job[Any]],
-    limit: int,
-    warnings: list[str],
-    waits: dict[int, Any],
-    *,
-    hints: list[str],
-) -> None:
+def _list(context: typer.Context, out: Output, listing: fleet.Listing, limit: int) -> None:
+    jobs, warnings, waits, advice, reach = listing
+    hints = [*advice, *remarks.by_database({out.database or "": reach[:1]}), *reach[1:]]
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:
         page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
+        warnings = [*warnings, *list_read(context).values()]
         out.json(remarks.added(page | history.field(hints), warnings))
         return
     lines = [job_line(job) | {"waits": waits.get(job.id, {}).get("description")} for job in jobs]
@@ -280,20 +264,22 @@ def cancel(
     opts = unique_opts(unique_by)
     given = None if args is None else json_value(args, "--args")
 
-    async def work(session: Session[JobMethods]) -> None:
+    async def by_id(session: Session[JobMethods]) -> None:
+        assert job_id is not None
         warnings: list[str] = []
-        if job_id is not None:
-            async with session.client.connection() as conn:
-                job = await jobs_change.cancel_job(conn, job_id, warn=warnings.extend)
-        else:
-            job = await session.client.cancel_by_unique_key(
-                given, kind=kind, queue=queue, unique_opts=opts
-            )
-        session.out.result(
-            remarks.added(job_document(job), warnings), f"Job {job.id} is {job.state}."
-        )
+        async with session.client.connection() as conn:
+            job = await jobs_change.cancel_job(conn, job_id, warn=warnings.extend)
+        result = remarks.added(job_document(job), warnings)
+        session.out.result(result, f"Job {job.id} is {job.state}.")
 
-    run(context, work, JobMethods, Scope.CHOSEN)
+    async def by_key(session: Session[JobMethods]) -> None:
+        key = jobs_change.key_of(given, {"kind": kind, "queue": queue, "unique_opts": opts})
+        for out, job in await session.parts(fleet.cancel_by_unique_key, key):
+            out.result(job_document(job), f"Job {job.id} is {job.state}.")
+
+    if job_id is None:
+        require_choice(context)
+    run(context, by_key if job_id is None else by_id, JobMethods, Scope.TOGETHER)
 
 
 @app.command("retry")
