@@ -1,8 +1,6 @@
 """The HTTP API for health, metrics, kinds, runtimes and statistics."""
 
-import asyncio
 from contextlib import suppress
-from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request, Response
@@ -15,12 +13,11 @@ from awa.core.db.errors import DISK_FULL_HINT
 from awa.core.db.migrate import check_schema
 from awa.core.engine import runtimes
 from awa.core.errors import AwaError, DatabaseError
-from awa.core.fleet.gather import gather
 from awa.core.telemetry.metrics import metrics_text, read_metrics, registry
 from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
-from awa.toolkit.http.fleet import databases_of, problem_of, reading_each
+from awa.toolkit.http.fleet import databases_of, problems_of, reading_each
 from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
@@ -89,15 +86,12 @@ async def _is_disk_full(context: ServerContext) -> bool:
     return has_failed or await context.recent.get("disk", DISK_MAX_AGE_S, check)
 
 
-async def _member_problem(member: ServerContext) -> str | None:
-    try:
-        return await problem_of(member) or (disk.FULL if await _is_disk_full(member) else None)
-    except AwaError as error:
-        return error.message
+async def _disk_problem(member: ServerContext) -> str | None:
+    return disk.FULL if await _is_disk_full(member) else None
 
 
 async def _fleet_ready(context: ServerContext) -> dict[str, Any]:
-    problems = await asyncio.gather(*map(_member_problem, context.members.values()))
+    problems = await problems_of(context, _disk_problem)
     if all(problems):
         raise DatabaseError("no database of the fleet is available")
     checks = {"databases": f"{problems.count(None)} of {len(problems)}"}
@@ -237,15 +231,11 @@ async def overview(context: ServerContext) -> dict[str, Any]:
     """Return the overview, at most `CACHE_MAX_AGE_S` old. Callers must not change it."""
 
     async def read() -> dict[str, Any]:
-        if not context.members:
-            async with context.reading() as conn:
-                return await read_one(context.name, conn)
         left_out: dict[str, str] = {}
-        found = await gather(databases_of(context, ServerContext.reading, left_out), read_one)
-        why = {name: left_out.get(name, "the database is too busy") for name in found.errors}
-        return fleet.overview(found.results, why)
-
-    read_one = partial(fleet.read_overview, stale_after_s=context.settings.stale_after_s)
+        databases = databases_of(context, ServerContext.reading, left_out)
+        return await fleet.overview(
+            databases, context.name, left_out, stale_after_s=context.settings.stale_after_s
+        )
 
     return await context.recent.get("overview", CACHE_MAX_AGE_S, read)
 

@@ -10,20 +10,17 @@ from rich.console import Group
 from rich.padding import Padding
 from rich.text import Text
 
-from awa.core.db.run import Connection
 from awa.core.errors import AwaError
-from awa.core.fleet.gather import Databases, gather, without_name
-from awa.core.fleet.nodes import identity
+from awa.core.fleet.gather import without_name
 from awa.core.settings import Settings
-from awa.monitoring import diagnosis, installation
+from awa.monitoring.doctor import examine
 from awa.monitoring.findings import Finding, Severity, by_severity, report
-from awa.monitoring.fleet import citus_findings, control_findings, node_findings
 from awa.monitoring.receivers import check_receivers
 from awa.monitoring.version_findings import about_versions
 from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Session, connections, database, hiding_secrets, run_client
+from awa.toolkit.cli.session import connections, database, hiding_secrets, run_client
 from awa.toolkit.cli.suggestions import same_database
 from awa.toolkit.client import ClientBase
 
@@ -34,7 +31,6 @@ class Unhealthy(AwaError):
     code = "unhealthy"
 
 
-_Findings = tuple[list[Finding], list[Finding]]
 _STYLES: Final = {
     Severity.OK: "green",
     Severity.NOTE: "blue",
@@ -55,12 +51,13 @@ def doctor(
     options = options_of(context)
     if urls := find_fleet(options):
         is_whole = options.member is None
-        installed, running = asyncio.run(_examine_fleet(connections(urls), is_whole=is_whole))
+        installed, running, errors = asyncio.run(examine(connections(urls), is_whole=is_whole))
+        installed[:0] = [_problem(error, name).of(name) for name, error in errors.items()]
     else:
         with database(options) as url:
             try:
-                installed, running = run_client(
-                    ClientBase(url), options, _examine_one, must_fit=False
+                installed, running, _ = run_client(
+                    ClientBase(url), options, lambda session: session.call(examine), must_fit=False
                 )
             except AwaError as error:
                 installed, running = [_problem(error)], []
@@ -88,35 +85,6 @@ def _problem(error: AwaError, name: str = "") -> Finding:
     seen = describe(error)
     title = without_name(seen.message, name)
     return Finding(error.code, Severity.PROBLEM, title, next_step=seen.hint or "")
-
-
-async def _examine_fleet(databases: Databases, *, is_whole: bool) -> _Findings:
-    found = await gather(databases, lambda _, conn: _examine(conn))
-    installed = [_problem(error, name).of(name) for name, error in found.errors.items()]
-    running: list[Finding] = []
-    for name, (of_installation, of_system) in found.results.items():
-        installed += [one.of(name) for one in of_installation]
-        running += [one.of(name) for one in of_system]
-    reachable = {name: databases[name] for name in found.results}
-    nodes = await gather(reachable, lambda _, conn: identity(conn))
-    installed += node_findings(nodes.results, databases)
-    running += await control_findings(databases) if is_whole else []
-    if not found.errors:
-        installed += await citus_findings(databases)
-    return installed, running
-
-
-async def _examine_one(session: Session[ClientBase]) -> _Findings:
-    async with session.client.connection() as conn:
-        return await _examine(conn)
-
-
-async def _examine(conn: Connection) -> _Findings:
-    """Return the findings about the installation and about the running system."""
-    installed = await installation.examine(conn)
-    if installed[-1].code in {installation.OUTDATED, installation.UNREADABLE}:
-        return installed, []
-    return installed, await diagnosis.examine(conn, stale_after_s=Settings.from_env().stale_after_s)
 
 
 def _show(out: Output, findings: list[Finding]) -> None:

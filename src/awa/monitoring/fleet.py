@@ -3,7 +3,10 @@
 from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
+from awa.core.db import run
+from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection, Row
+from awa.core.errors import AwaError
 from awa.core.fleet import controls
 from awa.core.fleet.gather import Databases, gather
 from awa.core.fleet.nodes import identity, problems
@@ -12,31 +15,66 @@ from awa.core.telemetry.metrics import Family, Gauge, capturing
 from awa.core.units.formatting import STATES, known_sum, total
 from awa.monitoring import service
 from awa.monitoring.findings import Finding, Severity, by_severity, report
+from awa.toolkit.fleet import Target, takes_target
 
 _up = Gauge(
     "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"
 )
 
 
-async def read_overview(name: str | None, conn: Connection, *, stale_after_s: float) -> Row:
-    """Return the overview of one database. `name` is its name in a fleet."""
+async def overview(
+    target: Target, name: str | None, left_out: Mapping[str, str], *, stale_after_s: float
+) -> Row:
+    """Return the overview of a fleet, or of one database that has this `name` in its fleet.
+
+    `left_out` has the reasons to show for the databases that fail.
+    """
+    outcome = await gather(
+        target, lambda member, conn: _read(conn, member or name, stale_after_s=stale_after_s)
+    )
+    reasons = {down: left_out.get(down, "the database is too busy") for down in outcome.errors}
+    return outcome.merged(lambda parts: _totals(parts.results, reasons))
+
+
+async def status(
+    target: Target, name: str | None, *, stale_after_s: float
+) -> tuple[Row, dict[str, AwaError]]:
+    """As `overview`, but check the schemas first, and also return the errors of a fleet."""
+
+    async def read(member: str, conn: Connection) -> Row:
+        await check_schema(conn)
+        return await _read(conn, member or name, stale_after_s=stale_after_s)
+
+    outcome = await gather(target, read)
+    return outcome.merged(lambda parts: _totals(parts.results, parts.reasons)), outcome.errors
+
+
+@takes_target()
+async def storage(conn: Connection) -> Row:
+    """Return the storage engine and its size."""
+    (row,) = await run.rows(conn, "monitoring/storage")
+    return row
+
+
+async def _read(conn: Connection, name: str | None, *, stale_after_s: float) -> Row:
     seen: Row = dict(await service.overview(conn, stale_after_s=stale_after_s))
     if name is not None:
         seen |= await identity(conn)
-        seen["diagnosis"]["findings"] = [one.of(name) for one in seen["diagnosis"]["findings"]]
+        diagnosis = seen["diagnosis"]
+        diagnosis["findings"] = [finding.of(name) for finding in diagnosis["findings"]]
     return seen
 
 
-def overview(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> dict[str, Any]:
+def _totals(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> Row:
     """Return the totals and the diagnosis of a fleet, from the overviews of its databases."""
     parts = list(databases.values())
     findings = [_unreachable(name, why) for name, why in unreachable.items()]
     findings += node_findings(databases, {*databases, *unreachable})
-    findings += [found for one in parts for found in one["diagnosis"]["findings"]]
+    findings += [finding for part in parts for finding in part["diagnosis"]["findings"]]
     return {
-        "totals": {str(state): total(one["totals"][state] for one in parts) for state in STATES},
+        "totals": {str(state): total(part["totals"][state] for part in parts) for state in STATES},
         "throughput": {
-            name: known_sum(one["throughput"][name] for one in parts)
+            name: known_sum(part["throughput"][name] for part in parts)
             for name in (f"{event}_per_s" for event in service.THROUGHPUT)
         },
         "series": _series(parts),
@@ -55,7 +93,7 @@ def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[
 
 async def control_findings(databases: Databases) -> list[Finding]:
     """Report controls that differ between the databases, and members that aren't listed."""
-    found = (await gather(databases, lambda _, conn: controls.read(conn))).results
+    stored = (await gather(databases, lambda _, conn: controls.read(conn))).results
     return [
         Finding(
             "fleet_member_dropped",
@@ -64,7 +102,7 @@ async def control_findings(databases: Databases) -> list[Finding]:
             "No worker with this list runs them, and no search or operation finds them.",
             f"List it until its jobs have ended, and then run: awa migrate --remove {name}",
         )
-        for name in controls.dropped(found, databases)
+        for name in controls.dropped(stored, databases)
     ] + [
         Finding(
             "fleet_differs",
@@ -73,14 +111,14 @@ async def control_findings(databases: Databases) -> list[Finding]:
             "Jobs are treated differently, depending on the database that holds them.",
             "Unless that is intended, set it or end it without --database.",
         )
-        for difference in controls.differences(found)
+        for difference in controls.differences(stored)
     ]
 
 
 async def citus_findings(databases: Databases) -> list[Finding]:
     """Report several Citus clusters, or each node that holds shards but isn't in the fleet."""
-    found = await gather(databases, lambda _, conn: citus_node(conn))
-    if names := in_different_clusters(found.results):
+    outcome = await gather(databases, lambda _, conn: citus_node(conn))
+    if names := in_different_clusters(outcome.results):
         return [
             Finding(
                 "citus_clusters",
@@ -118,7 +156,7 @@ def _unreachable(name: str, why: str) -> Finding:
 def _series(parts: Sequence[Row]) -> list[Row]:
     """Add up the rates of each minute. Percentiles can't be added."""
     minutes: dict[Any, list[Row]] = {}
-    for minute in (minute for one in parts for minute in one["series"]):
+    for minute in (minute for part in parts for minute in part["series"]):
         minutes.setdefault(minute["at"], []).append(minute)
     return [
         {"at": at}
@@ -139,8 +177,8 @@ async def read_gauges(databases: Databases) -> list[Family]:
         with capturing(families, name):
             await service.update_gauges(conn)
 
-    found = await gather(databases, read)
+    outcome = await gather(databases, read)
     for name in databases:
         with capturing(families, name):
-            _up.set(int(name not in found.unreachable), name)
+            _up.set(int(name not in outcome.unreachable), name)
     return list(families.values())

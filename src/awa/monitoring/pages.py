@@ -18,10 +18,9 @@ from awa.toolkit.console import charts, failures
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
-from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import reading, served
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -78,7 +77,7 @@ async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
     seen = await overview(served(request))
     series = charts.since_known(seen["series"], "started_per_s")
-    marks = await _marks(request)
+    marks = await timeline.marks(target_of(request))
     if served(request).members:
         return render(
             request,
@@ -97,7 +96,7 @@ async def overview_page(request: Request) -> Response:
         seen=seen,
         in_numbers=in_numbers,
         breaker_fits=breaker_fits,
-        severity_of={one.code: one.severity for one in seen["diagnosis"]["findings"]},
+        severity_of={finding.code: finding.severity for finding in seen["diagnosis"]["findings"]},
         operation_headline=batch.headline,
         waiting=seen["totals"]["available"],
         fullest=max((row["available"].jobs for row in seen["backlog"]), default=0),
@@ -109,11 +108,6 @@ async def overview_page(request: Request) -> Response:
         minutes=len(series),
         has_figures=any(minute["started_per_s"] is not None for minute in series),
     )
-
-
-async def _marks(request: Request) -> list[charts.Row]:
-    async with reading_all(request) as target:
-        return [event for part in (await each(target, timeline.marks)).values() for event in part]
 
 
 def _values(series: Sequence[charts.Row], column: str) -> list[float | None]:

@@ -5,9 +5,8 @@ from typing import Any, Final
 
 import typer
 
-from awa.core.db.migrate import check_schema
-from awa.core.db.run import Connection, Row
-from awa.core.fleet.gather import gather
+from awa.core.db.run import Row
+from awa.core.errors import AwaError
 from awa.core.settings import Settings
 from awa.core.units.formatting import format_span, outlook_words
 from awa.monitoring import fleet
@@ -17,6 +16,7 @@ from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.session import Session, connections, hiding_secrets, run, whole_fleet
 from awa.toolkit.client import ClientBase
+from awa.toolkit.fleet import Target
 
 _COLUMNS: Final = (
     Column("health", "HEALTH"),
@@ -38,30 +38,27 @@ def status(context: typer.Context) -> None:
     if not (urls := whole_fleet(options, quiet=True)):
         run(context, _show_one, ClientBase, must_fit=False)
         return
-    found = asyncio.run(gather(connections(urls), _read))
-    down = found.reasons
-    seen = fleet.overview(found.results, down)
+    seen, errors = asyncio.run(_status(connections(urls), None))
+    parts, down = seen["databases"], seen["unreachable"]
     rows = [
-        (_EMPTY | {"health": "unavailable"} if name in down else _line(found.results[name]))
+        (_EMPTY | {"health": "unavailable"} if name in down else _line(parts[name]))
         | {"database": name}
         for name in urls
     ]
     without = f"without {', '.join(down)}" if down else seen["diagnosis"]["severity"]
     rows.append(_figures(seen) | {"database": "total", "health": without})
-    if found.results:
+    if parts:
         _show(Output(as_json=options.as_json), seen, rows, DATABASE_COLUMN)
-    check_all_done(list(urls), found.errors)
+    check_all_done(list(urls), errors)
 
 
 async def _show_one(session: Session[ClientBase]) -> None:
-    async with session.client.connection() as conn:
-        seen = await _read(session.out.database, conn)
+    seen, _ = await session.call(_status, session.out.database)
     _show(session.out, seen, [_line(seen)])
 
 
-async def _read(name: str | None, conn: Connection) -> Row:
-    await check_schema(conn)
-    return await fleet.read_overview(name, conn, stale_after_s=Settings.from_env().stale_after_s)
+async def _status(target: Target, name: str | None) -> tuple[Row, dict[str, AwaError]]:
+    return await fleet.status(target, name, stale_after_s=Settings.from_env().stale_after_s)
 
 
 def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
@@ -72,7 +69,8 @@ def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
     for queue in seen.get("backlog", ()):
         out.say(f"{queue['queue']} ({queue['available'].words()} waiting) {outlook_words(queue)}.")
     findings = seen["diagnosis"]["findings"]
-    out.warn(dict.fromkeys(f"{one.title}." for one in findings if one.code in _OF_RULES))
+    titles = (f"{finding.title}." for finding in findings if finding.code in _OF_RULES)
+    out.warn(dict.fromkeys(titles))
     if seen["diagnosis"]["severity"] != Severity.OK:
         out.say(f"\n{seen['diagnosis']['summary']}. For details, run: awa doctor")
 

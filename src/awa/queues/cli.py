@@ -186,7 +186,7 @@ def limit(
     changes = _limits(max_running, rate)
 
     async def work(session: Session[QueueMethods]) -> None:
-        parts: Sequence[tuple[Output, service.QueueState]]
+        parts: Sequence[tuple[Output, Any]]
         if changes:
             checked = service.queue_limits(**changes)
             parts = await session.parts(service.set_limits, queue, checked, reason=reason)

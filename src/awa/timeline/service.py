@@ -14,13 +14,14 @@ from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_actor, check
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field, suggestion
-from awa.core.fleet.gather import SOLE, Databases, gather
+from awa.core.fleet.gather import Databases, gather, is_fleet
 from awa.core.formats.tables import Format
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query.values import hide_value
 from awa.core.units.times import InvalidTime, typed_time
 from awa.timeline.wording import ACTIONS, TYPES, actor_words, describe
 from awa.toolkit import merge
+from awa.toolkit.fleet import Target, each
 
 MARKS_MAX_COUNT: Final = 200
 MARKS_PERIOD: Final = timedelta(minutes=65)
@@ -116,7 +117,7 @@ async def page(
 
 async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIterator[bytes]:
     """Return the blocks of a file with all events. Raises an error before the first, if it can."""
-    names = COLUMNS if SOLE in databases else ("database", *COLUMNS)
+    names = ("database", *COLUMNS) if is_fleet(databases) else COLUMNS
     read = partial(page, databases, wanted, limit=PAGE_MAX_ROWS, complete=True)
 
     async def blocks(events: list[Event], cursor: str | None) -> AsyncIterator[bytes]:
@@ -128,11 +129,11 @@ async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIte
     return blocks(*await read())
 
 
-async def marks(conn: Connection, queue: str | None = None) -> list[Event]:
+async def marks(target: Target, queue: str | None = None) -> list[Event]:
     """Return the events that can explain a change in a chart: all but those of single jobs."""
     wanted = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
-    events = await _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True)
-    return [{**event, "actor": actor_words(event)} for event in events]
+    parts = await each(target, lambda conn: _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True))
+    return [{**event, "actor": actor_words(event)} for part in parts.values() for event in part]
 
 
 async def _read(

@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from awa.core.db import run as db
 from awa.core.db.catalog import LANES, Storage
 from awa.core.db.convert import convert_to_lanes
 from awa.core.db.migrate import migrate as apply_pending
@@ -14,16 +13,16 @@ from awa.core.db.migrate import pending, render_sql
 from awa.core.db.pool import connect
 from awa.core.errors import invalid_field
 from awa.core.fleet import nodes
-from awa.core.fleet.gather import Databases, gather
+from awa.core.fleet.gather import Databases
 from awa.core.query import remarks
 from awa.core.settings import Settings
 from awa.core.units.formatting import quantity
-from awa.monitoring.fleet import control_findings
+from awa.monitoring import fleet as monitoring
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.fleet import check_all_done
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
-from awa.toolkit.cli.session import Session, connections, database, run, whole_fleet
+from awa.toolkit.cli.session import Scope, Session, connections, database, run, whole_fleet
 from awa.toolkit.client import ClientBase
 
 
@@ -104,24 +103,22 @@ async def _migrate_fleet(
 
     if not only_pending:
         done = await nodes.migrate_all(databases, storage=storage, on_migrated=report)
-        for name, one in done.items():
-            for label in one.get("received", ()):
+        for name, part in done.items():
+            for label in part.get("received", ()):
                 out.say(f"{name}: received {label}")
-        warnings = [f"{one.title}. {one.next_step}" for one in await control_findings(databases)]
-        members = ", ".join(f"{name} (node {one['node']})" for name, one in done.items())
+        findings = await monitoring.control_findings(databases)
+        warnings = [f"{finding.title}. {finding.next_step}" for finding in findings]
+        members = ", ".join(f"{name} (node {part['node']})" for name, part in done.items())
         result = remarks.added({"databases": done}, warnings)
         out.result(result, f"The fleet is {'migrated' if warnings else 'ready'}: {members}.")
         return
-    found = await gather(databases, lambda _, conn: pending(conn, storage=storage))
-    current = {name: databases[name] for name, names in found.results.items() if not names}
-    numbers = await gather(current, lambda _, conn: nodes.node_number(conn))
-    for name, names in found.results.items():
-        if numbers.results.get(name, 0) is None:
-            names.append("node number")
+    outcome = await nodes.pending_in_all(databases, storage)
+    for name, names in outcome.results.items():
         report(name, names)
     if out.as_json:
-        out.json({"databases": {name: {"pending": one} for name, one in found.results.items()}})
-    check_all_done(list(databases), found.errors | numbers.errors)
+        parts = {name: {"pending": names} for name, names in outcome.results.items()}
+        out.json({"databases": parts})
+    check_all_done(list(databases), outcome.errors)
 
 
 app = typer.Typer(help="Show or convert the storage engine.", no_args_is_help=True)
@@ -135,21 +132,19 @@ _WORDS = {
 @app.command("status")
 def status(context: typer.Context) -> None:
     """Show which storage the schema has, and how much it holds."""
-    run(context, _status, ClientBase)
+    run(context, _status, ClientBase, Scope.TOGETHER)
 
 
 async def _status(session: Session[ClientBase]) -> None:
-    async with session.client.connection() as conn:
-        found = await db.row(conn, "monitoring/storage")
-    assert found is not None
-    about = found["rows_about"]
-    rows = "size not estimated yet" if about is None else f"about {quantity(about, 'row')} in lanes"
-    words = (
-        f"{found['storage']}: {_WORDS[found['storage']]}.\n{rows}, {found['bytes'] / 1e6:,.1f} MB"
-    )
-    if found["storage"] == "canonical":
-        words += "\nTo convert it to lanes, stop all workers and run: awa storage convert"
-    session.out.result(found, words)
+    for out, row in await session.parts(monitoring.storage):
+        engine, about = row["storage"], row["rows_about"]
+        size = "size not estimated yet"
+        if about is not None:
+            size = f"about {quantity(about, 'row')} in lanes"
+        words = f"{engine}: {_WORDS[engine]}.\n{size}, {row['bytes'] / 1e6:,.1f} MB"
+        if engine == "canonical":
+            words += "\nTo convert it to lanes, stop all workers and run: awa storage convert"
+        out.result(row, words)
 
 
 @app.command("convert")

@@ -6,9 +6,7 @@ import typer
 from rich.padding import Padding
 from rich.text import Text
 
-from awa.core.db.migrate import check_schema
 from awa.core.errors import Conflict
-from awa.core.fleet.gather import gather
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
@@ -57,27 +55,22 @@ def check(
 
     options = options_of(context)
     with exported_url(options):
-        found = select_databases(load_client(client), options)
-        run_client(found, options, lambda session: _check(session, strict), must_fit=False)
+        chosen = select_databases(load_client(client), options)
+        run_client(chosen, options, lambda session: _check(session, strict), must_fit=False)
 
 
 async def _check(session: Session[Any], strict: bool) -> None:
     from awa.workflows import check as checking
+    from awa.workflows import fleet
 
     out, tasks, databases = session.out, session.client.tasks, session.client._databases
-    if out.database in databases:
-        databases = {out.database: databases[out.database]}
-    # A database that is left out could hold the workflows that don't fit.
-    for error in (await gather(databases, lambda _, conn: check_schema(conn))).errors.values():
-        raise error
-    ids = {name: await checking.open_ids(borrow, tasks) for name, borrow in databases.items()}
+    ids = await fleet.open_ids(databases, tasks, out.database)
     report, done = checking.Report(), 0
     if total := sum(map(len, ids.values())):
         with progress(out, "Replaying", total, "workflows") as bar:
             bar.at(0)
-            for name, borrow in databases.items():
-                async for jobs in checking.check(borrow, tasks, ids[name], report):
-                    bar.at(done := done + jobs)
+            async for jobs in fleet.replay(databases, tasks, ids, report):
+                bar.at(done := done + jobs)
     findings = report.findings()
     _list(out, findings)
     refused = report.unfit + report.doubtful * strict

@@ -11,7 +11,15 @@ from awa.core.engine.change import check_job_id, get_job
 from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated
 from awa.core.fleet import controls
 from awa.core.fleet.config import FLEET_MAX_DATABASES
-from awa.core.fleet.gather import Databases, gather, named_errors, responsive, without_name
+from awa.core.fleet.gather import (
+    Databases,
+    Gathered,
+    gather,
+    named_errors,
+    only,
+    responsive,
+    without_name,
+)
 from awa.core.job import Job
 from awa.core.units.formatting import quantity
 
@@ -92,6 +100,17 @@ async def migrate_all(
         | ({"received": received[name]} if received[name] else {})
         for name in databases
     }
+
+
+async def pending_in_all(databases: Databases, storage: Storage | None) -> Gathered[list[str]]:
+    """Return what `migrate_all` would apply to each database, including a "node number"."""
+    pending = await gather(databases, lambda _, conn: migrate.pending(conn, storage=storage))
+    current = only(databases, [name for name, names in pending.results.items() if not names])
+    numbers = await gather(current, lambda _, conn: node_number(conn))
+    for name, number in numbers.results.items():
+        if number is None:
+            pending.results[name].append("node number")
+    return Gathered(pending.results, pending.errors | numbers.errors)
 
 
 async def remove(databases: Databases, name: str) -> bool:

@@ -5,7 +5,7 @@ check is left out at once, so it doesn't slow down the pages of the others.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -141,6 +141,20 @@ def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -
         raise DatabaseError(problem)
 
     return {name: partial(transaction, name, member) for name, member in fleet.members.items()}
+
+
+async def problems_of(
+    fleet: ServerContext, check: Callable[[ServerContext], Awaitable[str | None]]
+) -> list[str | None]:
+    """Return for each database why it can't be used, or what `check` has found, or None."""
+
+    async def problem(member: ServerContext) -> str | None:
+        try:
+            return await problem_of(member) or await check(member)
+        except AwaError as error:
+            return error.message
+
+    return await asyncio.gather(*map(problem, fleet.members.values()))
 
 
 async def problem_of(member: ServerContext) -> str | None:

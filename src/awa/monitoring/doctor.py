@@ -1,0 +1,48 @@
+"""The examination of `awa doctor`, of one database or of a fleet."""
+
+from typing import NamedTuple
+
+from awa.core.db.run import Connection
+from awa.core.errors import AwaError
+from awa.core.fleet.gather import Target, as_databases, gather, is_fleet, only, sole
+from awa.core.fleet.nodes import identity
+from awa.core.settings import Settings
+from awa.monitoring import diagnosis, installation
+from awa.monitoring.findings import Finding
+from awa.monitoring.fleet import citus_findings, control_findings, node_findings
+
+
+class Examination(NamedTuple):
+    """The findings about the installation and about the running system."""
+
+    installed: list[Finding]
+    running: list[Finding]
+    errors: dict[str, AwaError]
+    """The databases of a fleet that couldn't be examined."""
+
+
+async def examine(target: Target, *, is_whole: bool = True) -> Examination:
+    """Examine each database. If they are the whole fleet, also compare their controls."""
+    if not is_fleet(target):
+        async with sole(target) as conn:
+            return Examination(*await _examine(conn), {})
+    databases = as_databases(target)
+    outcome = await gather(databases, lambda _, conn: _examine(conn))
+    installed: list[Finding] = []
+    running: list[Finding] = []
+    for name, (of_installation, of_system) in outcome.results.items():
+        installed += [finding.of(name) for finding in of_installation]
+        running += [finding.of(name) for finding in of_system]
+    nodes = await gather(only(databases, outcome.results), lambda _, conn: identity(conn))
+    installed += node_findings(nodes.results, databases)
+    running += await control_findings(databases) if is_whole else []
+    if not outcome.errors:
+        installed += await citus_findings(databases)
+    return Examination(installed, running, outcome.errors)
+
+
+async def _examine(conn: Connection) -> tuple[list[Finding], list[Finding]]:
+    installed = await installation.examine(conn)
+    if installed[-1].code in {installation.OUTDATED, installation.UNREADABLE}:
+        return installed, []
+    return installed, await diagnosis.examine(conn, stale_after_s=Settings.from_env().stale_after_s)
