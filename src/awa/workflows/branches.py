@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from types import coroutine
 from typing import Any, Final
 
+from awa.core.interpreter.frames import IN_OTHER_TASK, primitive_of, timeouts_in
 from awa.workflows.errors import Stopped, Suspended, WorkflowError
-from awa.workflows.frames import IN_OTHER_TASK, primitive_of, timeouts_in
 from awa.workflows.journal import Entry
 
 # After this many turns, the branches let the event loop run.

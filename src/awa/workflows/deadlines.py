@@ -15,9 +15,9 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from awa.core.interpreter.frames import timeouts_in
 from awa.core.outcome import TerminalError, decision_in
 from awa.workflows.branches import Branch
-from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
 
 Replay: TypeAlias = Any  # which is built on this module

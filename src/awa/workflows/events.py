@@ -15,9 +15,9 @@ from typing import Any, Final, TypeAlias
 
 from pydantic_core import to_json
 
+from awa.core.interpreter.frames import timeouts_in
 from awa.workflows.branches import Branch, Branches
 from awa.workflows.deadlines import TIMEOUT, Deadlines
-from awa.workflows.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
 from awa.workflows.listening import signalled, signalled_rival, warn_of_lost_signal
 from awa.workflows.wait import ENDED_S, RECORDED_S, Wait

@@ -13,9 +13,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from awa.apps.worker.exceptions import only_exceptions
-from awa.apps.worker.isolation import ReusedTask
 from awa.apps.worker.job import RunningJob
 from awa.core.engine import metrics
+from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
 from awa.core.tasks.task import Event, Hook, JobEvent
 

@@ -1,7 +1,7 @@
 """Runners: asyncio tasks that run the handlers of a queue, one job after the other.
 
 One asyncio task per job would cost more than the rest of a small job. So a runner continues with
-the next job. It ends and is replaced if a handler has left anything behind (see `isolation`), so
+the next job. It ends and is replaced if a handler has left anything behind (see `ReusedTask`), so
 that no handler is affected by another.
 
 There are up to `size` runners. Each one that starts a job wakes the next if there are more jobs.
@@ -18,9 +18,9 @@ from typing import Final, TypeAlias
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.execution import decide, run_attempt
 from awa.apps.worker.hooks import Hooks
-from awa.apps.worker.isolation import ReusedTask
 from awa.apps.worker.starts import uptime_s
 from awa.apps.worker.threads import Threads
+from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
 from awa.core.query.job_secrets import JobSecrets
 from awa.core.tasks.task import Tasks

@@ -11,6 +11,7 @@ from itertools import pairwise
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final
 
+_WORKFLOWS: Final = "awa.workflows"
 _PRIMITIVES: Final = ("asyncio.locks", "asyncio.queues")
 IN_OTHER_TASK: Final = object()  # before Python 3.12, `asyncio.wait_for` waits in a new task
 
@@ -42,7 +43,7 @@ def timeouts_in(coroutine: Any) -> list[asyncio.Timeout]:
     held = [
         value
         for suspended, frame in _awaiting(coroutine)
-        if frame.f_globals.get("__package__") != __package__
+        if frame.f_globals.get("__package__") != _WORKFLOWS
         for value in gc.get_referents(suspended)
     ]
     return list(dict.fromkeys(_timeouts_among(held)))
@@ -85,5 +86,5 @@ def primitive_of(coroutine: Any, future: object) -> Hashable | None:
         return id(frames[-1].f_locals.get("self")), frames[-1].f_code
     if frames[-1].f_code is asyncio.wait_for.__code__ and _is_primitive(frames[-1].f_locals["fut"]):
         return IN_OTHER_TASK
-    own = next((name for name in modules if not name.startswith("awa.workflows.")), None)
+    own = next((name for name in modules if not name.startswith(f"{_WORKFLOWS}.")), None)
     return future if modules[-1] == own and not getattr(future, "_callbacks", None) else None
