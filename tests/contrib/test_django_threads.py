@@ -5,9 +5,10 @@ import threading
 from typing import Any
 
 import pytest
-from asgiref.sync import sync_to_async
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
 import awa
+from awa.contrib.django import threads
 from awa.contrib.django.tasks import DjangoTasks
 
 
@@ -36,3 +37,17 @@ async def test_hanging_call_delays_no_other_job_and_threads_are_reused(database_
             assert await run() == await run()
         finally:
             go_on.set()
+
+
+@pytest.mark.usefixtures("django_db")
+async def test_jobs_share_the_default_thread_on_an_unknown_asgiref(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert threads._IS_KNOWN
+    monkeypatch.setattr(threads, "_IS_KNOWN", False)
+    default, called = await sync_to_async(threading.current_thread)(), []
+    with threads.orm_thread(ThreadSensitiveContext()):
+        assert await sync_to_async(threading.current_thread)() is default
+    threads.call_in_default_thread(lambda: called.append(threading.current_thread()))
+    assert called == [default]
+    assert threads.has_orm_thread()  # so that an enqueue joins Django's transaction

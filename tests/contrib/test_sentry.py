@@ -135,3 +135,24 @@ async def test_failure_in_a_process_has_the_frames_and_scope_of_its_handler(
     assert (event["user"], event["tags"]["job.kind"]) == ({"id": "bob"}, "pay")
     assert event["tags"].keys() & {"ada", "bob"} == {"bob"}
     assert secret not in str(events)
+
+
+async def test_failure_is_reported_without_variables_on_an_unknown_sdk(
+    events: list[Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.contrib.sentry._CAN_BUILD_EVENTS", False)
+    monkeypatch.delattr("awa.contrib.sentry.current_stacktrace")
+    monkeypatch.delattr("awa.contrib.sentry.event_from_exception")
+    client, secret = awa.AsyncClient(), uuid4().hex
+    instrument(client)
+
+    @client.task(max_attempts=1)
+    async def report_and_fail(card: str) -> None:
+        sentry_sdk.capture_message("about to fail")
+        raise ConnectionError
+
+    await run_job(client, report_and_fail.draft(secret), reraise=False)
+    message, failure = events
+    assert message["message"] == "about to fail"
+    assert failure["exception"]["values"][0]["type"] == "ConnectionError"
+    assert secret not in str(events)

@@ -40,7 +40,8 @@ def find(given: Any) -> DriverAdapter | None:
     if proxies is None:
         return None
     if isinstance(given, proxies.ConnectionProxy):
-        given = given._connections[given._alias]
+        # The proxy returns the methods of the connection that it stands for.
+        given = getattr(getattr(given, "get_autocommit", None), "__self__", None)
     # Checked afterwards, because using the proxy loads Django's backend.
     base: Any = sys.modules.get("django.db.backends.base.base")
     if base is None or not isinstance(given, base.BaseDatabaseWrapper):

@@ -10,8 +10,6 @@ from typing import Any, Final
 import pydantic_core
 import sentry_sdk
 from sentry_sdk.scope import add_global_event_processor
-from sentry_sdk.serializer import serialize
-from sentry_sdk.utils import current_stacktrace, event_from_exception
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
@@ -20,6 +18,16 @@ from awa.core.job import Job
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.query.masking import Mask
 from awa.core.tasks.task import CallNext, JobEvent
+
+# The SDK documents no way to build an event without sending it. Without these functions, a failure
+# in the process pool is reported with the worker's frames, and messages have no stack.
+try:
+    from sentry_sdk.serializer import serialize
+    from sentry_sdk.utils import current_stacktrace, event_from_exception
+except ImportError:
+    _CAN_BUILD_EVENTS = False
+else:
+    _CAN_BUILD_EVENTS = True
 
 _REPORTED: Final = "_awa_reported"
 _FIELDS: Final = ("id", "kind", "queue", "priority", "attempt", "max_attempts", "tags")
@@ -49,7 +57,8 @@ def instrument(
     for event in ("failed", "retried") if retries else ("failed",):
         aio.on(event)(reporter.ended)
     aio.tasks.middleware.insert(0, reporter)
-    aio.tasks.process_contexts.append(_in_process)
+    if _CAN_BUILD_EVENTS:
+        aio.tasks.process_contexts.append(_in_process)
     add_global_event_processor(_filter_worker_log)
 
 
@@ -124,10 +133,13 @@ def _event_of(problem: BaseException) -> tuple[Any, Any]:
 def _capture(problem: BaseException) -> None:
     if not sentry_sdk.get_client().is_active():
         return
-    event, hint = _event_of(problem)
-    if isinstance(problem.__cause__, RemoteTraceback):
-        event |= problem.__cause__.report or {}
-    sentry_sdk.capture_event(event, hint)
+    if _CAN_BUILD_EVENTS:
+        event, hint = _event_of(problem)
+        if isinstance(problem.__cause__, RemoteTraceback):
+            event |= problem.__cause__.report or {}
+        sentry_sdk.capture_event(event, hint)
+    else:
+        sentry_sdk.capture_exception(problem)
     vars(problem)[_REPORTED] = True
 
 
@@ -136,7 +148,8 @@ def _without_variables(event: Any, hint: Any) -> Any:
     # The SDK would attach its stack, with variables, after all processors have run.
     needs_stack = not event.keys() & {"exception", "threads", "type"}
     if needs_stack and sentry_sdk.get_client().options["attach_stacktrace"]:
-        event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
+        stack = current_stacktrace() if _CAN_BUILD_EVENTS else {"frames": []}
+        event["threads"] = {"values": [{"stacktrace": stack, "current": True}]}
     for part in "exception", "threads":
         for one in event.get(part, {}).get("values", ()):
             for frame in (one.get("stacktrace") or {}).get("frames", ()):

@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from decimal import Decimal
-from gc import get_referents
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 from uuid import UUID
@@ -26,7 +25,10 @@ from awa.core import lazy
 if TYPE_CHECKING:
     import pydantic
     from pydantic_core import from_json
+
+    from awa.core.interpreter.containers import items_of
 else:
+    items_of = lazy.name("awa.core.interpreter.containers", "items_of")
     pydantic = lazy.module("pydantic")
     from_json = lazy.name("pydantic_core", "from_json")
 
@@ -183,7 +185,7 @@ def has_no_floats(value: object) -> bool:
     for _ in range(_DEPTH_MAX_LEVELS):
         if not _FLOATLESS.issuperset(map(type, level)):
             return False
-        if not (level := get_referents(*level)):
+        if not (level := items_of(*level)):
             return True
     return False
 

@@ -5,8 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import psycopg
-from psycopg import errors
-from psycopg.raw_cursor import AsyncRawCursor
+from psycopg import AsyncRawCursor, errors
 from psycopg.rows import dict_row
 
 Cursor = psycopg.AsyncCursor[dict[str, Any]]

@@ -15,7 +15,6 @@ from itertools import count
 from queue import SimpleQueue
 from time import monotonic
 from typing import Any, Final, Unpack
-from unittest.mock import patch
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
@@ -28,6 +27,7 @@ from awa.core.errors import Conflict, NotFound
 from awa.core.job import JOB_COLUMNS, Job, JobFailed
 from awa.core.options import JobOptions, check_options
 from awa.core.states import JobState
+from awa.core.support.objects import replaced
 from awa.core.tasks.prepare import NewJob, prepare, prepare_many
 from awa.core.tasks.task import Tasks
 from awa.testing.draining import JOBS_MAX, DrainedTooMany
@@ -53,7 +53,7 @@ def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[lis
             changes.append((client, name, partial(runner.run_sync, name)))
     with ExitStack() as stack:
         for change in changes:
-            stack.enter_context(patch.object(*change))
+            stack.enter_context(replaced(*change))
         yield runner.ran
 
 

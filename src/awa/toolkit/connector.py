@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
-from asyncio import AbstractEventLoop, _get_running_loop
+from asyncio import AbstractEventLoop
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
@@ -19,6 +19,7 @@ from weakref import WeakSet, finalize, ref
 from awa.core import lazy
 from awa.core.db.urls import checked
 from awa.core.errors import Conflict, invalid_field, no_database
+from awa.core.support.waiting import running_loop
 from awa.toolkit.portal import Portal
 
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ class Connector:
     @property
     def pool(self) -> Pool:
         """The pool of the running event loop. Outside of one, that of the first or next loop."""
-        if _get_running_loop() is not None:
+        if running_loop() is not None:
             return self._here().pool
         for _, state in self._of_this_process():
             if not state.is_for_blocking:
@@ -160,7 +161,7 @@ class Connector:
 
     def connection(self) -> AbstractAsyncContextManager[Connection]:
         """Borrow a connection in autocommit mode. Its errors are AwaErrors."""
-        state = self._loops.get((os.getpid(), _get_running_loop()))
+        state = self._loops.get((os.getpid(), running_loop()))
         return pools.connection(state.pool) if state and state.is_open else self._open_and_borrow()
 
     @property
@@ -199,7 +200,7 @@ class Connector:
         self.closed = True
         portals = {one.loop: one for one in self._portals_of_this_process()}
         for loop, state in self._of_this_process():
-            if loop is _get_running_loop():
+            if loop is running_loop():
                 await state.close()
             elif not loop.is_running():
                 state.attached.clear()
@@ -209,7 +210,7 @@ class Connector:
             else:  # it may be waiting for this call
                 asyncio.run_coroutine_threadsafe(state.close(), loop)
         for portal in portals.values():
-            if portal.loop is not _get_running_loop():
+            if portal.loop is not running_loop():
                 portal.close()
 
     def reopen(self) -> None:
@@ -226,12 +227,12 @@ class Connector:
 
     def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
         """As `call`, for blocking code, even if that runs on the loop of `portal()`."""
-        loop, portal = _get_running_loop(), self._portal()
+        loop, portal = running_loop(), self._portal()
         return (self._portal(second=True) if loop and loop is portal.loop else portal).run(work)
 
     def portal(self) -> Portal:
         """Return the thread of a blocking client. Raises Conflict if the caller would block it."""
-        loop, portal = _get_running_loop(), self._portal()
+        loop, portal = running_loop(), self._portal()
         if loop is not None and loop in (portal.loop, self.worker_loop):
             raise Conflict(
                 "a blocking call from the client's own event loop would deadlock",

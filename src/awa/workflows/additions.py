@@ -6,16 +6,15 @@ every way in which the new calls can turn out has to reach the recorded calls.
 
 from __future__ import annotations
 
-import dis
 import inspect
 import sys
 from collections.abc import Callable, Iterator
-from functools import lru_cache
-from types import CodeType, FrameType
+from types import FrameType
 from typing import Any, Final, NoReturn
 from weakref import ref
 
 from awa.core.context import CURRENT_REPLAY
+from awa.core.interpreter.bytecode import tests_identity
 from awa.core.outcome import TerminalError
 from awa.workflows.look_ahead import StandIn, missed_in
 from awa.workflows.replay import Replay
@@ -85,7 +84,8 @@ class _Way:
         return self.trace
 
     def _refuse_hidden_test(self, frame: FrameType) -> None:
-        if _is_application(frame) and frame.f_lineno in _hidden_tests(frame.f_code):
+        """Note a line with `is`, `match` or `isinstance`, which no stand-in can answer."""
+        if _is_application(frame) and tests_identity(frame.f_code, frame.f_lineno):
             place = f"{frame.f_code.co_name}, line {frame.f_lineno}"
             self._note_doubt(f"the check can't vary a test of identity or class ({place})")
 
@@ -104,23 +104,6 @@ def _is_application(frame: FrameType) -> bool:
 
 def _package(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__")).partition(".")[0]
-
-
-@lru_cache
-def _hidden_tests(code: CodeType) -> set[int | None]:
-    """Return the lines with `is`, `match` or `isinstance`, which no stand-in can answer."""
-    return {
-        instruction.positions.lineno
-        for instruction in dis.get_instructions(code)
-        if instruction.positions is not None
-        and (
-            instruction.opname.startswith(("IS_OP", "MATCH_"))
-            or instruction.opname.endswith("_NONE")
-            or (
-                instruction.opname == "LOAD_GLOBAL" and instruction.argval in ("isinstance", "type")
-            )
-        )
-    }
 
 
 class _StandIn(StandIn):

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from types import coroutine
 from typing import Any, Final
 
-from awa.core.interpreter.frames import IN_OTHER_TASK, primitive_of, timeouts_in
+from awa.core.interpreter.frames import IN_OTHER_TASK, primitive_of, take_over, timeouts_in
 from awa.workflows.errors import Stopped, Suspended, WorkflowError
 from awa.workflows.journal import Entry
 
@@ -187,7 +187,7 @@ class Branches:
             elif primitive is IN_OTHER_TASK:
                 await self._refuse_wait_for(branch, yielded)
             else:
-                yielded._asyncio_future_blocking = False  # as a task does with it
+                take_over(yielded)
                 self.lines.setdefault(primitive, deque()).append(branch)
                 self.park(f"lock#{branch.next_number('#lock')}", yielded)
                 if self.on_suspend is not None:
@@ -196,7 +196,7 @@ class Branches:
 
     async def _refuse_wait_for(self, branch: Branch, future: asyncio.Future[Any]) -> None:
         """Stop, unless the lock or the like is free."""
-        future._asyncio_future_blocking = False
+        take_over(future)
         for _ in range(WAIT_FOR_TURNS):
             await self.guarded(asyncio.sleep(0))
         if not future.done():
@@ -210,7 +210,7 @@ class Branches:
     async def _wait_outside(self, branch: Branch, future: Any) -> None:
         """Wait for time or I/O. The branch keeps its turn, because the end isn't recorded."""
         if future is not None:
-            future._asyncio_future_blocking = False
+            take_over(future)
         while True:
             try:
                 await (asyncio.sleep(0) if future is None else asyncio.wait([future]))

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from awa.core.arguments.decorators import decorators_of
+
 
 def unknown_keys(given: Any, value: Any) -> Iterator[str]:
     """Yield the keys in JSON that have no place in the value that was read from it."""
@@ -23,9 +25,7 @@ def fields_by_key(value: Any) -> Mapping[str, Any] | None:
     if isinstance(value, dict):
         return value
     config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
-    decorators = getattr(kind, "__pydantic_decorators__", None)
-    validators = decorators.model_validators.values() if decorators else ()
-    if config.get("extra") or any(one.info.mode != "after" for one in validators):
+    if config.get("extra") or decorators_of(kind).reshapes:
         return None
     if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
         names = getattr(kind, "__dataclass_fields__", None)

@@ -5,6 +5,7 @@ and decide how it has ended.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import copy_context
@@ -13,6 +14,8 @@ from itertools import chain
 from typing import Any, Final
 
 from awa.core.context import CURRENT_REPLAY
+from awa.core.errors import AwaError
+from awa.core.interpreter.frames import can_read_frames
 from awa.core.outcome import TerminalError
 from awa.workflows.branches import Branch, Group
 from awa.workflows.children import time_children
@@ -32,6 +35,11 @@ RELOAD_MAX_S: Final = 2.0
 
 async def run_replay(replay: Replay) -> Replay:
     """Run the function of a workflow, and return the replay."""
+    if not can_read_frames():
+        raise AwaError(
+            f"Awa can't replay workflows on this version of Python: {sys.version}",
+            hint="upgrade Awa, or run this worker on Python 3.11 to 3.14",
+        )
     token, root = CURRENT_REPLAY.set(replay), replay.branches.root
     runner = _Runner(replay)
     root.body = replay.run_branch(lambda: replay.workflow.signature.call(replay.job))

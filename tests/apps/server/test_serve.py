@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import socket
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -91,3 +92,18 @@ def test_printed_address_can_be_opened() -> None:
     if socket.has_ipv6:
         with listen("::1", 0) as listener:
             assert address_of(listener) == f"http://[::1]:{listener.getsockname()[1]}"
+
+
+@pytest.mark.parametrize("change", ["attribute", "module"])
+async def test_server_runs_without_connection_limits_on_an_unknown_uvicorn(
+    change: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    if change == "attribute":
+        monkeypatch.setattr("awa.apps.server.connections.FlowControl", lambda _: object())
+    else:
+        monkeypatch.delattr("awa.apps.server.connections", raising=False)
+        monkeypatch.setitem(sys.modules, "awa.apps.server.connections", None)
+    app = local_app("postgresql://nobody@127.0.0.1:1/nowhere")
+    async with serving(app) as address, httpx.AsyncClient(timeout=60) as client:
+        assert (await client.get(f"{address}/healthz")).status_code == 200
+    assert "can't limit the connections of uvicorn" in caplog.text

@@ -3,16 +3,23 @@
 A connection is closed if its client takes too long to send a request's head or to read a response.
 When there are too many connections, the one that has waited longest for its client is closed.
 Refusing new ones instead would let silent clients lock everybody out.
+
+This extends uvicorn's undocumented protocol class. If `require_known_protocol` or the import fails,
+the server runs without these limits.
 """
 
 import asyncio
 import logging
 import resource
 from itertools import chain, islice
+from operator import attrgetter
 from typing import Any, Final
 
 import h11
+from uvicorn import Config
+from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.server import ServerState
 
 from awa.core.logs import Log
 from awa.toolkit.http.access import ANONYMOUS
@@ -21,7 +28,6 @@ from awa.toolkit.http.throttle import LogLimit
 CONNECTIONS_MAX: Final = 4_000
 DESCRIPTORS_WANTED: Final = 8_192
 HEAD_MAX_S: Final = 10.0
-KEEP_ALIVE_S: Final = 15
 # More than the longest accepted URL, so that the middleware can reject it with a clear error.
 HEAD_MAX_BYTES: Final = 256 * 1024
 # Limits the memory that incomplete request headers can take.
@@ -77,6 +83,14 @@ def _allow_descriptors() -> int:
     return possible
 
 
+def require_known_protocol(config: Config) -> None:
+    """Raise AttributeError or TypeError unless uvicorn's protocol has what this module uses."""
+    protocol = H11Protocol(config=config, server_state=ServerState(), app_state={})
+    attrgetter("client", "config", "cycle", "flow", "loop", "scope", "transport")(protocol)
+    attrgetter("on_response_complete", "send_400_response", "conn.their_state")(protocol)
+    attrgetter("write_paused")(FlowControl(asyncio.Transport()))
+
+
 class LimitedProtocol(H11Protocol):
     """An HTTP connection with time limits. `read_bounded` limits the time for bodies."""
 
@@ -118,13 +132,13 @@ class LimitedProtocol(H11Protocol):
 
     def on_response_complete(self) -> None:
         if self in self._peers.open:
-            self._expect_progress(KEEP_ALIVE_S + HEAD_MAX_S)
+            self._expect_progress(self.config.timeout_keep_alive + HEAD_MAX_S)
             self._peers.add(self)
         super().on_response_complete()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._expect_progress(KEEP_ALIVE_S + HEAD_MAX_S)
+        self._expect_progress(self.config.timeout_keep_alive + HEAD_MAX_S)
 
     def send_400_response(self, msg: str) -> None:
         if self.conn.our_state is h11.IDLE:

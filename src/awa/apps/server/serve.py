@@ -9,13 +9,13 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import cast
+from typing import Any
 
 import uvicorn
 from fastapi import FastAPI
 from starlette.types import ASGIApp
 
-from awa.apps.server.connections import KEEP_ALIVE_S, Connections, LimitedProtocol
+from awa.core.logs import Log
 from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.paths import BelowPath, checked_root_path
 from awa.toolkit.sockets import address_of, listen
@@ -23,7 +23,10 @@ from awa.toolkit.sockets import address_of, listen
 # Few are accepted at once, so that the connection limit applies before descriptors run out.
 ACCEPT_MAX_CONNECTIONS = 16
 BACKLOG_MAX_CONNECTIONS = 4096
+KEEP_ALIVE_S = 15
 SHUTDOWN_MAX_S = 10
+
+log = Log("awa.api")
 
 
 async def serve_until(
@@ -43,18 +46,38 @@ async def serve_until(
     """
     root_path = checked_root_path(root_path)
     outer: ASGIApp = BelowPath(app, root_path) if root_path else app
-    connections, uvicorn_log = Connections(), logging.getLogger("uvicorn.error")
-    with listen(host, port) as listener:
-        server = _Server(
-            _config(outer, connections), lambda: announce(address_of(listener) + root_path)
-        )
+    with listen(host, port) as listener, _limited(outer) as config:
+        server = _Server(config, lambda: announce(address_of(listener) + root_path))
         stopping = asyncio.create_task(_stop_with(stop, server, app.state.served))
-        uvicorn_log.addFilter(connections.is_new)
         try:
             await server.serve(sockets=[listener])
         finally:
             stopping.cancel()
-            uvicorn_log.removeFilter(connections.is_new)
+
+
+@contextmanager
+def _limited(app: ASGIApp) -> Iterator[uvicorn.Config]:
+    """Yield a configuration with Awa's limits on connections, if this uvicorn can take them."""
+    try:
+        from awa.apps.server import connections
+
+        connections.require_known_protocol(_config(app, "h11"))
+    except (ImportError, AttributeError, TypeError) as problem:
+        log.warning(
+            "Awa can't limit the connections of uvicorn %s (%s), so slow clients can exhaust them; "
+            "upgrade Awa, or put a proxy in front of this server",
+            uvicorn.__version__,
+            problem,
+        )
+    else:
+        peers, uvicorn_log = connections.Connections(), logging.getLogger("uvicorn.error")
+        uvicorn_log.addFilter(peers.is_new)
+        try:
+            yield _config(app, partial(connections.LimitedProtocol, peers))
+        finally:
+            uvicorn_log.removeFilter(peers.is_new)
+        return
+    yield _config(app, "auto")
 
 
 class _Server(uvicorn.Server):
@@ -83,7 +106,7 @@ async def _stop_with(stop: asyncio.Event, server: uvicorn.Server, served: Server
     await served.live.close()
 
 
-def _config(app: ASGIApp, connections: Connections) -> uvicorn.Config:
+def _config(app: ASGIApp, protocol: Any) -> uvicorn.Config:
     return uvicorn.Config(
         app,
         log_config=None,
@@ -91,7 +114,7 @@ def _config(app: ASGIApp, connections: Connections) -> uvicorn.Config:
         proxy_headers=False,
         server_header=False,
         lifespan="on",
-        http=cast("type[asyncio.Protocol]", partial(LimitedProtocol, connections)),
+        http=protocol,
         ws="none",
         backlog=ACCEPT_MAX_CONNECTIONS,
         timeout_keep_alive=KEEP_ALIVE_S,

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import dis
 import traceback
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
 from awa.core.errors import text_of
+from awa.core.interpreter.bytecode import is_at_raise
 from awa.core.json import bounded
 
 ERROR_MAX_CHARS: Final = 4_000
@@ -18,7 +18,6 @@ NO_TRACEBACK: Final = "The traceback can't be formatted"
 # An attribute of an exception in the pool. The worker receives it as `RemoteTraceback.report`.
 REPORT: Final = "_awa_report"
 _WORKER: Final = ("awa.apps.worker.", "awa.core.arguments.signature")
-_RAISE: Final = dis.opmap["RAISE_VARARGS"]
 
 
 class RemoteTraceback(Exception):
@@ -62,7 +61,7 @@ def is_from_outside(problem: BaseException) -> bool:
     last = problem.__traceback__
     while last is not None and last.tb_next is not None:
         last = last.tb_next
-    return last is None or last.tb_frame.f_code.co_code[last.tb_lasti] != _RAISE
+    return last is None or not is_at_raise(last)
 
 
 @contextmanager

@@ -8,13 +8,17 @@ import threading
 from concurrent.futures import Future
 from typing import Any, ClassVar, Final
 
-from celery import _state
-from celery.worker import components, state
-
 from awa.apps.commands.worker_databases import wait_for_schema
 from awa.apps.worker.event_loop import run_worker_loop
 from awa.contrib.celery.internals.application import Application
-from awa.contrib.celery.internals.steps import POOLS, ConsumerStep, WorkerSteps
+from awa.contrib.celery.internals.state import (
+    exit_if_asked,
+    forbid_waiting_for_tasks,
+    release_test,
+    should_stop,
+    should_terminate,
+)
+from awa.contrib.celery.internals.steps import CONSUMER_STEP, POOLS, ConsumerStep, WorkerSteps
 from awa.contrib.celery.worker import INTERRUPT_GRACE_S, CeleryClient
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -41,13 +45,13 @@ class _Serve(ConsumerStep):
             )
         consumer = super().create(worker)
         self._client = CeleryClient(Application(worker.app, worker))
-        _state._set_task_join_will_block(True)
+        forbid_waiting_for_tasks()
         return consumer
 
     def start(self, worker: Any) -> None:
         client, ended = self._client, Future[None]()
         threads = client.threads_for(worker.pool.limit, is_served=worker.pool.kind == "solo")
-        _release_test(worker, ended)
+        ended.add_done_callback(lambda _: release_test(worker))
 
         def run() -> None:
             try:
@@ -65,19 +69,19 @@ class _Serve(ConsumerStep):
         except AwaError as problem:
             log.critical("%s", problem)
             raise SystemExit(1) from problem
-        state.maybe_shutdown()
+        exit_if_asked()
 
 
 class CommandSteps(WorkerSteps):
     """The blueprint of a worker that Celery starts."""
 
-    replaced: ClassVar[dict[Any, Any]] = WorkerSteps.replaced | {components.Consumer: _Serve}
+    replaced: ClassVar[dict[Any, Any]] = WorkerSteps.replaced | {CONSUMER_STEP: _Serve}
 
 
 async def _serve(client: CeleryClient, worker: Any) -> None:
     async with client:
         starting = asyncio.create_task(_start(client, worker))
-        while not (_is_set(state.should_stop) or _is_set(state.should_terminate)):
+        while not (should_stop() or should_terminate()):
             if starting.done():
                 starting.result()  # raises its error
             await asyncio.sleep(CHECK_INTERVAL_S)
@@ -101,7 +105,7 @@ async def _shut_down(client: CeleryClient, worker: Any) -> None:
     """Wait for running tasks. A cold shutdown kills processes, but can't stop threads."""
     stopping = asyncio.create_task(client.shutdown())
     while not (await asyncio.wait([stopping], timeout=CHECK_INTERVAL_S))[0]:
-        if _is_set(state.should_terminate) and worker.pool.kind == "prefork":
+        if should_terminate() and worker.pool.kind == "prefork":
             grace_s = worker.app.conf.get("worker_soft_shutdown_timeout") or 0.0
             await asyncio.wait([stopping], timeout=grace_s)
             client.interrupt_tasks()
@@ -109,13 +113,3 @@ async def _shut_down(client: CeleryClient, worker: Any) -> None:
             await client.shutdown(0)
             break
     await stopping
-
-
-def _is_set(flag: object) -> bool:
-    return flag is not None and flag is not False  # 0 is an exit code
-
-
-def _release_test(worker: Any, ended: Future[None]) -> None:
-    """Keep a test from waiting forever for a worker that couldn't start."""
-    if (started := getattr(worker, "_on_started", None)) is not None:
-        ended.add_done_callback(lambda _: started.set())

@@ -307,14 +307,14 @@ def _disconnect_before_drop() -> None:
     """Let Django's test runner drop its database. It has no signal for that moment."""
     from django.db.backends.postgresql.creation import DatabaseCreation
 
-    destroy = DatabaseCreation._destroy_test_db
+    destroy = DatabaseCreation.destroy_test_db
 
     def disconnect_and_destroy(*args: Any, **kwargs: Any) -> Any:
         for database in list(_databases.values()):
             database.disconnect()
         return destroy(*args, **kwargs)
 
-    DatabaseCreation._destroy_test_db = disconnect_and_destroy
+    DatabaseCreation.destroy_test_db = disconnect_and_destroy
 
 
 def _bridged(connection: Any) -> Connection:

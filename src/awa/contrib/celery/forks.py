@@ -7,7 +7,6 @@ before it takes jobs, and the template forks the keepers of Awa's process pool.
 from __future__ import annotations
 
 import asyncio
-import atexit
 import logging
 import os
 import select
@@ -23,6 +22,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from awa.apps.worker import process_keeper
 from awa.apps.worker.exceptions import ProcessDied
+from awa.core.interpreter.process import forget_exit_handlers, run_exit_handlers
 from awa.core.logs import Log
 
 _READ_MAX_BYTES: Final = 4096
@@ -99,7 +99,7 @@ class Template:
 
 def _serve(requests: socket.socket, on_fork: Callable[[int], object]) -> None:
     """Fork a keeper for each request, and write its id and later its exit code to its stdin."""
-    atexit._clear()  # the worker's handlers would remove its files
+    forget_exit_handlers()  # the worker's handlers would remove its files
     ended, wake = socket.socketpair()
     wake.setblocking(False)
     signal.set_wakeup_fd(wake.fileno(), warn_on_full_buffer=False)
@@ -153,7 +153,7 @@ def _run_and_exit(work: Callable[[], object]) -> NoReturn:
     code = 1
     try:
         work()
-        atexit._run_exitfuncs()
+        run_exit_handlers()
         logging.shutdown()
         code = 0
     except BaseException:

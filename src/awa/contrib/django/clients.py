@@ -9,7 +9,7 @@ from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
+from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
@@ -24,6 +24,7 @@ from awa.bridge.facade import Facade
 from awa.contrib.django.backend import AwaBackend
 from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.library import task_backends
+from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
@@ -113,8 +114,7 @@ def _for_views(
     async def call(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
         work = method(client, *args, **kwargs)
         # Outside of requests, tests and jobs, nothing would close or repair Django's connection.
-        has_thread = SyncToAsync.thread_sensitive_context.get(None) is not None
-        if has_thread or getattr(AsyncToSync.executors, "current", None) is not None:
+        if has_orm_thread():
             return await client._connector.call(work, scope)
         return await work
 

@@ -8,9 +8,10 @@ from dataclasses import replace
 from functools import wraps
 from typing import Any
 
-from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections
 
+from awa.contrib.django.threads import call_in_default_thread, orm_thread
 from awa.core.job import Job
 from awa.core.tasks.task import Task
 
@@ -30,16 +31,13 @@ def closing_connections(task: Task[Any]) -> Task[Any]:
 
     async def run_async(job: Job[Any]) -> object:
         thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
-        token = SyncToAsync.thread_sensitive_context.set(thread)
-        try:
+        with orm_thread(thread):
             await close()
             try:
                 return await handler(job)
             finally:
                 await close()
                 _free_threads.append(thread)
-        finally:
-            SyncToAsync.thread_sensitive_context.reset(token)
 
     return replace(task, handler=wraps(handler)(run_async if task.is_async else run))
 
@@ -60,7 +58,7 @@ def closing_in_process(job: Job[Any]) -> Iterator[None]:
 
     def close() -> None:
         _close_old()
-        SyncToAsync.single_thread_executor.submit(_close_old).result()  # the async ORM's thread
+        call_in_default_thread(_close_old)
 
     close()
     try:

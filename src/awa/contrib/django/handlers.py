@@ -26,6 +26,7 @@ from awa.contrib.django.library import (
     TaskContext,
     TaskResultStatus,
     normalize_json,
+    set_return_value,
     signals,
     task_backends,
 )
@@ -190,7 +191,7 @@ class _Call:
             raise _final(type(problem), f"the task's result isn't JSON: {problem}") from problem
         encode_result(kept)  # raises here, so that the signal reports the failure
         self._ended(TaskResultStatus.SUCCESSFUL)
-        object.__setattr__(self.result, "_return_value", kept)
+        set_return_value(self.result, kept)
         return kept
 
     def raised(self, problem: BaseException) -> bool:

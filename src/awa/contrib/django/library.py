@@ -38,3 +38,10 @@ TaskResult: Any = _base.TaskResult
 TaskResultStatus: Any = _base.TaskResultStatus
 TaskResultDoesNotExist: Any = _exceptions.TaskResultDoesNotExist
 normalize_json: Any = _json.normalize_json
+
+
+def set_return_value(result: Any, value: object) -> None:
+    """Store a task's value in its TaskResult. Django's own backends set the same private field."""
+    if not hasattr(result, "_return_value"):
+        raise ImproperlyConfigured(f"Awa can't return results with this {NAME}; upgrade Awa")
+    object.__setattr__(result, "_return_value", value)

@@ -12,7 +12,14 @@ from django.conf import settings
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
-from awa.contrib.django.library import Task, TaskError, TaskResult, TaskResultStatus, task_backends
+from awa.contrib.django.library import (
+    Task,
+    TaskError,
+    TaskResult,
+    TaskResultStatus,
+    set_return_value,
+    task_backends,
+)
 from awa.core.arguments.wrappers import signature_of
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
@@ -97,7 +104,7 @@ def result_of(job: Job[Any], task: Any, alias: str) -> Any:
         errors=[_error(error) for error in job.errors],
         worker_ids=workers,
     )
-    object.__setattr__(result, "_return_value", job.result)
+    set_return_value(result, job.result)
     return result
 
 

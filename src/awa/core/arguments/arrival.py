@@ -13,7 +13,6 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import cache
-from gc import get_referents
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from uuid import UUID
 
@@ -24,7 +23,12 @@ from awa.core.support.caller import warn
 
 if TYPE_CHECKING:
     import pydantic
+
+    from awa.core.arguments.decorators import decorators_of
+    from awa.core.interpreter.containers import items_of
 else:
+    items_of = lazy.name("awa.core.interpreter.containers", "items_of")
+    decorators_of = lazy.name("awa.core.arguments.decorators", "decorators_of")
     pydantic = lazy.module("pydantic")
 
 T = TypeVar("T")
@@ -71,8 +75,7 @@ def is_plain(values: Iterable[object]) -> bool:
     for _ in range(_DEPTH_MAX_LEVELS):
         if not PLAIN.issuperset(map(type, level)):
             return False
-        # The items of all lists and dicts, without a loop in Python.
-        if not (level := get_referents(*level)):
+        if not (level := items_of(*level)):
             return True
     return False
 
@@ -244,9 +247,7 @@ def _has_lost_detail(given: object, converted: object) -> bool:
 def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
     if isinstance(converted, pydantic.BaseModel):
         count = len(converted.model_fields_set)
-        is_complete = len(given) <= count or bool(
-            converted.__pydantic_decorators__.model_validators
-        )
+        is_complete = len(given) <= count or decorators_of(type(converted)).has_model_validators
         converted = vars(converted)
     elif (names := _compared_fields(type(converted))) is not None:
         is_complete = given.keys() <= converted.__dataclass_fields__.keys()

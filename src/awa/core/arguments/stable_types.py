@@ -22,20 +22,12 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from awa.core.arguments.arrival import PLAIN, follows_rules, has_text_keys, is_plain, per_class
+from awa.core.arguments.decorators import decorators_of
 
 Check: TypeAlias = Callable[[Sequence[Any]], bool]
 
 _EXACT: Final = (str, int, bool, bytes, UUID, Decimal, date, timedelta)
 _HARMLESS_CONFIG: Final = frozenset({"frozen", "extra", "title", "validate_assignment"})
-_DECORATORS: Final = (
-    "validators",
-    "root_validators",
-    "field_validators",
-    "model_validators",
-    "field_serializers",
-    "model_serializers",
-    "computed_fields",
-)
 
 
 @per_class
@@ -125,7 +117,7 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
             or kind.model_config.get("extra") == "allow"
             or kind.__pydantic_post_init__
             or kind.__pydantic_custom_init__
-            or any(getattr(kind.__pydantic_decorators__, name) for name in _DECORATORS)
+            or decorators_of(kind).has_any
             or not all(map(_is_stored_as_it_is, kind.model_fields.values()))
         ):
             return None

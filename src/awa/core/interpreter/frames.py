@@ -1,12 +1,17 @@
-"""Find out what a suspended coroutine waits in. asyncio has no public way to ask that."""
+"""Find out what a suspended coroutine waits in. asyncio has no public way to ask that.
+
+There is no fallback: a replay that overlooked a timeout or a lock could take another path than the
+first run. So workflows run only where `can_read_frames` is true.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import gc
 from collections import deque
-from collections.abc import Hashable, Iterator
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Hashable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import cache
 from itertools import pairwise
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final
@@ -88,3 +93,43 @@ def primitive_of(coroutine: Any, future: object) -> Hashable | None:
         return IN_OTHER_TASK
     own = next((name for name in modules if not name.startswith(f"{_WORKFLOWS}.")), None)
     return future if modules[-1] == own and not getattr(future, "_callbacks", None) else None
+
+
+def take_over(future: Any) -> None:
+    """Accept a future that a coroutine has yielded, as a task does, to await it again."""
+    future._asyncio_future_blocking = False
+
+
+@cache
+def can_read_frames() -> bool:
+    """Try this module on waits whose answers are known. Call it in an asyncio task."""
+    blocks = [asyncio.timeout(None) for _ in range(3)]
+    bare, watched = asyncio.Future[None](), asyncio.Future[None]()
+    watched.add_done_callback(id)
+
+    @asynccontextmanager
+    async def wrapped() -> AsyncIterator[None]:
+        async with blocks[1]:
+            yield
+
+    async def wait() -> None:
+        async with blocks[0], wrapped(), AsyncExitStack() as stack:
+            await stack.enter_async_context(blocks[2])
+            await bare
+            await watched
+            await asyncio.Event().wait()
+
+    coroutine, is_primitive = wait(), []
+    try:
+        for _ in range(3):
+            future = coroutine.send(None)
+            take_over(future)
+            is_primitive.append(primitive_of(coroutine, future) is not None)
+            if timeouts_in(coroutine) != blocks:
+                return False
+            future.set_result(None)
+    except (AttributeError, LookupError):
+        return False
+    finally:
+        coroutine.close()
+    return is_primitive == [True, False, True]

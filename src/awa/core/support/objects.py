@@ -1,7 +1,8 @@
-"""Create thousands of objects at once."""
+"""Create thousands of objects at once, and replace an attribute for a while."""
 
 import gc
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -20,3 +21,17 @@ def create_all(objects: Iterable[T]) -> list[T]:
     finally:
         if was_on:
             gc.enable()
+
+
+@contextmanager
+def replaced(owner: object, name: str, value: object) -> Iterator[None]:
+    """Give an object another attribute during the block."""
+    is_own, before = name in vars(owner), vars(owner).get(name)
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        if is_own:
+            setattr(owner, name, before)
+        else:  # it came from the class
+            delattr(owner, name)

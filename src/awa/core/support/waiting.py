@@ -14,6 +14,14 @@ CANCEL_AGAIN_S: Final = 0.2
 observers: Final[list[Callable[[int, bool], None]]] = []
 
 
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    """Return the event loop that runs in this thread, or None."""
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
 @contextmanager
 def waiting_for(job_id: int) -> Iterator[None]:
     """Declare that the caller waits for a job during the block."""

@@ -28,6 +28,7 @@ from typing import (
 )
 from uuid import UUID
 
+from awa.core.arguments.decorators import decorators_of
 from awa.core.arguments.hints import is_job
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 from awa.core.tasks.task import Task
@@ -153,7 +154,7 @@ def _of_class(cls: Any, outer: tuple[type, ...]) -> Accepted:
     if issubclass(cls, Enum):
         is_closed = all("_missing_" not in vars(base) for base in cls.__mro__ if base is not Enum)
         return _choice([member.value for member in cls]) if is_closed else ANY
-    is_dataclass = dataclasses.is_dataclass(cls) and not hasattr(cls, "__pydantic_decorators__")
+    is_dataclass = dataclasses.is_dataclass(cls) and not hasattr(cls, "__pydantic_validator__")
     if not (is_dataclass or hasattr(cls, "__required_keys__")):
         return ANY
     hints = _hints(cls)
@@ -176,12 +177,10 @@ def _of_class(cls: Any, outer: tuple[type, ...]) -> Accepted:
 
 
 def _of_model(model: Any, outer: tuple[type, ...]) -> Accepted:
-    config, decorators = model.model_config, model.__pydantic_decorators__
-    reshapes = any(known.info.mode != "after" for known in decorators.model_validators.values())
-    if reshapes or model.__pydantic_root_model__ or decorators.root_validators:
+    config, decorators = model.model_config, decorators_of(model)
+    if decorators.reshapes or model.__pydantic_root_model__ or decorators.has_root_validators:
         return ANY
-    validators = [*decorators.field_validators.values(), *decorators.validators.values()]
-    converted = {name for known in validators for name in known.info.fields}
+    converted = decorators.validated_fields
     by_name = config.get("populate_by_name") or config.get("validate_by_name")
     fields, required, extra = {}, [], config.get("extra") or "ignore"
     for name, info in model.model_fields.items():

@@ -1,6 +1,5 @@
 """Put the id of the running job on the log lines of its handler, and keep its secrets out."""
 
-import asyncio
 import logging
 from collections.abc import Iterable
 from contextvars import ContextVar
@@ -8,8 +7,10 @@ from functools import cache, reduce, wraps
 from typing import Any, Final, Protocol
 from weakref import ref
 
+from awa.core.interpreter.process import layout_of
 from awa.core.job import CURRENT_JOB
 from awa.core.logs import NAME
+from awa.core.support.waiting import running_loop
 from awa.core.telemetry.log_records import hide_in_record
 
 _MESSAGE_FIELDS: Final = ("%(message)s", "{message}", "${message}", "$message")
@@ -72,7 +73,7 @@ def add_job_ids() -> None:
 def _hide_secrets(record: logging.LogRecord, job: object) -> None:
     if job is not None:
         candidates = [job._secrets()] if hasattr(job, "_secrets") else []
-    elif asyncio._get_running_loop() is None:
+    elif running_loop() is None:
         # A thread that a handler starts doesn't inherit its context, so any job may be its owner.
         runners = filter(None, (runner() for runner in _runners.copy()))
         candidates = [secrets for runner in runners for secrets in runner.running_secrets()]
@@ -96,7 +97,7 @@ class JobFormatter(logging.Formatter):
 def show_job_ids(handler: logging.Handler) -> None:
     """Append the ids if the handler writes plain text that ends with the message and lacks them."""
     plain = handler.formatter or logging.Formatter()
-    layout = plain._fmt if type(plain) is logging.Formatter else None
+    layout = layout_of(plain) if type(plain) is logging.Formatter else None
     if layout and layout.endswith(_MESSAGE_FIELDS) and "job_id" not in layout:
         formatter = JobFormatter()
         vars(formatter).update(vars(plain))

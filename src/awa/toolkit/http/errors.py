@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 import orjson
-from fastapi import FastAPI, Request
+from fastapi import FastAPI, Request, routing
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import Response
 from psycopg.errors import InsufficientPrivilege
@@ -35,7 +35,10 @@ from awa.core.pydantic_errors import field_problems
 
 def all_routes(app: FastAPI) -> list[Route]:
     """Return all routes that have an endpoint. Newer versions of FastAPI keep included routers."""
-    return list(_flat(app.routes))
+    if not hasattr(routing, "iter_route_contexts"):
+        return list(_flat(app.routes))
+    routes = (context.original_route for context in routing.iter_route_contexts(app.routes))
+    return [route for route in routes if isinstance(route, Route)]
 
 
 def methods_at(app: FastAPI, scope: Scope) -> list[str]:
@@ -48,6 +51,7 @@ def methods_at(app: FastAPI, scope: Scope) -> list[str]:
 
 
 def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
+    """Yield the routes in those older versions of FastAPI that have no public way to list them."""
     for route in routes:
         if isinstance(route, Route):
             yield route

@@ -210,9 +210,10 @@ def _complete(app: FastAPI, schema: dict[str, Any]) -> None:
     for route in all_routes(app):
         if isinstance(route, APIRoute) and route.include_in_schema:
             for method in route.methods or ():
-                described = schema["paths"][route.path_format][method.lower()]["responses"]
+                operation = schema["paths"][route.path_format][method.lower()]
+                described = operation["responses"]
                 _put_examples(described, route.responses)
-                for status in (413, 415) if route.body_field else ():
+                for status in (413, 415) if "requestBody" in operation else ():
                     described[str(status)] = described["422"] | {"description": _MEANING[status]}
 
 

@@ -10,7 +10,6 @@ from functools import wraps
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Header, Path, Query, Request, Response
-from fastapi.dependencies.models import Dependant
 from fastapi.routing import APIRoute
 from pydantic import AliasChoices, BaseModel
 from pydantic import ValidationError as PydanticError
@@ -29,6 +28,7 @@ from awa.toolkit.http.context import served, shown_to
 from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
 from awa.toolkit.http.openapi import AUTHORIZED
+from awa.toolkit.http.parameters import body_model, query_names
 
 BODY_MAX_BYTES = 4 * 1024 * 1024
 BODY_MAX_VALUES = 200_000
@@ -44,9 +44,9 @@ class GuardedRoute(APIRoute):
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         handle = super().get_route_handler()
         right = right_of(self.endpoint)
-        known = _query_names(self.dependant)
+        known = query_names(self)
         is_of_job = self.endpoint.__annotations__.get("id") == JobId
-        model = _body_model(self)
+        model = body_model(self)
 
         async def guarded(request: Request) -> Response:
             await admit(request, right)
@@ -57,7 +57,7 @@ class GuardedRoute(APIRoute):
                 return await handle(request)
             if "if-match" in request.headers and 412 not in self.responses:
                 raise HTTPException(412, "this endpoint doesn't support If-Match")
-            if self.body_field is not None:
+            if model is not None:
                 _require_json(request)
             bounded = _as_json(request)
             await bounded.read(model)
@@ -88,20 +88,23 @@ def api_router(prefix: str, tag: str) -> APIRouter:
 class _BoundedRequest(Request):
     """A request whose body is read and checked before FastAPI parses it."""
 
+    checked_body = b""
+    checked_json: Any = None
+
     async def read(self, model: type[BaseModel] | None) -> None:
         """Read the body. Raises an error unless it is empty, or JSON with no unknown fields or NUL
         characters.
         """
-        body = await self.body()
-        if not body.strip():
-            self._body = b""  # FastAPI reports what is missing
-            return
-        self._json = await parsed(self, body, lambda body: _parse(body, model))
+        body = await read_bounded(self, BODY_MAX_BYTES)
+        if body.strip():  # otherwise FastAPI reports what is missing
+            self.checked_body = body
+            self.checked_json = await parsed(self, body, lambda body: _parse(body, model))
 
     async def body(self) -> bytes:
-        if not hasattr(self, "_body"):
-            self._body = await read_bounded(self, BODY_MAX_BYTES)
-        return self._body
+        return self.checked_body
+
+    async def json(self) -> Any:
+        return self.checked_json
 
 
 def _parse(body: bytes, model: type[BaseModel] | None) -> Any:
@@ -156,23 +159,6 @@ def _as_json(request: Request) -> _BoundedRequest:
     headers = [pair for pair in request.scope["headers"] if pair[0] != b"content-type"]
     headers.append((b"content-type", b"application/json"))
     return _BoundedRequest({**request.scope, "headers": headers}, request.receive)
-
-
-def _query_names(dependant: Dependant) -> list[str]:
-    """Return the names of a route's query parameters, including those of its dependencies."""
-    names = [parameter.alias for parameter in dependant.query_params]
-    for below in dependant.dependencies:
-        names += _query_names(below)
-    return names
-
-
-def _body_model(route: APIRoute) -> type[BaseModel] | None:
-    if route.body_field is None:
-        return None
-    model = route.body_field.field_info.annotation
-    if not (isinstance(model, type) and issubclass(model, BaseModel)):
-        raise TypeError(f"{route.path}: a body is described by a model")
-    return model
 
 
 def _field_names(model: type[BaseModel]) -> list[str]:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 import billiard
-from celery import Celery, _state, signals
+from celery import Celery, signals
 from celery.beat import SchedulingError
 from celery.utils.time import rate
 from celery.worker import state
@@ -22,6 +22,7 @@ from awa.contrib.celery.internals.control import TASK_ATTRIBUTES
 from awa.contrib.celery.internals.differences import differences, obstacles
 from awa.contrib.celery.internals.names import named_arguments
 from awa.contrib.celery.internals.reports import Call, Report, delay_of, error_of
+from awa.contrib.celery.internals.state import forbid_waiting_for_tasks
 from awa.contrib.celery.internals.steps import announce_process, process_sender
 from awa.contrib.celery.internals.tracing import Tracer
 from awa.contrib.celery.messages import KEY, TICK
@@ -83,7 +84,7 @@ class Application(Tracer):
         self.is_in_process = True
         process = billiard.current_process()
         process.name, process.index = f"ForkPoolWorker-{index + 1}", index
-        _state._set_task_join_will_block(True)
+        forbid_waiting_for_tasks()
         self.app.set_current()
         self.app.loader.init_worker_process()
         if not self.is_hosted:

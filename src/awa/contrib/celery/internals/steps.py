@@ -18,6 +18,7 @@ from celery.worker.consumer import Consumer as CeleryConsumer
 from kombu import Queue
 
 POOLS: Final = ("prefork", "threads", "solo")
+CONSUMER_STEP: Final = components.Consumer
 
 
 def pool_name(pool: Any) -> str | None:

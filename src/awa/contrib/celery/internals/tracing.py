@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable
+from contextlib import nullcontext
 from functools import cached_property
 from time import monotonic
 from types import SimpleNamespace
@@ -40,6 +40,7 @@ from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.internals.steps import HostedWorker
 from awa.contrib.celery.messages import DEFAULT_HEADERS, body_of, delivery_of, headers_of
 from awa.core.logs import Log
+from awa.core.support.objects import replaced
 
 log = Log("awa.celery")
 
@@ -337,22 +338,8 @@ class Tracer:
         def has_other(task: Any, name: str) -> Any:
             return name != "__call__" and has_custom(task, name)
 
-        with _replaced(trace, "task_has_custom", has_other), _replaced(task, "run", run):
+        with replaced(trace, "task_has_custom", has_other), replaced(task, "run", run):
             return trace.build_tracer(task.name, task, self.app.loader, self.hostname, app=self.app)
-
-
-@contextmanager
-def _replaced(owner: Any, name: str, value: object) -> Iterator[None]:
-    """Give an object another attribute during the block."""
-    own = vars(owner).get(name)
-    setattr(owner, name, value)
-    try:
-        yield
-    finally:
-        if own is None:  # it was that of the class
-            delattr(owner, name)
-        else:
-            setattr(owner, name, own)
 
 
 def _decoded(value: Any) -> Any:

@@ -1,0 +1,54 @@
+"""Choose the thread in which asgiref runs the ORM for async code.
+
+Its public `ThreadSensitiveContext` can't keep a thread for the next job without also refusing the
+calls of tasks that outlive a job. So this module uses asgiref's variables. If a version lacks them,
+all jobs share asgiref's default thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final
+
+from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext, sync_to_async
+
+_IS_KNOWN: Final = (
+    isinstance(getattr(SyncToAsync, "thread_sensitive_context", None), ContextVar)
+    and hasattr(SyncToAsync, "single_thread_executor")
+    and hasattr(AsyncToSync, "executors")
+)
+
+
+@contextmanager
+def orm_thread(thread: ThreadSensitiveContext) -> Iterator[None]:
+    """Run the ORM's calls of the block in this thread, and keep the thread afterwards."""
+    if not _IS_KNOWN:
+        yield
+        return
+    token = SyncToAsync.thread_sensitive_context.set(thread)
+    try:
+        yield
+    finally:
+        SyncToAsync.thread_sensitive_context.reset(token)
+
+
+def has_orm_thread() -> bool:
+    """Return whether the caller may be in a request, a test or a job, which have such a thread."""
+    return (
+        not _IS_KNOWN
+        or SyncToAsync.thread_sensitive_context.get(None) is not None
+        or getattr(AsyncToSync.executors, "current", None) is not None
+    )
+
+
+def call_in_default_thread(function: Callable[[], None]) -> None:
+    """Call a function in the thread that async code uses outside of requests, tests and jobs."""
+    if _IS_KNOWN:
+        SyncToAsync.single_thread_executor.submit(function).result()
+        return
+    with ThreadPoolExecutor(1) as helper:  # the caller's thread may have an event loop
+        helper.submit(asyncio.run, sync_to_async(function)()).result()
