@@ -44,7 +44,11 @@ Scope: TypeAlias = Literal["plain", "atomic", "read"]
 """On a framework's connection: run as it is, in a transaction, or in one that is rolled back."""
 
 # Loaded with the first connection, so that `open` keeps the delay out of the first request.
-_FOR_ENQUEUES: Final = ("awa.core.engine.insert", "awa.core.arguments.call_json")
+_FOR_ENQUEUES: Final = (
+    "awa.core.engine.insert",
+    "awa.core.arguments.call_json",
+    "awa.core.interpreter.containers",
+)
 
 _with_portals: Final[WeakSet[Connector]] = WeakSet()
 
