@@ -1,5 +1,6 @@
 """The class of a step's stored error is found again, also among others of the same name."""
 
+import gc
 import sys
 from types import ModuleType
 
@@ -12,14 +13,19 @@ STEP = "def pay(): pass\n"
 
 
 @pytest.fixture
-def module(monkeypatch):
+def module():
+    names = []
+
     def make(name, source):
-        made = ModuleType(name)
-        monkeypatch.setitem(sys.modules, name, made)
+        names.append(name)
+        made = sys.modules[name] = ModuleType(name)
         exec(source, vars(made))
         return made
 
-    return make
+    yield make
+    for name in names:
+        vars(sys.modules.pop(name)).clear()
+    gc.collect()  # until then, the classes remain subclasses of TerminalError
 
 
 @pytest.fixture
