@@ -46,11 +46,13 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
             await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
             return False
     await _erase_schedules(conn, operation)
-    found, remains = progress["found"], None
+    occurrences, remains = progress["found"], None
     if work["searched"]:
-        _add(found, await run.rows(conn, "awa.remains_in_records", {"operation": operation.id}))
-        _add(found, [{"place": UNSEARCHED, "name": None}] if are_many else [])
-        remains = Jsonb(found)
+        _add(
+            occurrences, await run.rows(conn, "awa.remains_in_records", {"operation": operation.id})
+        )
+        _add(occurrences, [{"place": UNSEARCHED, "name": None}] if are_many else [])
+        remains = Jsonb(occurrences)
     await run.count(conn, "erasing/remains_end", own | {"remains": remains})
     return True
 
@@ -66,15 +68,15 @@ async def _page(
 ) -> dict[str, Any]:
     """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
     _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
-    ids, found = {"from": least, "below": progress["below_id"]}, progress["found"]
+    ids, occurrences = {"from": least, "below": progress["below_id"]}, progress["found"]
     params = ids | {"operation": operation.id}
     if has_tasks and not await run.value(conn, "awa.erase_derived", params):
         if (tries := progress.get("tries", 0)) < LOCKED_MAX_TRIES:
             return progress | {"tries": tries + 1}
-        _add(found, [{"place": "locked", "name": None}])
+        _add(occurrences, [{"place": "locked", "name": None}])
     if values:
-        _add(found, await run.rows(conn, "awa.remains_in_jobs", ids | {"values": values}))
-    return {"below_id": least, "found": found}
+        _add(occurrences, await run.rows(conn, "awa.remains_in_jobs", ids | {"values": values}))
+    return {"below_id": least, "found": occurrences}
 
 
 async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
@@ -88,9 +90,9 @@ async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
     await run.rows_of(conn, statement, {"id": operation.id} | predicate.params)
 
 
-def _add(found: Remains, rows: list[Row]) -> None:
+def _add(occurrences: Remains, rows: list[Row]) -> None:
     for row in rows:
-        place = found.setdefault(row["place"], {"count": 0, "names": []})
+        place = occurrences.setdefault(row["place"], {"count": 0, "names": []})
         if row["name"] in place["names"]:
             continue
         place["count"] += 1

@@ -51,8 +51,8 @@ async def erase_edits(
         "rows": rows,
         "only_gone": not fields <= ARGS_FIELDS,
     }
-    found = await run.rows_of(conn, statement, params | predicate.params)
-    return cursor | {"edit": found[0]["edit"], "after": found[0]["after"]} if found else None
+    last = await run.rows_of(conn, statement, params | predicate.params)
+    return cursor | {"edit": last[0]["edit"], "after": last[0]["after"]} if last else None
 
 
 async def erase_copies(conn: Connection, operation_id: UUID, ids: list[int]) -> None:

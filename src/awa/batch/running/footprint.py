@@ -206,7 +206,7 @@ class Footprint:
     def _is_apart(self, other: "Footprint") -> bool:
         """Return whether a column proves that no job belongs to both, before or after."""
         for column in self.wants.keys() & other.wants.keys():
-            new = [one.writes.get(column, frozenset()) for one in (self, other)]
+            new = [side.writes.get(column, frozenset()) for side in (self, other)]
             if new[0] is None or new[1] is None:
                 continue
             if not (self.wants[column] | new[0]) & (other.wants[column] | new[1]):

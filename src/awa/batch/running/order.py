@@ -125,7 +125,7 @@ class Order:
         ]
 
     async def _load(self, conn: Connection, ids: list[str]) -> None:
-        if missing := [UUID(one) for one in ids if one not in self._footprints]:
+        if missing := [UUID(id_) for id_ in ids if id_ not in self._footprints]:
             for operation in await _operations(conn, missing):
                 self._footprints[str(operation.id)] = await _footprint(conn, operation)
 

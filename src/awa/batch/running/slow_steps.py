@@ -45,7 +45,7 @@ class SlowSteps:
         task = asyncio.create_task(step())
         self._tasks.add(task)
         while not (await asyncio.wait([task], timeout=SLOW_STEP_S))[0]:
-            running = sum(not one.done() for one in self._tasks)
+            running = sum(not task.done() for task in self._tasks)
             if running <= SLOW_MAX_STEPS and may_overlap(running):
                 task.add_done_callback(lambda _: self._ended.set())
                 return True
