@@ -7,6 +7,8 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is
 import pytest
 
 import awa
+from awa.batch.gates import approval
+from awa.batch.records import read as operations
 from awa.callbacks import service as callbacks
 from awa.core.db.pool import Pool
 from awa.core.errors import NotFound, ValidationError
@@ -96,6 +98,15 @@ async def test_rows_match_their_types(world: World, client: awa.AsyncClient, poo
         await check(function, submitted["id"])
     for function in client.get_unmatched_values, client.preview_undo_batch_operation:
         await check(function, submitted["id"])
+    await check(operations.events, conn, submitted["id"])
+    await check(client.undo_batch_operation, submitted["id"])
+    tried = await check(client.submit_batch_operation, *listed, trial={"jobs": 1})
+    await run_to_end(await new_runner(conn, pool))
+    for operation in submitted, tried:
+        await check(client.get_batch_operation, operation["id"])
+    await client.set_approval_policy(more_than=0)
+    await check(approval.policy, conn)
+    assert (await check(client.submit_batch_operation, *listed))["approval"]
     for function in client.list_batch_operations, client.hold_batch_operations:
         await check(function)
     assert problems == []

@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Any, Final, Literal, TypeAlias, TypedDict
+from typing import Any, Final, Literal, TypeAlias, TypedDict, cast
 from uuid import UUID
 
+from awa.batch.rows import Approval, ChunkTime, Trial
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import Conflict, ValidationError
 from awa.core.options import UNCHANGED, Unchanged
@@ -158,8 +159,10 @@ class BatchOperation:
     undo_of: UUID | None = None
     hold_jobs: bool = False
     confirmed: int | None = None
-    trial: Mapping[str, Any] = field(default_factory=dict)
-    approval: Mapping[str, Any] = field(default_factory=dict)
+    trial: Trial = field(default_factory=lambda: cast("Trial", {}))
+    """Empty if the operation has no trial."""
+    approval: Approval = field(default_factory=lambda: cast("Approval", {}))
+    """Empty if it was submitted without an approval policy."""
 
     @property
     def pending(self) -> int:
@@ -179,12 +182,8 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
     return BatchOperation(**{column.name: values[column.name] for column in fields(BatchOperation)})
 
 
-def chunk_times(record: Sequence[int] | None) -> list[dict[str, float]]:
-    """Return how long the chunks took, oldest first.
-
-    In a long operation, a point stands for several chunks. `at_s` is the end of the last one after
-    the start, `chunks` and `items` are their numbers, and `mean_ms` and `max_ms` their durations.
-    """
+def chunk_times(record: Sequence[int] | None) -> list[ChunkTime]:
+    """Return how long the chunks took, oldest first."""
     points = [] if record is None else [record[at : at + 5] for at in range(1, len(record), 5)]
     return [
         {

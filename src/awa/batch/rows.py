@@ -9,6 +9,80 @@ from awa.core.rows import Result
 _Object: TypeAlias = dict[str, Any]
 
 
+class TrialError(TypedDict):
+    """An error of the jobs that a trial has counted, and how many jobs had it."""
+
+    error: str | None
+    jobs: int
+
+
+class TrialProgress(TypedDict, total=False):
+    """The fields that a trial gains while it runs. `gates/trial.py` explains them."""
+
+    shared: bool  # the operation has parts in other databases
+    sample: list[int]
+    draws: int
+    left: int
+    since: str
+    succeeded: int
+    failed: int
+    waiting: int
+    ignored: int
+    why: str | None
+    stalled: bool
+    errors: list[TrialError]
+    action: str
+    verdict: str
+    checked_at: str
+    recent: int
+    recent_failed: int
+
+
+class Trial(TrialProgress):
+    """The trial of an operation: a sample of `jobs`, of which `min_success` must succeed."""
+
+    state: str
+    jobs: int
+    min_success: float
+
+
+class Approval(TypedDict):
+    """The request for an approval, and its answer. Times are in ISO 8601."""
+
+    state: str
+    requested_by: str
+    login: str
+    jobs: int | None  # null until they are counted
+    limit: int | None  # the most jobs that the operation may change
+    descendants: NotRequired[int]
+    breakdown: NotRequired[dict[str, dict[str, int]] | None]
+    why: NotRequired[str]
+    expires_at: NotRequired[str]
+    answered_by: NotRequired[str]
+    answered_at: NotRequired[str]
+    answer: NotRequired[str | None]
+
+
+class UndoSummary(TypedDict):
+    """An undo of an operation. In a fleet, `without` names the databases that it misses."""
+
+    id: UUID | str
+    state: str
+    total_matched: int | None
+    processed: int
+    without: NotRequired[list[str]]
+
+
+class ChunkTime(TypedDict):
+    """The duration of a chunk. In a long operation, a point stands for several chunks."""
+
+    at_s: float  # the end of the last chunk, after the start of the operation
+    chunks: int
+    items: int
+    mean_ms: float
+    max_ms: int
+
+
 class OperationSummary(Result):
     """The columns of `awa.batch_operations` that the HTTP API describes."""
 
@@ -50,9 +124,9 @@ class OperationSummary(Result):
         dict[str, str] | None,
         "the `id`, `op_kind` and `state` of an operation that must go first, and any `warning`",
     ]
-    trial: Annotated[_Object | None, "its `state`, the ids of the `sample`, and their results"]
+    trial: Annotated[Trial | None, "its `state`, the ids of the `sample`, and their results"]
     approval: Annotated[
-        _Object | None, "under an approval policy: its `state`, the `jobs`, and `why`"
+        Approval | None, "under an approval policy: its `state`, the `jobs`, and `why`"
     ]
 
 
@@ -79,11 +153,26 @@ class Operation(OperationSummary):
     keeps_places: bool
     to_erase: bool
     totals: NotRequired[dict[str, dict[str, int]]]
-    undos: NotRequired[list[_Object]]
+    undos: NotRequired[list[UndoSummary]]
     chunks: NotRequired[list[int] | None]  # the stored form of `chunk_times`
-    chunk_times: NotRequired[list[_Object]]
+    chunk_times: NotRequired[list[ChunkTime]]
     unconfirmed: NotRequired[list[_Object]]
     missing: NotRequired[list[str]]
+
+
+class Event(Result):
+    """A change of an operation's state or pace, or an `action` of one of its gates."""
+
+    id: int
+    operation_id: UUID
+    at: datetime
+    actor: str
+    login: str | None
+    from_state: str | None
+    to_state: str
+    reason: str | None
+    changes: dict[str, list[int | None]] | None  # the old and the new value, by column
+    action: str | None
 
 
 class Item(Result):
@@ -145,6 +234,14 @@ class Consequence(TypedDict):
     needs_consent: Annotated[bool, "whether prompts ask about these jobs separately"]
 
 
+class FilterCost(TypedDict):
+    """The way in which the database evaluates a field of the filter."""
+
+    field: str
+    cost: str
+    note: str
+
+
 class PreviewSummary(TypedDict):
     """The fields of a preview that the HTTP API describes."""
 
@@ -184,7 +281,7 @@ class Preview(PreviewSummary):
     filter: _Object
     spec: _Object
     cost: str
-    costs: list[_Object]
+    costs: list[FilterCost]
     requires_allow_all: bool
     undo_of: NotRequired[UUID]
     databases: NotRequired[_Object]

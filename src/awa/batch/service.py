@@ -1,7 +1,7 @@
 """Read and control submitted operations, in one database or in a fleet. See `parts.py`."""
 
 import heapq
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
@@ -26,7 +26,7 @@ from awa.batch.records.parts import (
 )
 from awa.batch.records.short_ids import by_short_id
 from awa.batch.records.since import Since, since
-from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
+from awa.batch.rows import Event, Hold, Item, Operation, Preview, Unmatched
 from awa.batch.selecting import plan
 from awa.batch.selecting.plan import Count, Plan, PlanSubject
 from awa.batch.submitting.submission import Options, submission_of
@@ -198,12 +198,12 @@ async def items_page(
     return cast("list[Item]", items), more
 
 
-def is_followed(operation: Mapping[str, Any]) -> bool:
+def is_followed(operation: Operation) -> bool:
     """Return whether it is of interest if the jobs of an operation have run since."""
     return operation["op_kind"] not in KINDS_WITHOUT_RUNS
 
 
-async def fates(target: Target, operation: Mapping[str, Any]) -> Since:
+async def fates(target: Target, operation: Operation) -> Since:
     """Return what became of the jobs that an operation changed. Raises `TooSlow`."""
     databases = only(as_databases(target), parts_of(operation))
     results = list((await each(databases, lambda conn: since(conn, operation["id"]))).values())
@@ -220,12 +220,12 @@ async def fates(target: Target, operation: Mapping[str, Any]) -> Since:
     )
 
 
-async def events(target: Target, operation: Mapping[str, Any]) -> list[Row]:
+async def events(target: Target, operation: Operation) -> list[Event]:
     """Return the events of an operation, oldest first."""
     databases = only(as_databases(target), parts_of(operation))
     by_database = await each(databases, lambda conn: read.events(conn, operation["id"]))
     labelled = (merge.labelled({name: rows}) for name, rows in by_database.items())
-    return list(heapq.merge(*labelled, key=lambda row: row["at"]))
+    return cast("list[Event]", list(heapq.merge(*labelled, key=lambda event: event["at"])))
 
 
 @by_short_id

@@ -14,11 +14,10 @@ from awa.batch import kinds
 from awa.batch.erasing import remains
 from awa.batch.kinds.base import Kind, number_of_jobs
 from awa.batch.operation import FINAL_OPERATION_STATES, changes_in_words
+from awa.batch.rows import Operation
 from awa.core.errors import ValidationError
 from awa.core.query import search_text
 from awa.core.states import JobState
-
-Row = Mapping[str, Any]
 
 _REASONS: Final = {
     "claimed": "already running",
@@ -57,20 +56,20 @@ _DESTINATIONS: Final = {
 _FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}
 
 
-def headline(row: Row) -> str:
+def headline(operation: Operation) -> str:
     """Return "Moving 47,000 jobs to escalations", or "46,988 of 47,000 jobs moved to
     escalations".
     """
-    total, changed = row["total_matched"], row["processed"]
-    if row["state"] in FINAL_OPERATION_STATES:
+    total, changed = operation["total_matched"], operation["processed"]
+    if operation["state"] in FINAL_OPERATION_STATES:
         jobs = number_of_jobs(total or 0)
         count = jobs if changed == (total or 0) else f"{changed:,} of {jobs}"
-        return f"{count} {result(row['op_kind'], row['spec'])}"
+        return f"{count} {result(operation['op_kind'], operation['spec'])}"
     try:
-        spec = kinds.parse(row["op_kind"], row["spec"])
+        spec = kinds.parse(operation["op_kind"], operation["spec"])
     except ValidationError:
-        return _unparsed(row["op_kind"], row["spec"])
-    match phase(row):
+        return _unparsed(operation["op_kind"], operation["spec"])
+    match phase(operation):
         case "pending":
             return spec.command(total)
         case "scanning":  # the number of jobs isn't known yet
@@ -131,7 +130,7 @@ def effects(spec: Kind, jobs: int) -> list[str]:
     return known
 
 
-def unchanged(op_kind: str | None, spec: Row, jobs: int) -> str:
+def unchanged(op_kind: str | None, spec: Mapping[str, Any], jobs: int) -> str:
     """Return why some jobs of a preview need no change."""
     have, lack = ("has", "lacks") if jobs == 1 else ("have", "lack")
     if op_kind == "remove_tags":
@@ -142,36 +141,37 @@ def unchanged(op_kind: str | None, spec: Row, jobs: int) -> str:
     return f"{number_of_jobs(jobs)} {lack} the arguments to {' or '.join(steps)}{values}."
 
 
-def phase(row: Row) -> str:
+def phase(operation: Operation) -> str:
     """Return the state of an operation, or for a paused one the state in which it was paused."""
-    return str(row.get("paused_from") or row["state"])
+    return operation.get("paused_from") or operation["state"]
 
 
-def accounted(row: Row) -> int:
+def accounted(operation: Operation) -> int:
     """Return the number of items that have a result."""
-    return int(row["processed"] + row["skipped"] + row["errored"])
+    return operation["processed"] + operation["skipped"] + operation["errored"]
 
 
-def paused_by(row: Row) -> str:
+def paused_by(operation: Operation) -> str:
     """Return who or what has paused an operation."""
-    return "the trial" if (row.get("trial") or {}).get("state") == "failed" else row["paused_by"]
+    trial = operation.get("trial")
+    return "the trial" if trial and trial["state"] == "failed" else str(operation["paused_by"])
 
 
-def pace(row: Row) -> str:
+def pace(operation: Operation) -> str:
     """Return the rate limit and the priority of an operation."""
-    limit = row["max_rows_per_second"]
+    limit = operation["max_rows_per_second"]
     rate = "no rate limit" if limit is None else f"at most {limit:,} jobs per second"
-    return f"{rate}, operation priority {row['priority']}"
+    return f"{rate}, operation priority {operation['priority']}"
 
 
-def selection(row: Row) -> str:
+def selection(operation: Operation) -> str:
     """Return the filter of an operation in words."""
-    if row.get("undo_of") is not None:
-        return f"jobs changed by operation {str(row['undo_of'])[:8]}"
+    if operation.get("undo_of") is not None:
+        return f"jobs changed by operation {str(operation['undo_of'])[:8]}"
     try:
-        return search_text.sentence(row["filter"])
+        return search_text.sentence(operation["filter"])
     except ValidationError:
-        return json_text(row["filter"])
+        return json_text(operation["filter"])
 
 
 def outcome_in_words(outcome: str) -> str:
@@ -214,13 +214,16 @@ def _unparsed(op_kind: str, spec: Any) -> str:
     return f"{op_kind} {json.dumps(spec, ensure_ascii=False, default=str)}"
 
 
-def left_out(row: Mapping[str, Any]) -> list[str]:
+def left_out(operation: Operation) -> list[str]:
     """Return sentences about the jobs and values that an operation leaves, if there are any."""
-    if not (jobs := row.get("arrived_later")):
-        return remains.sentences(row)
+    if not (jobs := operation.get("arrived_later")):
+        return remains.sentences(operation)
     verb, them = ("is", "it") if jobs == 1 else ("are", "them")
     fact = f"{number_of_jobs(jobs)} arrived after the preview and {verb} left out."
-    return [f"{fact} To change {them} too, submit the operation again.", *remains.sentences(row)]
+    return [
+        f"{fact} To change {them} too, submit the operation again.",
+        *remains.sentences(operation),
+    ]
 
 
 TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {

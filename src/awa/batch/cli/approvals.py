@@ -32,8 +32,8 @@ async def approve(
 ) -> None:
     """Approve an operation that somebody else has submitted. At a terminal, it asks first."""
     row, out = await session.call(service.counted, operation_id), session.out
-    request = row["approval"] or {}
-    if approval.is_requested(request) and not out.as_json:
+    request = row["approval"]
+    if request and approval.is_requested(request) and not out.as_json:
         facts = {
             "jobs": wording.selection(row),
             "requested by": request["requested_by"],

@@ -1,14 +1,14 @@
 """`awa bulk unmatched`, and the option `--unmatched` of previews and submissions."""
 
 import sys
-from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from awa.batch import service
 from awa.batch.client import BatchMethods
 from awa.batch.previewing import lists
+from awa.batch.rows import Preview
 from awa.core.formats.files import written
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.raw_output import safe_to_print
@@ -31,7 +31,7 @@ async def unmatched(
             typer.echo(warning, err=True)
 
 
-def save_unmatched(context: typer.Context, out: Output, preview: Mapping[str, Any]) -> None:
+def save_unmatched(context: typer.Context, out: Output, preview: Preview) -> None:
     """Write the unmatched values of a preview to the file of `--unmatched`, if it is given."""
     path, report = context.params.get("unmatched"), preview.get("unmatched")
     if path is None:

@@ -1,7 +1,6 @@
 """Show the preview of an operation on the command line."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -9,11 +8,12 @@ from rich.text import Text
 
 from awa.batch import wording
 from awa.batch.previewing.outline import Note, Outline, outline, with_dead_letters_named
+from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity, rate
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 
 
-def preview_page(preview: Mapping[str, Any]) -> RenderableType:
+def preview_page(preview: Preview) -> RenderableType:
     """Show the preview of an operation or an undo."""
     lead, preview = outline(preview), with_dead_letters_named(preview)
     result = wording.prediction(preview["op_kind"], preview["spec"])
@@ -52,7 +52,7 @@ def _notes(title: str, notes: Sequence[Note], offer: str, style: str) -> list[Re
     return [Text(title, style), table]
 
 
-def _duration(estimate: Mapping[str, Any]) -> Text:
+def _duration(estimate: Estimate) -> Text:
     """Describe the expected duration."""
     known = (
         "measured with the last such operation"

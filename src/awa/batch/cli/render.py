@@ -1,7 +1,7 @@
 """Show operations on the command line, and follow their progress."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 from uuid import UUID
 
@@ -23,6 +23,7 @@ from awa.batch.operation import (
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
 from awa.batch.records.since import Since
+from awa.batch.rows import Event, Hold, Operation
 from awa.batch.watching import misses
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query.listed import with_named_ids
@@ -66,7 +67,7 @@ def operation_columns(width: int) -> tuple[Column, ...]:
     return _WIDE_COLUMNS if width >= WIDE_COLUMNS else _NARROW_COLUMNS
 
 
-def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
+def operation_line(row: Operation) -> dict[str, Any]:
     """Return the row of a table."""
     total = row["total_matched"]
     share = (
@@ -76,7 +77,7 @@ def operation_line(row: Mapping[str, Any]) -> dict[str, Any]:
     return {**row, "id": short(row["id"]), "state": _known_state(row), "share": share, **times}
 
 
-def _known_state(row: Mapping[str, Any]) -> str:
+def _known_state(row: Operation) -> str:
     known = as_known(row)
     if "unknown" in known:
         return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
@@ -87,8 +88,8 @@ def _known_state(row: Mapping[str, Any]) -> str:
 
 
 def operation_page(
-    row: Mapping[str, Any],
-    events: Sequence[Mapping[str, Any]] = (),
+    row: Operation,
+    events: Sequence[Event] = (),
     fates: Since | None = None,
     missed: Sequence[str] = (),
 ) -> RenderableType:
@@ -105,8 +106,8 @@ def operation_page(
         "approval": approval.in_words(row.get("approval")),
         "trial": trial.of_operation(row),
         "holds jobs": "until it has reached them or has ended" if row.get("hold_jobs") else None,
-        "waits": row.get("waits_for") and wait_in_words(row["waits_for"]),
-        "guard": row.get("throttle") and throttle_in_words(row["throttle"]),
+        "waits": (other := row.get("waits_for")) and wait_in_words(other),
+        "guard": (throttle := row.get("throttle")) and throttle_in_words(throttle),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
         "not before": row.get("not_before"),
@@ -130,7 +131,7 @@ def operation_page(
     )
 
 
-async def read_fates(session: Session[BatchMethods], row: Mapping[str, Any]) -> Since | None:
+async def read_fates(session: Session[BatchMethods], row: Operation) -> Since | None:
     """Return what became of the changed jobs, or None if there are none or too many."""
     if not row["processed"] or not service.is_followed(row):
         return None
@@ -141,7 +142,7 @@ async def read_fates(session: Session[BatchMethods], row: Mapping[str, Any]) -> 
         return None
 
 
-def _missed(row: Mapping[str, Any], missed: Sequence[str]) -> list[RenderableType]:
+def _missed(row: Operation, missed: Sequence[str]) -> list[RenderableType]:
     if not missed:
         return []
     return [
@@ -165,7 +166,7 @@ def _fates(fates: Since | None) -> list[RenderableType]:
     ]
 
 
-def _parts(row: Mapping[str, Any]) -> list[RenderableType]:
+def _parts(row: Operation) -> list[RenderableType]:
     """Show the part of each database of a fleet."""
     if "databases" not in row:
         return []
@@ -177,7 +178,7 @@ def _parts(row: Mapping[str, Any]) -> list[RenderableType]:
     return [rows_table(lines, _PART_COLUMNS), *missing_lines(row)]
 
 
-def missing_lines(row: Mapping[str, Any]) -> list[Text]:
+def missing_lines(row: Operation) -> list[Text]:
     """Return the lines that explain how to submit missing parts."""
     if not row.get("missing"):
         return []
@@ -189,14 +190,15 @@ def missing_lines(row: Mapping[str, Any]) -> list[Text]:
     ]
 
 
-def held_words(hold: Mapping[str, Any]) -> str:
+def held_words(hold: Hold) -> str:
     """Describe that all operations are frozen, by whom, since when and why."""
     why = f": {hold['reason']}" if hold["reason"] else ""
     where = f" in {', '.join(hold['only_in'])}" if hold.get("only_in") else ""
-    return f"{hold['held_by']} froze all operations{where} at {short_time(hold['held_at'])}{why}."
+    since = hold["held_at"] and short_time(hold["held_at"])
+    return f"{hold['held_by']} froze all operations{where} at {since}{why}."
 
 
-def counts_table(row: Mapping[str, Any]) -> RenderableType:
+def counts_table(row: Operation) -> RenderableType:
     """Return a table of the totals, with the reasons below."""
     table = Table(box=None, pad_edge=False, show_header=False)
     table.add_column(style="bold", no_wrap=True)
@@ -213,14 +215,14 @@ def counts_table(row: Mapping[str, Any]) -> RenderableType:
     return table
 
 
-def _paused(row: Mapping[str, Any]) -> str | None:
+def _paused(row: Operation) -> str | None:
     if row.get("paused_at") is None:
         return None
     why = f": {row['paused_reason']}" if row["paused_reason"] else ""
     return f"{cell(row['paused_at'])} by {wording.paused_by(row)}, while {row['paused_from']}{why}"
 
 
-def _undos(row: Mapping[str, Any]) -> str | None:
+def _undos(row: Operation) -> str | None:
     lines = [
         f"{undo['id']} ({undo['state']}, {quantity(undo['processed'], 'job')} restored)"
         + (f" without {', '.join(undo['without'])}" if undo.get("without") else "")
@@ -229,7 +231,7 @@ def _undos(row: Mapping[str, Any]) -> str | None:
     return "\n".join(lines) or None
 
 
-def _accounting(row: Mapping[str, Any]) -> list[RenderableType]:
+def _accounting(row: Operation) -> list[RenderableType]:
     """Show that the totals add up, after the operation has ended."""
     total = row["total_matched"]
     if total is None or row.get("pending"):
@@ -239,7 +241,7 @@ def _accounting(row: Mapping[str, Any]) -> list[RenderableType]:
     return [Text(f"{words} = {total:,}", style="green" if sum(parts) == total else "red")]
 
 
-def _history(events: Sequence[Mapping[str, Any]]) -> list[RenderableType]:
+def _history(events: Sequence[Event]) -> list[RenderableType]:
     lines = [
         f"{cell(event['at'])}  {event['database'] + ': ' if 'database' in event else ''}"
         f"{changes_in_words(event['changes']) or event['action'] or event['to_state']} by "
@@ -255,10 +257,17 @@ def _compact(value: Any) -> str:
 
 
 POLL_INTERVAL_S: Final = 0.2
+_PROGRESS_FACTS: Final = ("id", "state", "processed", "skipped", "errored")
 # The states of operations that continue, or stay as they are, while all operations are frozen.
 _UNHELD: Final = FINAL_OPERATION_STATES | {OperationState.PAUSED, OperationState.CANCELLING}
 # In these states, the number of jobs isn't known yet.
 _BEFORE_THE_FIRST_CHANGE: Final = frozenset({OperationState.PENDING, OperationState.SCANNING})
+
+
+class _Watched(Operation):
+    """An operation, with the hold of all operations if they are frozen."""
+
+    held: Hold | None
 
 
 class OperationFailed(AwaError):
@@ -282,7 +291,7 @@ async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> Non
         fates = await read_fates(session, row) if row["trial"] else None
         missed = await session.call(misses.sentences, row)
         session.out.show(operation_page(row, fates=fates, missed=missed))
-    if row["state"] == OperationState.PAUSED:
+    if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(
             f"the trial has paused the operation: {row['trial']['verdict']}",
@@ -296,22 +305,24 @@ async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> Non
         )
 
 
-async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str) -> dict[str, Any]:
+async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str) -> _Watched:
     row = await _read(session, operation_id)
     with progress(session.out, row["op_kind"], None, "jobs") as bar:
         while True:
-            facts = {key: row[key] for key in ("id", "state", "processed", "skipped", "errored")}
+            facts = {key: row[key] for key in _PROGRESS_FACTS}
             phases = {part["paused_from"] or part["state"] for part in parts_of(row).values()}
             total = None if phases & _BEFORE_THE_FIRST_CHANGE else row["total_matched"]
             bar.at(wording.accounted(row), total=total, label=_phase_label(row), **facts)
-            has_failed = row["state"] == "paused" and (row["trial"] or {}).get("state") == "failed"
+            has_failed = (
+                row["state"] == "paused" and row["trial"] and row["trial"]["state"] == "failed"
+            )
             if has_failed or row["state"] in FINAL_OPERATION_STATES:
                 return row
             await asyncio.sleep(POLL_INTERVAL_S)
             row = await _read(session, operation_id)
 
 
-def _phase_label(row: Mapping[str, Any]) -> str:
+def _phase_label(row: _Watched) -> str:
     """Describe the current phase, unless the figures show it."""
     if away := [name for name in row.get("unreachable", ()) if name not in row["missing"]]:
         return f"{row['op_kind']}: can't reach {', '.join(away)}"
@@ -330,7 +341,7 @@ def _phase_label(row: Mapping[str, Any]) -> str:
             return f"{row['op_kind']}: {throttle['action']} ({signal})"
         case OperationState.PENDING if approval.is_requested(row["approval"]):
             return f"{row['op_kind']}: waiting for an approval"
-        case OperationState.RUNNING if trial.is_undecided(row["trial"]):
+        case OperationState.RUNNING if row["trial"] and trial.is_undecided(row["trial"]):
             return f"{row['op_kind']}: {trial.in_words(row['trial'])}"
         case OperationState.PENDING:
             names = [n for n, part in row.get("databases", {}).items() if not part["started_at"]]
@@ -343,7 +354,7 @@ def _phase_label(row: Mapping[str, Any]) -> str:
     return str(row["op_kind"])
 
 
-async def _read(session: Session[BatchMethods], operation_id: UUID | str) -> dict[str, Any]:
+async def _read(session: Session[BatchMethods], operation_id: UUID | str) -> _Watched:
     hold = await session.call(service.present_hold)
     row = await session.call(service.get, operation_id)
     return {**row, "held": hold if hold["held"] else None}

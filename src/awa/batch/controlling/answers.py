@@ -13,7 +13,7 @@ from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import ParsedOperation, PlanSubject
 from awa.batch.submitting.submission import apply_policy
-from awa.batch.undoing.undo import UndoTarget
+from awa.batch.undoing.undo import UndoTarget, undos_of
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, Forbidden
@@ -55,9 +55,10 @@ async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
     async with selected.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
         count, _ = count_of(await selected.read(conn, selected.counts))
     jobs = min(count.jobs, operation.max_jobs or count.jobs)
-    if jobs > operation.approval["limit"]:
+    requested, limit = operation.approval["jobs"] or 0, operation.approval["limit"]
+    if limit is not None and jobs > limit:
         raise Conflict(
-            f"the request is for {quantity(operation.approval['jobs'])}, but {jobs:,} match now",
+            f"the request is for {quantity(requested)}, but {jobs:,} match now",
             hint="reject it, and submit it again",
         )
 
@@ -93,6 +94,6 @@ async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubjec
     if operation.undo_of is None:
         parsed = ParsedOperation.of(operation)
         return parsed.subject, candidates(parsed.spec, parsed.filter)
-    undos = await run.rows(conn, "undoing/undos", {"id": operation.undo_of})
+    undos = await undos_of(conn, operation.undo_of)
     target = UndoTarget(await read.get(conn, operation.undo_of), undos)
     return target.subject, target.candidates

@@ -1,8 +1,8 @@
 """Describe what an operation has left: unchecked jobs, and the remaining values of an erasure."""
 
-from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 
+from awa.batch.rows import Operation
 from awa.batch.selecting import unchecked
 from awa.core.units.formatting import quantity
 
@@ -28,7 +28,7 @@ _GAPS: Final = {
 }
 
 
-def sentences(operation: Mapping[str, Any]) -> list[str]:
+def sentences(operation: Operation) -> list[str]:
     """Return what to say below the totals of an operation."""
     said = unchecked.warnings(operation.get("unchecked"))
     parts = operation.get("databases") or {"": operation}

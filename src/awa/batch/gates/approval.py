@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
@@ -12,6 +12,7 @@ from psycopg.types.json import Jsonb
 from awa.batch import kinds, wording
 from awa.batch.kinds import coverage
 from awa.batch.operation import APPROVAL_EXPIRY_S
+from awa.batch.rows import Approval, Operation
 from awa.core.checks import JOB_ID_MAX, check_reason, check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -26,9 +27,22 @@ other_jobs: Final = ContextVar("awa_other_jobs", default=0)
 """The jobs of the other operations that the current command submits."""
 
 
-async def policy(conn: Connection) -> Row | None:
+class Policy(TypedDict):
+    """The conditions under which an operation needs an approval, and who has set them."""
+
+    irreversible: bool
+    kinds: list[str]
+    more_than: int | None
+    expiry_seconds: float
+    trusted_roles: list[str]
+    at: datetime
+    login: str
+    reason: str | None
+
+
+async def policy(conn: Connection) -> Policy | None:
     """Return the policy, or None if it is off."""
-    return await run.row(conn, "gates/approval_policy")
+    return cast("Policy | None", await run.row(conn, "gates/approval_policy"))
 
 
 async def set_policy(
@@ -40,7 +54,7 @@ async def set_policy(
     expiry_seconds: float = APPROVAL_EXPIRY_S,
     trusted_roles: Sequence[str] = (),
     reason: str | None = None,
-) -> Row | None:
+) -> Policy | None:
     """Replace the policy, and return it. Raises `ValidationError`, and `Forbidden` unless the role
     owns the schema.
     """
@@ -140,7 +154,7 @@ async def note_preview(
     `counts` are the rows of `selecting/preview_counts`. With `why`, it waits in any case.
     """
     jobs = sum(row["jobs"] for row in counts if row["dimension"] == "all")
-    breakdown: dict[str, Row] = {"queue": {}, "kind": {}, "state": {}}
+    breakdown: dict[str, dict[str, int]] = {"queue": {}, "kind": {}, "state": {}}
     for row in counts:
         values = breakdown.get(row["dimension"])
         if values is not None and len(values) < BREAKDOWN_MAX_VALUES:
@@ -149,9 +163,9 @@ async def note_preview(
     await run.value(conn, "awa.note_preview", params | {"descendants": descendants})
 
 
-def counts_of(approval: Mapping[str, Any]) -> list[Row]:
+def counts_of(approval: Approval) -> list[Row]:
     """Return the `counts` that `note_preview` has stored."""
-    jobs = approval["jobs"] - approval.get("descendants", 0)
+    jobs = (approval["jobs"] or 0) - approval.get("descendants", 0)
     return [{"dimension": "all", "jobs": jobs, "noop": 0}] + [
         {"dimension": dimension, "value": value, "jobs": jobs}
         for dimension, values in (approval["breakdown"] or {}).items()
@@ -159,34 +173,34 @@ def counts_of(approval: Mapping[str, Any]) -> list[Row]:
     ]
 
 
-def is_requested(approval: Mapping[str, Any] | None) -> bool:
+def is_requested(approval: Approval | None) -> bool:
     """Return whether an operation with this `approval` waits for an answer."""
-    return (approval or {}).get("state") == "requested"
+    return approval is not None and approval.get("state") == "requested"
 
 
-def title(row: Mapping[str, Any]) -> str:
+def title(operation: Operation) -> str:
     """Return the headline of an operation. Before its scan, it has the number of its preview."""
-    if row["started_at"] is None and row["approval"]:
-        jobs, descendants = row["approval"]["jobs"], row["approval"].get("descendants")
+    if operation["started_at"] is None and (request := operation["approval"]):
+        jobs, descendants = request["jobs"], request.get("descendants")
         selected = jobs and jobs - (descendants or 0)
-        headline = wording.headline({**row, "state": "pending", "total_matched": selected})
+        headline = wording.headline({**operation, "state": "pending", "total_matched": selected})
         return (
             f"{headline}, with {quantity(descendants, 'descendant')}" if descendants else headline
         )
-    return wording.headline(row)
+    return wording.headline(operation)
 
 
-def in_words(approval: Mapping[str, Any] | None) -> str | None:
+def in_words(approval: Approval | None) -> str | None:
     """Describe a request and its answer. Returns None if the operation has needed none."""
     match approval:
-        case {"state": "requested", "requested_by": who, "why": why, "expires_at": expires_at}:
+        case {"state": "requested", "requested_by": who, "why": why, "expires_at": str(expires_at)}:
             until = datetime.fromisoformat(expires_at).astimezone(UTC)
             return (
                 f"Somebody other than {who} must approve it, because {why}. The request expires "
                 f"at {until:%Y-%m-%d %H:%M} UTC."
             )
         case {"state": "approved" | "rejected" as state, "answered_by": who, "answer": answer}:
-            return f"{state.capitalize()} by {who}" + (f": “{answer}”" if answer else ".")
+            return f"{str(state).capitalize()} by {who}" + (f": “{answer}”" if answer else ".")
         case {"state": "expired"}:
             return "Nobody approved it in time."
         case {"state": "withdrawn"}:
@@ -194,7 +208,7 @@ def in_words(approval: Mapping[str, Any] | None) -> str | None:
     return None
 
 
-def policy_in_words(stored: Mapping[str, Any] | None) -> str:
+def policy_in_words(stored: Policy | None) -> str:
     """Describe a policy."""
     if stored is None:
         return "The approval policy is off."

@@ -15,18 +15,20 @@ Each part of a fleet's operation has a share of the jobs, and the verdict is tha
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, cast
 
 from psycopg.types.json import Jsonb
 
 from awa.batch.kinds.traits import kinds_with
 from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.rows import Operation, Trial, TrialProgress
 from awa.core.checks import check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
 from awa.core.query import variants
 from awa.core.units.formatting import Count, quantity
+from awa.toolkit.merge import values
 
 JOBS_DEFAULT: Final = 50
 SAMPLE_MAX_JOBS: Final = 1_000
@@ -35,10 +37,15 @@ RECENT_MIN_JOBS: Final = 10
 # The failure rate is checked again and again, so chance alone would soon exceed a plain threshold.
 MARGIN_DEVIATIONS: Final = 3
 KINDS_WITHOUT_RUNS: Final = kinds_with("without_runs")
-RESULTS: Final = ("succeeded", "failed", "waiting", "ignored")
+RESULTS: Final[tuple[Literal["succeeded", "failed", "waiting", "ignored"], ...]] = (
+    "succeeded",
+    "failed",
+    "waiting",
+    "ignored",
+)
 
 
-def new_trial(op_kind: str, given: object) -> Row | None:
+def new_trial(op_kind: str, given: object) -> Trial | None:
     """Check the option `trial`, and return its document. Raises `ValidationError`."""
     if given is None:
         return None
@@ -83,7 +90,7 @@ class Verdict(NamedTuple):
 OVERRIDDEN: Final = Verdict("overridden", "trial_overridden", "resumed despite the failures")
 
 
-def verdict_of(parts: Sequence[Mapping[str, Any]]) -> Verdict | None:
+def verdict_of(parts: Sequence[Trial]) -> Verdict | None:
     """Return the verdict on the parts of one trial, or None if there is none yet."""
     whole = combined(parts)
     match whole["state"]:
@@ -98,7 +105,7 @@ def verdict_of(parts: Sequence[Mapping[str, Any]]) -> Verdict | None:
     return None
 
 
-def _on_sample(trial: Mapping[str, Any]) -> Verdict | None:
+def _on_sample(trial: Trial) -> Verdict | None:
     """Decide as soon as the remaining jobs can't change the verdict."""
     succeeded, failed, waiting = trial["succeeded"], trial["failed"], trial["waiting"]
     jobs = succeeded + failed + waiting
@@ -113,7 +120,7 @@ def _on_sample(trial: Mapping[str, Any]) -> Verdict | None:
     return None
 
 
-def _on_recent(trial: Mapping[str, Any]) -> Verdict | None:
+def _on_recent(trial: Trial) -> Verdict | None:
     jobs, failed, share = trial["recent"], trial["recent_failed"], trial["min_success"]
     allowed = jobs * (1 - share) + MARGIN_DEVIATIONS * math.sqrt(jobs * share * (1 - share))
     if jobs < RECENT_MIN_JOBS or failed <= round(allowed, 6):
@@ -124,11 +131,11 @@ def _on_recent(trial: Mapping[str, Any]) -> Verdict | None:
 _STATE_ORDER: Final = ("overridden", "failed", "sampling", "watching", "passed")
 
 
-def combined(parts: Sequence[Mapping[str, Any]]) -> Row:
+def combined(parts: Sequence[Trial]) -> Trial:
     """Return a trial with the sums of its parts."""
     first = min(parts, key=lambda part: (_STATE_ORDER.index(part["state"]), not part.get("why")))
     counts = ("jobs", *RESULTS, "recent", "recent_failed")
-    sums = {name: sum(part.get(name, 0) for part in parts) for name in counts}
+    sums = cast("TrialProgress", {name: sum(values(parts, name)) for name in counts})
     errors: Counter[str | None] = Counter()
     for entry in (entry for part in parts for entry in part.get("errors", ())):
         errors[entry["error"]] += entry["jobs"]
@@ -170,26 +177,26 @@ async def override(conn: Connection, operation: BatchOperation, actor: str | Non
     await store(conn, operation, {"state": OVERRIDDEN.state}, event=event)
 
 
-def is_undecided(trial: Mapping[str, Any] | None) -> bool:
+def is_undecided(trial: Trial | None) -> bool:
     """Return whether an operation with this `trial` waits for its verdict."""
     return trial is not None and trial["state"] in ("sampling", "watching")
 
 
-def of_operation(row: Mapping[str, Any]) -> str | None:
+def of_operation(operation: Operation) -> str | None:
     """Describe the trial of an operation, if it has one."""
-    if row["finalized_at"] and is_undecided(row["trial"]):
-        if row["state"] == "completed":
+    if operation["finalized_at"] and is_undecided(operation["trial"]):
+        if operation["state"] == "completed":
             return "The sample covered all jobs, so there was nothing to decide."
         return "The operation ended before the trial had a result."
-    if not (trial := row["trial"]):
+    if not (trial := operation["trial"]):
         return None
     if trial["state"] not in ("failed", "overridden") or not trial.get("errors"):
         return in_words(trial)
-    errors = variants.in_words(error | {"jobs": Count(error["jobs"])} for error in trial["errors"])
+    errors = variants.in_words({**error, "jobs": Count(error["jobs"])} for error in trial["errors"])
     return f"{in_words(trial)} The errors at the time of the verdict: {errors}."
 
 
-def in_words(given: Mapping[str, Any]) -> str:
+def in_words(given: Trial) -> str:
     """Describe the state of a trial."""
     trial = combined([given])
     share = f"{100 * trial['min_success']:g} %"

@@ -66,7 +66,7 @@ class Check:
         return outline(self.preview)
 
     @property
-    def shown(self) -> Mapping[str, Any]:
+    def shown(self) -> Preview:
         """The preview for its sample and its breakdown."""
         return with_dead_letters_named(self.preview)
 

@@ -1,9 +1,9 @@
 """The console pages of one operation, and of the list."""
 
 import re
-from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
+from uuid import UUID
 
 from fastapi import APIRouter, Request, Response
 
@@ -100,7 +100,7 @@ async def _in_states(target: Target, states: tuple[str, ...]) -> list[Operation]
 
 def status_of(
     request: Request,
-    operation: Mapping[str, Any],
+    operation: Operation,
     led: dict[str, bool],
     active: list[Operation],
     hold: Hold,
@@ -204,12 +204,12 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     }
 
 
-async def _redone(target: Target, undo_id: str) -> int:
+async def _redone(target: Target, undo_id: UUID | str) -> int:
     """Return for how many jobs an undo was itself undone."""
     return sum(undo["processed"] for undo in (await service.get(target, undo_id))["undos"])
 
 
-async def _since(target: Target, operation: dict[str, Any]) -> dict[str, Any]:
+async def _since(target: Target, operation: Operation) -> dict[str, Any]:
     try:
         return {"since": await service.fates(target, operation), "since_slow": None}
     except TooSlow as error:

@@ -1,7 +1,7 @@
 """Report the values or ids of a filter's list that select no job."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final, Literal, cast
 from uuid import UUID
 
 from psycopg import sql
@@ -21,7 +21,7 @@ from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
 
-REASONS: Final = {
+REASONS: Final[dict[Literal["no_job", "not_eligible", "unchecked"], str]] = {
     "no_job": "No job",
     "not_eligible": "This operation can't change the jobs",
     "unchecked": "No job to change, and the search for other jobs is incomplete",
@@ -115,7 +115,7 @@ async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> R
     return report | {"similar": compared.similar} if compared.similar else report
 
 
-def merged(parts: Sequence[Mapping[str, Any]], *, is_complete: bool) -> Unmatched:
+def merged(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
     """Return the report of a fleet: the values that select a job in none of its databases."""
     reasons = [{value: why for why in REASONS for value in part[why]} for part in parts]
     report: Row = {"path": parts[0]["path"], **{reason: [] for reason in REASONS}}
@@ -135,12 +135,14 @@ def merged(parts: Sequence[Mapping[str, Any]], *, is_complete: bool) -> Unmatche
     return remarks.added(cast("Unmatched", report), [ERASED] if erased else [])
 
 
-def warnings(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:
+def warnings(given: JobFilter, report: Unmatched | None) -> list[str]:
     """Return the `summary` of a report, and the similar values that jobs have."""
-    return summary(given, report) + near_matches.remarks(given, (report or {}).get("similar", {}))
+    return summary(given, report) + near_matches.remarks(
+        given, report.get("similar", {}) if report else {}
+    )
 
 
-def summary(given: JobFilter, report: Mapping[str, Any] | None) -> list[str]:
+def summary(given: JobFilter, report: Unmatched | None) -> list[str]:
     """Return a sentence for each reason. Unknown `ids` already have a remark."""
     if report is None or (given.args_in is None and given.ids is not None):
         return []
@@ -181,7 +183,7 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
     return remarks.added(cast("Unmatched", row | {"unchecked": []}), [ERASED] if is_erased else [])
 
 
-def as_csv(report: Mapping[str, Any]) -> bytes:
+def as_csv(report: Unmatched) -> bytes:
     """Return a report as a table that `--values-from` and `--ids-from` read."""
     rows = [{"value": value, "reason": reason} for reason in REASONS for value in report[reason]]
     return CSV.head([report["path"] or "job_id", "reason"]) + CSV.rows(rows, ["value", "reason"])

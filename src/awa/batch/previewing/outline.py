@@ -83,7 +83,7 @@ def leaving_out(given: JobFilter, declined: Sequence[Consequence]) -> JobFilter:
     return JobFilter.parse(fields | {"ties_none": sorted(ties)})
 
 
-def with_dead_letters_named(preview: Mapping[str, Any]) -> Mapping[str, Any]:
+def with_dead_letters_named(preview: Preview) -> Preview:
     """Return the preview with "dead letter" instead of the state `failed`, if all jobs are."""
     kind = KINDS.get(preview["op_kind"])
     if kind is None or not kind.source.letters or not preview["total_matched"]:

@@ -20,7 +20,7 @@ from awa.batch.previewing import consequence_words as words
 from awa.batch.previewing import lists, relatives
 from awa.batch.records.arguments import shown_sample
 from awa.batch.records.parts import refuse_old_ids, total
-from awa.batch.rows import Estimate, Preview
+from awa.batch.rows import Estimate, FilterCost, Preview
 from awa.batch.selecting import plan, unchecked
 from awa.batch.selecting.candidates import (
     Candidates,
@@ -161,7 +161,7 @@ async def _preview_part(
         max_ms=max_ms,
         findings=partial(operation.spec.findings, partial(jobs.read, conn)),
     )
-    costs: list[Row] = [
+    costs: list[FilterCost] = [
         {"field": name, "cost": condition.cost, "note": condition.note}
         for name, condition in predicate.conditions.items()
     ]

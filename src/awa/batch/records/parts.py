@@ -7,7 +7,7 @@ with the errors of the others. The part of a single database is the whole result
 from collections.abc import Iterable, Mapping
 from functools import partial
 from itertools import chain
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, NotRequired, TypeVar, cast
 from uuid import UUID
 
 from awa.batch.erasing import remains
@@ -110,9 +110,9 @@ def operation_of(
     return cast("Operation", whole)
 
 
-def parts_of(operation: Mapping[str, Any]) -> Mapping[str, Operation]:
+def parts_of(operation: Operation) -> Mapping[str, Operation]:
     """Return the parts by database. Outside a fleet, the operation is its own only part."""
-    return cast("Mapping[str, Operation]", operation.get("databases", {SOLE: operation}))
+    return operation.get("databases", {SOLE: operation})
 
 
 def _approval(parts: list[Row]) -> Row | None:
@@ -125,7 +125,13 @@ def _approval(parts: list[Row]) -> Row | None:
     return parts[0] | {name: total(parts, name) for name in sums}
 
 
-def as_known(operation: Mapping[str, Any]) -> Row:
+class Known(Operation):
+    """An operation as people see it. The parts in the `unknown` databases can't be reached."""
+
+    unknown: NotRequired[list[str]]
+
+
+def as_known(operation: Operation) -> Known:
     """Return an operation with the state of its reachable parts, and the `unknown` databases.
 
     Programs wait for unreachable parts. But people would see every past operation as running.
@@ -133,12 +139,12 @@ def as_known(operation: Mapping[str, Any]) -> Row:
     away = operation.get("unreachable", ())
     unknown = [name for name in away if name not in operation["missing"]]
     if not unknown:
-        return dict(operation)
+        return cast("Known", dict(operation))
     state = _combined(list(operation["databases"].values()))["state"]
     return {**operation, "state": state, "unknown": unknown}
 
 
-def stopped(operation: Mapping[str, Any]) -> str | None:
+def stopped(operation: Operation) -> str | None:
     """Return "undone", "cancelled" or "paused" if that applies to a part of an operation."""
     states = {part["state"] for part in operation["databases"].values()}
     if operation["undos"]:
@@ -148,9 +154,9 @@ def stopped(operation: Mapping[str, Any]) -> str | None:
     return "paused" if "paused" in states else None
 
 
-def jobs_left(operation: Mapping[str, Any]) -> int | None:
+def jobs_left(operation: Operation) -> int | None:
     """Return how much of `max_jobs` the reachable parts have left, or None without a limit."""
-    limit: int | None = operation["max_jobs"]
+    limit = operation["max_jobs"]
     parts = operation["databases"].values()
     used = sum(part["total_matched" if part["finalized_at"] else "max_jobs"] or 0 for part in parts)
     return None if limit is None else limit - int(used)

@@ -4,7 +4,7 @@ Every state change goes through `move`, which checks it and records an event.
 """
 
 from datetime import datetime
-from typing import Any, cast
+from typing import cast
 from uuid import UUID
 
 from awa.batch import metrics
@@ -19,10 +19,10 @@ from awa.batch.operation import (
     operation_from_row,
 )
 from awa.batch.records.arguments import shown_items
-from awa.batch.rows import Item, Operation
+from awa.batch.rows import Event, Item, Operation
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_page
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.secrets import mask_filters
@@ -31,12 +31,12 @@ from awa.core.settings import Settings
 DAY_S = 86_400.0
 
 
-async def hold(conn: Connection, operation_id: UUID | str) -> dict[str, Any]:
+async def hold(conn: Connection, operation_id: UUID | str) -> Operation:
     """Lock an operation until the transaction ends, and return its row."""
     row = await run.row(conn, "records/hold", {"id": as_uuid(operation_id)})
     if row is None:
         raise no_such_operation(operation_id)
-    return row
+    return cast("Operation", row)
 
 
 async def locked(conn: Connection, operation_id: UUID | str) -> BatchOperation:
@@ -187,13 +187,13 @@ async def items(
     return cast("list[Item]", rows)
 
 
-async def events(conn: Connection, operation_id: UUID | str) -> list[Row]:
+async def events(conn: Connection, operation_id: UUID | str) -> list[Event]:
     """Return the events of an operation, oldest first. Raises `NotFound`."""
     wanted = as_uuid(operation_id)
     rows = await run.rows(conn, "records/events", {"id": wanted})
     if not rows:
         await get(conn, wanted)
-    return rows
+    return cast("list[Event]", rows)
 
 
 async def active_counts(conn: Connection) -> dict[str, int]:

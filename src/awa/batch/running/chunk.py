@@ -10,13 +10,13 @@ Both statements and the commit are sent together, so jobs aren't locked during a
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch.consequences.change import Change
-from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.operation import BatchOperation, ItemState, operation_from_row
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection, Statement
@@ -39,15 +39,23 @@ PLACES: Final = ("running/recheck_places", "running/recheck_ended_places")
 ALIKE: Final = {"kinds/relocate": "kinds/relocate_alike"}
 
 
+class ItemTotal(NamedTuple):
+    """The number of a chunk's items that have the same result."""
+
+    state: ItemState
+    reason: str
+    items: int
+
+
 @dataclass(frozen=True, slots=True)
 class ChunkDone:
-    """The result of a chunk: the operation, the number of items, and their results by state and
-    reason.
-    """
+    """The result of a chunk."""
 
     operation: BatchOperation
+    """The operation with its new counters and cursor."""
     taken: int
-    by_reason: list[tuple[str, str, int]]
+    """The items of the chunk, including those that stay pending because their jobs are locked."""
+    totals: list[ItemTotal]
     locked_s: float
     """For how long the jobs were locked, by the server's clock."""
     awaited_s: float
@@ -67,9 +75,9 @@ async def run_chunk(
     params = {"id": operation.id, "runner": guard.holder, "ended": parsed.spec.jobs.ended}
     statements = [_pick(operation, rows, params), _change(parsed, params), *then]
     _, (row,), *_ = await run.together(conn, statements)
-    by_reason = [(sums["state"], sums["reason"], sums["items"]) for sums in row["sums"]]
+    totals = [ItemTotal(ItemState(s["state"]), s["reason"], s["items"]) for s in row["sums"]]
     return ChunkDone(
-        operation_from_row(row), row["taken"], by_reason, row["locked_s"], row["awaited_s"]
+        operation_from_row(row), row["taken"], totals, row["locked_s"], row["awaited_s"]
     )
 
 

@@ -227,8 +227,8 @@ class Runner:
         self._chunks[operation.id].took(done.taken, travel_s + done.locked_s)
         self._dispatch.kept_waiting(done.awaited_s)
         metrics.CHUNK_S.observe(done.locked_s, operation.op_kind)
-        for state, reason, items in done.by_reason:
-            metrics.ROWS.add(items, operation.op_kind, state, reason)
+        for total in done.totals:
+            metrics.ROWS.add(total.items, operation.op_kind, total.state.value, total.reason)
 
     def _explained(self, operation: BatchOperation, error: AwaError) -> AwaError:
         """Convert a timeout to TooSlow if the scan times out even with smaller pages."""

@@ -4,13 +4,14 @@ import random
 from collections import Counter
 from contextvars import ContextVar
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Final, Literal
 from uuid import UUID
 
 from awa.batch.gates import trial
 from awa.batch.gates.trial import Verdict
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.records import read
+from awa.batch.rows import TrialError, TrialProgress
 from awa.batch.running.chunk import ChunkDone, run_chunk
 from awa.batch.running.steps import StepContext
 from awa.batch.selecting.plan import ParsedOperation
@@ -107,8 +108,9 @@ async def _count_sample(
     jobs = await _results(conn, operation, operation.trial["sample"])
     counts = Counter(job["result"] for job in jobs)
     why = await _why_waiting(conn, [job for job in jobs if job["result"] == "waiting"])
-    changes: Row = {name: counts[name] for name in trial.RESULTS} | {"why": why}
-    changes["errors"] = _errors(jobs)
+    changes: TrialProgress = {"why": why, "errors": _errors(jobs)}
+    for result in trial.RESULTS:
+        changes[result] = counts[result]
     age, event = _age(operation, "since"), None
     if age >= STALLED_AFTER and not operation.trial.get("stalled"):
         changes["stalled"] = True
@@ -142,7 +144,7 @@ async def _count_recent(
     return await trial.store(conn, operation, changes | {"checked_at": now.isoformat()})
 
 
-def _errors(jobs: list[Row]) -> list[Row]:
+def _errors(jobs: list[Row]) -> list[TrialError]:
     errors = variants.errors_in(job for job in jobs if job["result"] == "failed")
     return [{"error": row["error"], "jobs": row["jobs"].jobs} for row in errors[:ERRORS_MAX_COUNT]]
 
@@ -151,7 +153,7 @@ async def _results(conn: Connection, operation: BatchOperation, ids: list[int]) 
     return await run.rows(conn, "running/trial_results", {"id": operation.id, "ids": ids})
 
 
-def _age(operation: BatchOperation, field: str) -> timedelta:
+def _age(operation: BatchOperation, field: Literal["since", "checked_at"]) -> timedelta:
     """Return the time from a moment of the trial to the last step, by the database's clock."""
     return operation.updated_at - datetime.fromisoformat(operation.trial[field])
 

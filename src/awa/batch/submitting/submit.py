@@ -195,9 +195,9 @@ class Rounds:
             "max_jobs": operation["max_jobs"],
         }
         # The other parts have the sample, and nobody has approved these jobs.
-        request = operation["approval"] or {}
-        jobs = (request.get("jobs") or 0) + sum(ready.values())
-        why = request.get("why") or await self._approval_reason(
+        request = operation["approval"]
+        jobs = ((request and request["jobs"]) or 0) + sum(ready.values())
+        why = (request and request.get("why")) or await self._approval_reason(
             checked, jobs, {*unknown, *left_out}
         )
         parts = _Parts(shares, {}, why, checked.results)

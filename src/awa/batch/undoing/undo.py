@@ -9,11 +9,11 @@ an operation whose items are being deleted, because retention takes the same loc
 """
 
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Unpack
+from typing import Any, Final, Unpack, cast
 from uuid import UUID
 
 from psycopg import sql
@@ -35,13 +35,13 @@ from awa.batch.previewing.preview import (
 from awa.batch.records import parts, read
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve
-from awa.batch.rows import Operation, Preview
+from awa.batch.rows import Operation, Preview, UndoSummary
 from awa.batch.selecting.candidates import Candidates, Counts
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.submitting.submission import Options, Submission, existing, submit_params
 from awa.batch.submitting.submit import Rounds, new_id
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, ValidationError
 from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, only
 from awa.core.query.filter import JobFilter
@@ -49,11 +49,8 @@ from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target
 
 
-def check_undoable(operation: Mapping[str, Any], undos: Sequence[Mapping[str, Any]]) -> None:
-    """Raise `Conflict` unless the operation has ended and has changes that can be undone.
-
-    `operation` is its row, `undos` are its earlier undos as returned by `undoing/undos`.
-    """
+def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
+    """Raise `Conflict` unless the operation has ended and has changes that can be undone."""
     state = OperationState(operation["state"])
     if state in ACTIVE_OPERATION_STATES:
         raise _refused(
@@ -80,9 +77,7 @@ def check_undoable(operation: Mapping[str, Any], undos: Sequence[Mapping[str, An
         )
 
 
-def why_not_undoable(
-    operation: Mapping[str, Any], undos: Sequence[Mapping[str, Any]]
-) -> str | None:
+def why_not_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> str | None:
     """Return why the operation can't be undone now, or None if it can."""
     try:
         check_undoable(operation, undos)
@@ -91,7 +86,7 @@ def why_not_undoable(
     return None
 
 
-def _check_kept(operation: Mapping[str, Any]) -> None:
+def _check_kept(operation: Operation) -> None:
     """Check that the operation changed jobs, and that their previous values are still stored."""
     try:
         check_kind(undo_spec(operation)["op_kind"])
@@ -117,10 +112,10 @@ def _check_kept(operation: Mapping[str, Any]) -> None:
 
 
 def _refused(
-    operation: Mapping[str, Any],
+    operation: Operation,
     message: str,
     hint: str | None = None,
-    undo: Mapping[str, Any] | None = None,
+    undo: UndoSummary | None = None,
 ) -> Conflict:
     details = {"state": operation["state"]}
     if undo is not None:
@@ -138,8 +133,8 @@ _NOT_WAITING: Final = "not_waiting"
 class UndoTarget:
     """The operation to undo, and its earlier undos."""
 
-    operation: Mapping[str, Any]
-    undos: list[Row]
+    operation: Operation
+    undos: list[UndoSummary]
 
     @property
     def subject(self) -> PlanSubject:
@@ -251,7 +246,7 @@ async def _preview_part(
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
 ) -> Part:
-    operation = await run.row(conn, "records/get", {"id": operation_id})
+    operation = cast("Operation | None", await run.row(conn, "records/get", {"id": operation_id}))
     if operation is None:
         raise no_such_operation(operation_id)
     target = await _target(conn, operation)
@@ -271,16 +266,19 @@ async def _preview_part(
     return replace(part, findings=family).having(undo_of=operation["id"], warnings=spec.warnings())
 
 
-async def _target(
-    conn: Connection, operation: Mapping[str, Any], *, check: bool = True
-) -> UndoTarget:
+async def _target(conn: Connection, operation: Operation, *, check: bool = True) -> UndoTarget:
     """Read the undos in a statement of its own, so that it sees what was committed before the
     lock.
     """
-    undos = await run.rows(conn, "undoing/undos", {"id": operation["id"]})
+    undos = await undos_of(conn, operation["id"])
     if check:
         check_undoable(operation, undos)
     return UndoTarget(operation, undos)
+
+
+async def undos_of(conn: Connection, operation_id: UUID) -> list[UndoSummary]:
+    """Return the undos of an operation, oldest first."""
+    return cast("list[UndoSummary]", await run.rows(conn, "undoing/undos", {"id": operation_id}))
 
 
 async def _ineligible(conn: Connection, candidates: Candidates, why: Counts) -> Counts:

@@ -1,11 +1,12 @@
 """Say which values of an ended operation's list have changed nothing."""
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from awa.batch import service
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing import lists
+from awa.batch.rows import Operation
 from awa.core.errors import Conflict, Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
@@ -15,9 +16,10 @@ TITLE: Final = "Not everything on the list was changed"
 _LIST_FIELDS: Final = frozenset({"args_in", "ids", "ids_in"})
 
 
-async def sentences(target: Target, operation: Mapping[str, Any]) -> list[str]:
+async def sentences(target: Target, operation: Operation) -> list[str]:
     """Return a sentence for each reason, or none if every listed value has had its effect."""
-    has_list = isinstance(operation["filter"], Mapping) and _LIST_FIELDS & set(operation["filter"])
+    stored: object = operation["filter"]  # SQL can submit any JSON
+    has_list = isinstance(stored, Mapping) and _LIST_FIELDS & set(stored)
     if not has_list or operation["state"] not in FINAL_OPERATION_STATES:
         return []
     try:

@@ -19,6 +19,7 @@ from awa.batch.operation import (
     wait_in_words,
 )
 from awa.batch.records import read
+from awa.batch.rows import Event, Hold, Operation
 from awa.core.errors import NotFound
 from awa.core.units.formatting import known_sum
 from awa.core.units.rates import per_second, with_sample
@@ -27,14 +28,20 @@ from awa.toolkit.fleet import Target
 RATE_WINDOW_S: Final = 10.0
 
 
+class Watched(Operation):
+    """An operation, and whether all operations are frozen."""
+
+    held: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Progress:
     """The state of a watched operation, or None after its deletion. `samples` are times with the
     number of finished items.
     """
 
-    operation: dict[str, Any] | None
-    events: list[dict[str, Any]]
+    operation: Watched | None
+    events: list[Event]
     rate_per_s: float | None = None
     samples: tuple[tuple[float, int], ...] = field(default=(), compare=False)
 
@@ -61,7 +68,7 @@ async def read_progress(
 ) -> Progress:
     """Read the operation again. The first call raises `NotFound`."""
     try:
-        operation: dict[str, Any] = {
+        operation: Watched = {
             **await service.get(target, operation_id),
             "held": (await service.present_hold(target))["held"],
         }
@@ -101,13 +108,13 @@ class OperationStatus:
 
 
 def operation_status(
-    operation: Mapping[str, Any],
+    operation: Operation,
     *,
     now: datetime,
     led: bool,
     ahead: int = 0,
     side_by_side: int = 2,
-    hold: Mapping[str, Any] | None = None,
+    hold: Hold | None = None,
 ) -> OperationStatus:
     """Return the status of an operation, given as `read.get` returns it.
 
@@ -131,8 +138,8 @@ def operation_status(
         held = _NO_LEADER_TEXT
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
         held = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
-    elif operation.get("waits_for"):
-        rate, left, held = None, None, wait_in_words(operation["waits_for"])
+    elif waits_for := operation.get("waits_for"):
+        rate, left, held = None, None, wait_in_words(waits_for)
     elif state is OperationState.PENDING:
         held = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
@@ -142,9 +149,7 @@ def operation_status(
     return OperationStatus(True, rate, left, held)
 
 
-def fleet_status(
-    operation: Mapping[str, Any], parts: Mapping[str, OperationStatus]
-) -> OperationStatus:
+def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> OperationStatus:
     """Return the status of a fleet's operation, given that of each part."""
     if operation["state"] in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
@@ -161,18 +166,16 @@ def fleet_status(
     )
 
 
-def _is_held_by_guard(operation: Mapping[str, Any]) -> bool:
+def _is_held_by_guard(operation: Operation) -> bool:
     throttle = operation.get("throttle")
     return throttle is not None and throttle["action"] == "held"
 
 
-def _by_whom(what: str, who: str, why: str | None) -> str:
+def _by_whom(what: str, who: str | None, why: str | None) -> str:
     return f"{what} {who}: “{why}”" if why else f"{what} {who}."
 
 
-def _not_begun(
-    operation: Mapping[str, Any], now: datetime, ahead: int, side_by_side: int
-) -> str | None:
+def _not_begun(operation: Operation, now: datetime, ahead: int, side_by_side: int) -> str | None:
     not_before = operation.get("not_before")
     if not_before is not None and not_before > now:
         begins = not_before.astimezone(UTC)
@@ -190,7 +193,7 @@ def _turn(ahead: int, side_by_side: int) -> str | None:
 
 
 def _held(
-    operation: Mapping[str, Any], state: OperationState, now: datetime, turn: str | None
+    operation: Operation, state: OperationState, now: datetime, turn: str | None
 ) -> str | None:
     if throttle := operation.get("throttle"):
         return f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
@@ -206,7 +209,7 @@ def _held(
     return None
 
 
-def _waits(operation: Mapping[str, Any]) -> str:
+def _waits(operation: Operation) -> str:
     passes = (operation.get("cursor") or {}).get("pass", 1)
     if passes > 1:
         return (
@@ -216,10 +219,10 @@ def _waits(operation: Mapping[str, Any]) -> str:
     return "Slowed down, because the database was busy (a lock or a timeout)."
 
 
-def _present_rate(operation: Mapping[str, Any], now: datetime) -> float | None:
+def _present_rate(operation: Operation, now: datetime) -> float | None:
     """Return items per second over the last ten seconds of work, or None before the first chunk."""
-    points = operation.get("chunk_times") or []
-    if not points or operation.get("started_at") is None:
+    points, started_at = operation.get("chunk_times"), operation.get("started_at")
+    if not points or started_at is None:
         return None
     newest = points[-1]["at_s"]
     recent = [point for point in points if point["at_s"] > newest - RATE_WINDOW_S]
@@ -228,12 +231,12 @@ def _present_rate(operation: Mapping[str, Any], now: datetime) -> float | None:
         # The first chunk began before its recorded end.
         first = recent[0]
         began = first["at_s"] - first["mean_ms"] * first["chunks"] / 1000
-    since = max((now - operation["started_at"]).total_seconds(), newest) - began
+    since = max((now - started_at).total_seconds(), newest) - began
     items = sum(point["items"] for point in recent)
     return items / since if since > 0 else None
 
 
-def _whole_rate(operation: Mapping[str, Any]) -> float | None:
+def _whole_rate(operation: Operation) -> float | None:
     """Return items per second for the whole operation, including the scan."""
     began, ended = operation.get("started_at"), operation.get("finalized_at")
     if began is None or ended is None:

@@ -5,10 +5,11 @@ else. Each attempt is recorded first, so delivery is at-least-once, also when th
 """
 
 import asyncio
-from typing import Final
+from typing import Final, NotRequired, cast
 
 from awa.batch import wording
 from awa.batch.gates import approval
+from awa.batch.rows import Operation
 from awa.core import webhooks
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
@@ -41,6 +42,14 @@ _ACTIONS: Final = {
 }
 
 log = Log("awa.operations")
+
+
+class _Due(Operation):
+    """An operation whose notice is due, with the event unless the notice reports its end."""
+
+    action: NotRequired[str]
+    actor: NotRequired[str]
+    event_reason: NotRequired[str | None]
 
 
 async def keep_sending(pool: Pool, settings: Settings, stop: asyncio.Event) -> None:
@@ -78,19 +87,19 @@ async def send_next(pool: Pool, settings: Settings) -> bool:
     return True
 
 
-def _text(row: Row) -> str:
+def _text(row: _Due) -> str:
     if "action" not in row:
         return (
             f"{wording.headline(row)} ({row['state']}, {row['skipped']:,} skipped, "
             f"{row['errored']:,} with errors)"
         )
-    why = f" ({row['event_reason'].rstrip('.')})" if row["event_reason"] else ""
+    why = f" ({reason.rstrip('.')})" if (reason := row["event_reason"]) else ""
     what = _ACTIONS[row["action"]].format(actor=row["actor"])
     return f"{what}: {approval.title(row)}{why}. See awa bulk show {row['id']}"
 
 
 def _notice(row: Row) -> bytes:
-    text = webhooks.inert(_text(row))
+    text = webhooks.inert(_text(cast("_Due", row)))
     operation = {name: row[name] for name in FIELDS}
     if trial := row["trial"]:  # errors may contain personal data, which an erasure can't recall
         operation["trial"] = {name: value for name, value in trial.items() if name != "errors"}
