@@ -64,7 +64,9 @@ async def test_failing_queue_is_visible_beside_a_busy_one(console: Visitor, worl
     await record_minute(world, "default", started=60, retried=60)
     await fail(world, 3, "host is down", "retried")
     overview = await console.get("/")
-    assert overview.one(id="many_failures").one("a").attributes["href"] == "/queues/default"
+    items = overview.one(class_="diagnosis").all("li")
+    (finding,) = (item for item in items if item.attributes["id"].startswith("many_failures"))
+    assert finding.one("a").attributes["href"] == "/queues/default"
     assert any("Failed attempts 0.5/s" in one.text for one in overview.all(class_="stat"))
     for page in overview, await console.get("/queues/default"), await console.get("/kind?name=k"):
         cause = page.one(class_="causes")
@@ -215,6 +217,7 @@ async def test_holder_of_a_busy_key_is_named(
         return [one.command for one in found if one.code == "slow_jobs"]
 
     monkeypatch.setattr(queue_findings, "LONG_WAIT_S", -1)
+    monkeypatch.setattr("awa.monitoring.stall_findings.OCCUPYING_S", -1)
     await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 3}'""")
     await world.enqueue()
     await world.claim()

@@ -8,7 +8,7 @@ import httpx
 import psycopg
 import pytest
 
-from awa.monitoring import diagnosis, installation, queue_findings
+from awa.monitoring import diagnosis, installation, queue_findings, stall_findings
 from tests.fixtures.api import AS_LOCAL, local_app
 from tests.fixtures.commands import Awa
 from tests.fixtures.reading import Page
@@ -134,6 +134,7 @@ def test_command_api_and_console_report_the_same_findings(
     codes: dict[str, str],
 ) -> None:
     monkeypatch.setattr(installation, "CLOCK_SKEW_S", 600)  # a slow response counts as skew
+    monkeypatch.setattr(stall_findings, "OCCUPYING_S", -1)
     for name, value in limits.items():
         module = queue_findings if name == "LONG_WAIT_S" else diagnosis
         monkeypatch.setattr(module, name, value)
@@ -145,7 +146,8 @@ def test_command_api_and_console_report_the_same_findings(
     assert ran.code == 0
     assert severities(ran.document) == codes
     assert severities(api) == codes
-    shown = {item.attributes["id"]: item.text for item in page.one(class_="diagnosis").all("li")}
+    items = page.one(class_="diagnosis").all("li")
+    shown = {item.attributes["id"].partition("-")[0]: item.text for item in items}
     assert shown.keys() == codes.keys()
     for finding in api["findings"]:
         if finding["severity"] != "ok":

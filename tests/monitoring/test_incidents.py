@@ -12,9 +12,9 @@ import awa
 from awa.batch.submitting.submit import submit
 from awa.monitoring import messages, queue_findings
 from awa.monitoring.diagnosis import examine
-from awa.monitoring.findings import SEPARATE_MAX
+from awa.monitoring.findings import SEPARATE_MAX, report
 from tests.fixtures.engine import World
-from tests.monitoring.test_diagnosis import FAILURES, HEALTHY
+from tests.monitoring.test_diagnosis import FAILURES, FOLLOW_UP, HEALTHY, UNKNOWN_KIND
 
 
 @pytest.fixture(autouse=True)
@@ -59,12 +59,60 @@ async def test_each_kind_that_fails_for_good_is_a_problem_for_a_while(world):
     assert await ranks(world) == []
 
 
-async def test_many_failing_kinds_share_one_finding(world):
-    for number in range(SEPARATE_MAX + 2):
-        await fail(world, f"kind{number}")
+async def test_many_failing_kinds_have_their_own_findings_and_a_report_folds_them(world):
+    for number in range(SEPARATE_MAX + 3):
+        await fail(world, f"kind{number:02}")
     found = await open_findings(world)
-    assert len(found) == SEPARATE_MAX + 1
-    assert found[-1].title == "Jobs of 2 more kinds fail for good"
+    assert len({one.key for one in found}) == SEPARATE_MAX + 3
+    listed = report(found)["findings"]
+    assert len(listed) == SEPARATE_MAX + 1
+    assert listed[-1].title == "Jobs of the kind kind10 fail for good, and 2 more like it"
+    assert report(listed)["findings"] == listed  # as a fleet does
+
+
+@pytest.mark.parametrize(
+    ("code", "situation"),
+    [
+        ("unserved_queue", "SELECT awa.enqueue('k', queue => 'NAME')"),
+        (
+            "paused_backlog",
+            """SELECT awa.enqueue('k', queue => 'NAME');
+               INSERT INTO awa.queue_meta (queue, paused) VALUES ('NAME', true)""",
+        ),
+        ("many_failures", FAILURES.replace("'default'", "'NAME'")),
+        ("pending_follow_ups", FOLLOW_UP.replace("send_email", "NAME")),
+        (
+            "unknown_kind",
+            UNKNOWN_KIND.replace("send_sms", "NAME").replace("(1,", "(length('NAME'),"),
+        ),
+        (
+            "schedules_overdue",
+            """INSERT INTO awa.cron_jobs (name, app, cron_expr, timezone, missed, args, options,
+                                          next_fire_at)
+               VALUES ('NAME', 'shop', '0 3 * * *', 'UTC', 'coalesce', '{}', '{}', '2020-01-01')""",
+        ),
+    ],
+    ids=lambda value: value if value.isidentifier() else "",
+)
+async def test_old_incident_hides_no_new_one(world, code, situation):
+    await world.conn.execute(situation.replace("NAME", "old"))
+    (old,) = [one for one in await open_findings(world) if one.code == code]
+    await world.conn.execute(situation.replace("NAME", "payments"))
+    found = {one.subject: one for one in await open_findings(world) if one.code == code}
+    assert found["old"].key == old.key != found["payments"].key
+    assert "payments" in found["payments"].title
+    assert "payments" not in found["old"].title + found["old"].detail
+
+
+async def test_failing_queue_names_only_its_own_kinds(world):
+    for queue, kind in (("email", "send"), ("pay", "charge")):
+        await world.enqueue(1, queue, kind=kind)
+        await world.finish(await world.claim(queue=queue), "retried", error={"kind": "OSError"})
+        await world.conn.execute(FAILURES.replace("'default'", f"'{queue}'"))
+        await world.conn.execute(FAILURES.replace("'queue', 'default'", f"'kind', '{kind}'"))
+    found = [one for one in await open_findings(world) if one.code == "many_failures"]
+    offers = {one.subject: one.offer.search for one in found}
+    assert offers == {"email": "kind:send", "pay": "kind:charge"}
 
 
 @pytest.mark.parametrize(
@@ -89,8 +137,8 @@ async def test_schedule_is_overdue_or_paused_for_long(world, change, expected):
 async def test_rule_is_a_note_until_its_hold_is_about_to_expire(world, client, api):
     rule = await client.create_rule("hold", {}, {"kind": "k"}, expires_at=timedelta(hours=2))
     assert await ranks(world) == [("rule_active", "note")]
-    report = (await api.get("/api/stats")).json()["diagnosis"]
-    assert (report["severity"], report["summary"]) == ("ok", "No problems found, 1 note")
+    seen = (await api.get("/api/stats")).json()["diagnosis"]
+    assert (seen["severity"], seen["summary"]) == ("ok", "No problems found, 1 note")
     await client.change_rule(rule["id"], expires_at=datetime.now(UTC) + timedelta(minutes=10))
     assert await ranks(world) == [("hold_expiring", "warning"), ("rule_active", "note")]
 
@@ -188,7 +236,7 @@ async def test_floods_and_observed_outages_are_notes(world, client):
     await put_in_force(world, fair, "noisy", *map(str, range(SEPARATE_MAX + 5)))
     await put_in_force(world, breaker, "open", "a")
     assert Counter(await ranks(world)) == {
-        ("flood", "note"): SEPARATE_MAX + 1,
+        ("flood", "note"): SEPARATE_MAX + 5,
         ("rule_observes", "note"): 1,
         ("rule_active", "note"): 2,
     }

@@ -5,7 +5,6 @@ import hmac
 import json
 import logging
 import re
-from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
@@ -18,7 +17,7 @@ from awa.core.engine.leases import LeaseGuard, LeaseLost
 from awa.monitoring import notices, receivers
 from awa.monitoring.diagnosis import examine
 from awa.monitoring.findings import Finding, Severity
-from awa.monitoring.notices import Notifier, record
+from awa.monitoring.notices import Notifier
 from tests.batch.kit import new_runner, operate, value
 from tests.fixtures.waiting import eventually
 from tests.pooler.conftest import pooler
@@ -27,74 +26,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # by A
 
 DOWN = Finding("down", Severity.PROBLEM, "Charges fail", "All of them.", "Fix it.", kind="charge")
 LOUD = "<!channel> <@U1> @everyone <at>ada</at> *b* _i_ `c` [x](y) <b>x</b> &lt;\n# h ~s~"
-
-
-class Mock:
-    """A receiver on the loopback interface."""
-
-    def __init__(self):
-        self.status, self.requests, self.responds = 200, [], asyncio.Event()
-        self.responds.set()
-
-    async def handle(self, reader, writer):
-        with closing(writer):
-            head = (await reader.readuntil(b"\r\n\r\n")).decode()
-            body = await reader.readexactly(int(re.search(r"Content-Length: (\d+)", head)[1]))
-            self.requests.append((head, body))
-            await self.responds.wait()
-            writer.write(b"HTTP/1.0 %d X\r\nContent-Length: 2\r\n\r\nok" % self.status)
-
-    @property
-    def documents(self):
-        return [json.loads(body) for _, body in self.requests]
-
-    def events(self, code="down"):
-        ours = (one for one in self.documents if one["finding"]["code"] == code)
-        return [one["event"].removeprefix("finding.") for one in ours]
-
-
-@pytest.fixture
-async def mocks(monkeypatch):
-    monkeypatch.setenv("no_proxy", "*")
-    made = [Mock(), Mock()]
-    servers = [await asyncio.start_server(one.handle, "127.0.0.1", 0) for one in made]
-    for mock, server in zip(made, servers, strict=True):
-        mock.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        mock.url = f"http://{mock.address}/hunter2"
-    yield made
-    for mock, server in zip(made, servers, strict=True):
-        mock.responds.set()
-        server.close()
-
-
-@pytest.fixture
-def mock(mocks):
-    return mocks[0]
-
-
-class Leaders:
-    """Records findings on a clock of its own, each time as a new leader."""
-
-    def __init__(self, pool, conn):
-        self.pool, self.conn, self.now = pool, conn, datetime.now(UTC)
-
-    def new(self, urls, **settings):
-        settings = awa.Settings(notify_urls=urls, **settings)
-        return Notifier(self.pool, settings, LeaseGuard(uuid4(), None))
-
-    async def see(self, urls, *found, times=1, every_s=5, send=True, **settings):
-        for _ in range(times):
-            self.now += timedelta(seconds=every_s)
-            leader = self.new(urls, **settings)
-            await record(self.conn, found, leader.receivers, self.now)
-            for receiver in leader.receivers:
-                while send and await leader.send_next(receiver):
-                    pass
-
-
-@pytest.fixture
-def leaders(pool, conn):
-    return Leaders(pool, conn)
 
 
 async def test_beginning_and_end_are_sent_once_although_the_leader_changes(leaders, mock):
@@ -108,7 +39,7 @@ async def test_beginning_and_end_are_sent_once_although_the_leader_changes(leade
         *("Problem: Charges fail", "All of them.", "Fix it."),
         "https://awa.example/kind?name=charge",
     ]
-    assert ended["text"].startswith("Ended: Charges fail\nIt lasted 15 s.")
+    assert ended["text"].startswith("Ended: Charges fail\nIt was reported for 15 s.")
     assert (began["id"], began["ended_at"]) == (ended["id"], None)
     assert all(hmac.digest(b"key", body, "sha256").hex() in head for head, body in mock.requests)
     await leaders.see(mock.url, every_s=notices.CALM_S)
@@ -246,18 +177,6 @@ def test_names_with_underscores_stay_as_they_are():
     assert webhooks.inert("send_email: AWA_NOTIFY_URLS") == "send_email: AWA_NOTIFY_URLS"
 
 
-async def test_end_resolves_the_incident_of_pagerduty(leaders, mock, monkeypatch):
-    from apprise.plugins import pagerduty
-
-    for region in pagerduty.PAGERDUTY_API_LOOKUP:
-        monkeypatch.setitem(pagerduty.PAGERDUTY_API_LOOKUP, region, mock.url)
-    await leaders.see("pagerduty://routing@key", DOWN, times=2)
-    await leaders.see("pagerduty://routing@key", every_s=60)
-    began, ended = mock.documents
-    assert (began["event_action"], began["payload"]["severity"]) == ("trigger", "critical")
-    assert (ended["event_action"], ended["dedup_key"]) == ("resolve", began["dedup_key"])
-
-
 async def test_erasure_removes_the_texts_of_findings_and_notices(leaders, mock, conn, pool, world):
     about = replace(DOWN, title="ada", detail="ada", command="ada", subject="ada")
     await leaders.see(mock.url, about, times=2, send=False)
@@ -308,7 +227,7 @@ async def test_end_of_an_outage_sums_it_up(leaders, mock, conn, database_url):
     await leaders.see(mock.url, outage, times=2, every_s=0.001)
     await conn.execute("UPDATE awa.rule_values SET state = 'closed'")
     await leaders.see(mock.url, every_s=60)
-    assert re.search("Held .*billing.* none failed", mock.documents[-1]["text"])
+    assert re.search("billing\nHeld its jobs .* none failed", mock.documents[-1]["text"])
 
 
 async def test_each_database_of_a_fleet_names_itself(leaders, mock, conn):

@@ -145,7 +145,7 @@ def test_unclear_times_are_refused(text):
 async def test_growing_queue_is_not_called_keeping_up(world, awa):
     await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"a": 1}'""")
     await world.enqueue(100, "a")
-    fresh = SimpleNamespace(is_known=True, rate=float)
+    fresh = SimpleNamespace(is_known=True, seconds=10, rate=float)
     facts = await run_queries(world.conn, diagnosis.queries(30))
     waiting = await read.whole_backlog(world.conn, None, facts["lanes"])
 

@@ -19,17 +19,15 @@ async def findings(world: World) -> dict[str, Finding]:
     return {finding.code: finding for finding in overview["diagnosis"]["findings"]}
 
 
-async def test_finding_can_cover_several_queues(world: World) -> None:
+async def test_each_queue_has_its_own_finding_and_large_backlogs_come_first(world: World) -> None:
     for jobs, queue in enumerate(("a", "b", "c", "d -e", "held"), start=1):
         await world.enqueue(jobs, queue)
     await queues.pause(world.conn, "held", "ada")
-    found = await findings(world)
-    unserved, paused = found["unserved_queue"], found["paused_backlog"]
-    assert unserved.queues == ("d -e", "c", "b")
-    assert unserved.title.startswith("4 queues")
-    assert "4 in d -e" in unserved.detail
-    assert unserved.detail.endswith("and 1 more.")
-    assert unserved.command.endswith("--queue='d -e'")
+    found = (await monitoring.overview(world.conn))["diagnosis"]["findings"]
+    paused, *unserved = (one for one in found if one.queues)
+    assert [one.subject for one in unserved] == ["d -e", "c", "b", "a"]
+    assert "4 in d -e" in unserved[0].detail
+    assert unserved[0].command.endswith("--queue='d -e'")
     assert paused.queues == ("held",)
     assert paused.command == "awa queue resume held"
 

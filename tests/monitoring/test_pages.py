@@ -17,7 +17,8 @@ EMPTY = {
 
 async def test_findings_link_to_their_queues(console: Visitor, world: World) -> None:
     await world.enqueue(queue="email")
-    finding = (await console.get("/")).one(id="unserved_queue")
+    items = (await console.get("/")).one(class_="diagnosis").all("li")
+    (finding,) = (item for item in items if item.attributes["id"].startswith("unserved_queue"))
     assert finding.one("a").attributes["href"] == "/queues/email"
     assert finding.one("code").text.endswith("--queue=email")
 

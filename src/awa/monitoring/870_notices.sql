@@ -3,7 +3,7 @@ CREATE OR REPLACE FUNCTION awa.erased_finding(p_finding jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
 RETURN p_finding || jsonb_build_object(
     'title', replace(p_finding ->> 'code', '_', ' ') || ' (its text was erased)',
-    'detail', '', 'subject', '', 'command', '', 'offer', NULL);
+    'detail', '', 'subject', '', 'command', '', 'offer', NULL, 'others', '[]'::jsonb);
 
 -- Erases the texts of all stored findings. The leader writes those again that are still true.
 -- bound: the open findings and the undelivered notices

@@ -1,5 +1,6 @@
 """The findings about Celery applications whose workers run."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -18,12 +19,12 @@ SMALL_DIFFERENCES: Final = (
 )
 _STRANDED: Final = {
     "another_backend": (
-        "Celery chords that began with another result backend can't end",
-        "That backend has their sizes and earlier parts. Change it only while no chord is open.",
+        "A Celery chord that began with another result backend can't end",
+        "That backend has its size and earlier parts. Change it only while no chord is open.",
     ),
     "missing": (
-        "Celery chords wait for tasks that have no job",
-        "Unless those tasks wait in another broker, the chords can't end.",
+        "A Celery chord waits for tasks that have no job",
+        "Unless those tasks wait in another broker, the chord can't end.",
     ),
 }
 
@@ -39,26 +40,33 @@ def about_celery(applications: Iterable[Row]) -> Iterator[Finding]:
                 f"Parts of the Celery application {row['app']} work differently on Awa",
                 ". ".join(row["notes"]) + ".",
                 "Remove or replace them, and restart its workers.",
+                subject=row["app"],
             )
 
 
 def about_chords(chords: list[Row]) -> Iterator[Finding]:
-    """Return the findings for the rows of celery/blocked_chords."""
-    if ids := [str(row["job_id"]) for row in chords if row["cause"] == "cancelled"]:
-        yield Finding(
-            "celery_chord_blocked",
-            Severity.WARNING,
-            "Celery chords wait for cancelled jobs",
-            f"Their bodies don't run without the jobs {some(ids)}.",
-            "Retry these jobs. To fail a chord instead, revoke its task in Celery.",
-            f"awa job retry {ids[0]}",
-        )
-    for cause, (title, detail) in _STRANDED.items():
-        if groups := [row["group_id"] for row in chords if row["cause"] == cause]:
+    """Return a finding for each chord among the rows of celery/blocked_chords."""
+    by_chord: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for row in chords:
+        by_chord[row["cause"], row["group_id"]].append(str(row["job_id"]))
+    for (cause, group), ids in by_chord.items():
+        if cause == "cancelled":
+            yield Finding(
+                "celery_chord_blocked",
+                Severity.WARNING,
+                f"The Celery chord {group} waits for cancelled jobs",
+                f"Its body doesn't run without the jobs {some(ids)}.",
+                "Retry these jobs. To fail the chord instead, revoke its task in Celery.",
+                f"awa job retry {ids[0]}",
+                subject=group,
+            )
+        else:
+            title, detail = _STRANDED[cause]
             yield Finding(
                 f"celery_chord_{cause}",
                 Severity.WARNING,
                 title,
-                f"{detail} Their groups: {some(groups)}.",
-                "Start these chords again, or publish their bodies yourself.",
+                f"{detail} Its group: {group}.",
+                "Start the chord again, or publish its body yourself.",
+                subject=group,
             )

@@ -89,6 +89,7 @@ def _problem(error: AwaError, name: str = "") -> Finding:
 
 def _show(out: Output, findings: list[Finding]) -> None:
     seen = report(findings)
+    findings = seen["findings"]
     if out.as_json:
         out.json({**seen, "findings": [asdict(finding) for finding in findings]})
         return

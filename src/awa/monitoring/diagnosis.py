@@ -13,7 +13,13 @@ from awa.core.db.reading import Query, bounded, clock_query, first, only, run_qu
 from awa.core.db.run import Connection, Row
 from awa.core.engine import duties, locks, runtimes, standbys, statistics, stranded
 from awa.core.units.formatting import format_span, quantity, total
-from awa.monitoring import crash_findings, failure_findings, queue_findings, schedule_findings
+from awa.monitoring import (
+    crash_findings,
+    failure_findings,
+    queue_findings,
+    schedule_findings,
+    stall_findings,
+)
 from awa.monitoring.celery_findings import about_celery, about_chords
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.monitoring.operation_findings import about_operations
@@ -35,7 +41,6 @@ LARGE_SLOT_BYTES: Final = 3 * 1024**3
 NO_LEADER: Final = "No maintenance leader is running"
 
 PAUSED_MAX_ROWS: Final = 1_000
-RUNNING_MAX_ROWS: Final = 10_000
 TROUBLED_MAX_ROWS: Final = 1_000
 FOLLOW_UPS_MAX_ROWS: Final = 10_000
 
@@ -100,11 +105,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             list,
         ),
         "unknown_kinds": duties.unknown_kinds_query(),
-        "long_running": Query(
-            "monitoring/long_running",
-            {"longer_than_s": queue_findings.LONG_WAIT_S, "max_rows": RUNNING_MAX_ROWS},
-            _by_queue,
-        ),
+        **stall_findings.queries(),
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
         "celery": Query("celery/notes", {}, list),
@@ -164,6 +165,7 @@ def _foreign_lock(holder: Row) -> Finding:
         locks.describe(holder),
         "End its session, and change the program to use other keys.",
         f'psql "$AWA_DATABASE_URL" -c "{holder["remedy"]}"',
+        subject=str(holder["pid"] or ""),
     )
 
 
@@ -311,17 +313,20 @@ def _receivers(failing: list[Row]) -> Iterator[Finding]:
 
 
 def _follow_ups(pending: list[Row]) -> Iterator[Finding]:
-    stuck = [row for row in pending if not row["known"] or row["oldest_s"] > LATE_FOLLOW_UP_S]
-    if stuck:
-        oldest = format_span(max(row["oldest_s"] for row in stuck))
+    for row in pending:
+        if row["known"] and row["oldest_s"] <= LATE_FOLLOW_UP_S:
+            continue
+        is_exact = sum(kind["owed"] for kind in pending) < FOLLOW_UPS_MAX_ROWS
         yield Finding(
             "pending_follow_ups",
             Severity.WARNING,
-            f"Follow-ups of failed jobs are pending: {sum(row['owed'] for row in stuck):,}",
-            f"Kinds: {some([row['kind'] for row in stuck])}. The oldest has waited for {oldest}.",
-            "Run a worker whose tasks for these kinds have on_failed, and check its log. After "
+            f"Follow-ups of failed jobs of the kind {row['kind']} are pending",
+            f"Pending: {'' if is_exact else 'at least '}{row['owed']:,}. The oldest has waited for "
+            f"{format_span(row['oldest_s'])}.",
+            "Run a worker whose task for this kind has on_failed, and check its log. After "
             "AWA_FAILED_RETENTION_HOURS the follow-ups are discarded.",
             page="runtimes",
+            subject=row["kind"],
         )
 
 

@@ -1,6 +1,6 @@
 """The result of a check, and how a list of them is reported."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -12,7 +12,7 @@ from awa.monitoring.offers import Offer
 from awa.toolkit.fleet import for_database
 
 NAMES_MAX: Final = 3
-# Kinds, jobs and values beyond this number share one finding.
+# A report lists this many findings with the same code, and sums up the others.
 SEPARATE_MAX: Final = 10
 
 
@@ -72,12 +72,43 @@ def by_severity(found: Collection[Finding]) -> list[Finding]:
 def report(found: list[Finding]) -> dict[str, Any]:
     """Return sorted findings as the API and `awa doctor --json` show them."""
     is_urgent = bool(found) and found[0].severity in (Severity.PROBLEM, Severity.WARNING)
-    counts = in_numbers(found)
+    listed = folded(found)
+    counts = in_numbers(listed)
     return {
         "severity": found[0].severity if is_urgent else Severity.OK,
         "summary": counts if is_urgent else ", ".join(filter(None, ("No problems found", counts))),
-        "findings": found,
+        "findings": listed,
     }
+
+
+def folded(found: list[Finding]) -> list[Finding]:
+    """Replace the end of each long series of similar findings by one that sums it up."""
+    series: dict[tuple[str, Severity, str | None], list[Finding]] = defaultdict(list)
+    for finding in found:
+        series[finding.code, finding.severity, finding.database].append(finding)
+    listed = []
+    for similar in series.values():
+        rest = similar[SEPARATE_MAX:]
+        listed += similar if len(rest) < 2 else [*similar[:SEPARATE_MAX], _summed_up(rest)]
+    return listed
+
+
+def _summed_up(rest: list[Finding]) -> Finding:
+    first, *others = rest
+    return Finding(
+        first.code,
+        first.severity,
+        and_more(first.title, len(others)),
+        f"Also: {some([finding.title for finding in others])}.",
+        first.next_step,
+        page=first.page or "kinds",
+        database=first.database,
+    )
+
+
+def and_more(title: str, others: int) -> str:
+    """Return the title of a finding that stands for similar ones."""
+    return f"{title}, and {others:,} more like it" if others else title
 
 
 def in_numbers(found: Collection[Finding]) -> str:

@@ -7,11 +7,13 @@ from urllib.parse import quote, urlencode
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span
 from awa.core.webhooks import inert
+from awa.monitoring.findings import and_more
+from awa.monitoring.redaction import without_url_secrets
 
 # PagerDuty accepts 1,024 characters in all.
 TITLE_MAX_CHARS: Final = 150
 DETAIL_MAX_CHARS: Final = 300
-_IDENTIFIERS: Final = ("code", "severity", "subject", "queues", "kind", "job_id", "rule_id")
+LISTED_MAX_OTHERS: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,28 +24,34 @@ class Message:
     body: str
     document: Row
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether the notice is the end of its episode."""
+        return self.document["ended_at"] is not None
+
 
 def compose(notice: Row, console_url: str | None) -> Message:
     """Return the message for a row of awa.notices."""
     finding, database, has_ended = notice["finding"], notice["database"], notice["event"] == "ended"
-    texts = {
-        "title": _short(finding["title"], TITLE_MAX_CHARS),
-        "detail": _short(finding["detail"], DETAIL_MAX_CHARS),
-        "next_step": _short(finding["next_step"], DETAIL_MAX_CHARS),
-        "command": _exact(finding["command"]),
-    }
+    shown, others = _shown(finding), [_shown(other) for other in finding.get("others", ())]
+    more = finding.get("more", 0)
     link = console_url and _link(console_url, finding, database)
     if has_ended:
         label = "Ended"
         lasted = format_span((notice["at"] - notice["began_at"]).total_seconds())
-        lines = [_short(notice.get("outcome") or f"It lasted {lasted}.", DETAIL_MAX_CHARS)]
+        summary = notice.get("outcome") or f"It was reported for {lasted}."
+        lines = [_short(summary, DETAIL_MAX_CHARS), link]
     else:
         label = finding["severity"].capitalize()
-        lines = [texts["detail"], texts["next_step"], texts["command"]]
+        lines = [shown["detail"], shown["next_step"], shown["command"]]
         if offer := finding["offer"]:
             lines += [_short(offer["purpose"], TITLE_MAX_CHARS), _exact(offer["command"])]
-    title = f"{label}{f' in {inert(database)}' if database else ''}: {texts['title']}"
-    body = "\n".join(filter(None, [*lines, link]))
+        lines += [link, *(f"Also: {other['title']}" for other in others[:LISTED_MAX_OTHERS])]
+    where = f" in {inert(database)}" if database else ""
+    title = f"{label}{where}: {and_more(shown['title'], more)}"
+    if finding.get("is_shared"):
+        title += ", and all that were reported with it"
+    body = "\n".join(filter(None, lines))
     document = {
         "event": f"finding.{notice['event']}",
         "text": f"{title}\n{body}",
@@ -52,12 +60,27 @@ def compose(notice: Row, console_url: str | None) -> Message:
         "ended_at": notice["at"] if has_ended else None,
         "link": link,
         "database": database,
-        "finding": {name: finding[name] for name in _IDENTIFIERS} | texts,
+        "finding": shown,
+        "more": more,
+        "others": others,
     }
     return Message(title, body, document)
 
 
+def _shown(finding: Row) -> Row:
+    return {name: finding[name] for name in ("code", "severity", "job_id", "rule_id")} | {
+        "subject": without_url_secrets(finding["subject"]),
+        "queues": [without_url_secrets(name) for name in finding["queues"]],
+        "kind": finding["kind"] and without_url_secrets(finding["kind"]),
+        "title": _short(finding["title"], TITLE_MAX_CHARS),
+        "detail": _short(finding["detail"], DETAIL_MAX_CHARS),
+        "next_step": _short(finding["next_step"], DETAIL_MAX_CHARS),
+        "command": _exact(finding["command"]),
+    }
+
+
 def _short(text: str, max_chars: int) -> str:
+    text = without_url_secrets(text)
     return inert(text if len(text) <= max_chars else f"{text[: max_chars - 1]}…")
 
 
@@ -81,5 +104,5 @@ def _link(console_url: str, finding: Row, database: str | None) -> str:
 
 
 def _name(name: str) -> str:
-    query = urlencode({"name": name})
+    query = urlencode({"name": without_url_secrets(name)})
     return query if query == inert(query) else query.replace("_", "%5F").replace("~", "%7E")

@@ -7,7 +7,6 @@ delays nothing else. See docs/adr/0063-notices.md.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import asdict
 from datetime import datetime
 from time import monotonic
 from typing import Final
@@ -21,8 +20,8 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import metrics
 from awa.core.engine.leases import Guard, LeaseLost
 from awa.core.logs import Log
-from awa.core.query.masking import Mask, masking
-from awa.core.query.values import hide_value, value_event_words
+from awa.core.query.masking import DEFAULT_MASK, Mask, masking
+from awa.core.query.values import outage_words
 from awa.core.settings import Settings
 from awa.core.support.waiting import wait
 from awa.core.units.formatting import quantity
@@ -30,7 +29,8 @@ from awa.core.webhooks import RANKS
 from awa.monitoring import diagnosis, installation
 from awa.monitoring.findings import Finding, Severity
 from awa.monitoring.messages import compose
-from awa.monitoring.receivers import SEND_MAX_S, Receiver, receivers
+from awa.monitoring.receivers import SEND_MAX_S, WITHOUT_ENDS, Receiver, receivers
+from awa.monitoring.redaction import redacted
 from awa.monitoring.version_findings import about_versions
 
 INTERVAL_S: Final = 5.0
@@ -45,6 +45,12 @@ RESTART_S: Final = 60.0
 QUIET_S: Final = 15.0
 QUIET_MAX_S: Final = 30 * 60.0
 CALM_S: Final = 2 * 60 * 60.0
+# More findings of one code than this, if they begin together, share their notices.
+TOGETHER_MAX: Final = 3
+# While a code has this many open episodes, its new findings are gathered for some time.
+OPEN_MAX_EPISODES: Final = 10
+GATHER_S: Final = 60.0
+NAMED_MAX_FINDINGS: Final = 100
 RETRY_FIRST_S: Final = 4.0
 RETRY_MAX_S: Final = 300.0
 KEEP_S: Final = 24 * 60 * 60.0
@@ -96,9 +102,10 @@ class Notifier:
         """Run the diagnosis, and store the notices for what has changed."""
         async with connection(self._pool) as conn:
             found = await self._examine(conn)
+            mask = Mask.of(self._settings.masked_keys)
             async with conn.transaction():
                 await self._guard.enter(conn)
-                await record(conn, found, self.receivers, now or await clock(conn))
+                await record(conn, found, self.receivers, now or await clock(conn), mask)
 
     async def _examine(self, conn: Connection) -> list[Finding]:
         if monotonic() >= self._installation_due_s:
@@ -119,6 +126,8 @@ class Notifier:
     async def _keep_sending(self, receiver: Receiver, stop: asyncio.Event) -> None:
         if unusable := await receiver.problem():
             log.error("notices can't be sent to the receiver %s: %s", receiver.name, unusable)
+        elif not await receiver.takes_ends():
+            log.warning("the receiver %s %s", receiver.name, WITHOUT_ENDS)
         due = self._due[receiver.name]
         while not stop.is_set():
             due.clear()
@@ -130,39 +139,38 @@ class Notifier:
             await due.wait()
 
     async def send_next(self, receiver: Receiver) -> bool:
-        """Send the oldest notice that is due. Returns whether one was delivered."""
+        """Send the next notice that is due. Returns whether the one after it can follow at once."""
         async with connection(self._pool) as conn:
             params = {"receiver": receiver.name, "reserved_s": SEND_MAX_S + INTERVAL_S}
             notice = await run.row(conn, "monitoring/take_notice", params)
             if notice is None:
                 return False
-            notice["outcome"] = await _outcome(conn, notice, Mask.of(self._settings.masked_keys))
-        error = await receiver.send(compose(notice, self._settings.console_address))
+            notice["outcome"] = await _outcome(conn, notice)
+        delivered = list(notice["delivered"])
+        error = await receiver.send(compose(notice, self._settings.console_address), delivered)
+        if error is not None:
+            whom = "some recipients of the receiver" if delivered else "the receiver"
+            then = "given up for the next one" if notice["is_last_attempt"] else "retried for a day"
+            log.warning("a notice to %s %s failed: %s; it is %s", whom, receiver.name, error, then)
         async with connection(self._pool) as conn:
-            if error is None:
+            if error is None or notice["is_last_attempt"]:
                 await run.count(conn, "monitoring/delete_notice", {"id": notice["id"]})
                 return True
-            message = "a notice to the receiver %s failed: %s; it is retried for a day"
-            log.warning(message, receiver.name, error)
             waits = {"first_s": RETRY_FIRST_S, "longest_s": RETRY_MAX_S}
-            params = {"id": notice["id"], "error": error, **waits}
+            params = {"id": notice["id"], "error": error, "delivered": delivered[:], **waits}
             await run.count(conn, "monitoring/postpone_notice", params)
-        return False
+        return bool(delivered)
 
 
-async def _outcome(conn: Connection, notice: Row, mask: Mask) -> str | None:
-    """Return the line that sums up the outage, if the notice is the end of an open breaker."""
+async def _outcome(conn: Connection, notice: Row) -> str | None:
+    """Return the line that sums up the outage, if the notice is the end of one open breaker."""
     finding = notice["finding"]
-    if (notice["event"], finding["code"]) != ("ended", "breaker_open"):
+    if (notice["event"], finding["code"]) != ("ended", "breaker_open") or finding.get("is_shared"):
         return None
     params = {"rule_id": finding["rule_id"], "since": finding.get("since")}
     event = await run.row(conn, "monitoring/outage", params)
-    if event is None:
-        return None
-    details = event["details"]
-    with masking(mask, searchable=False):
-        hide_value(details, details["spec"])
-    return f"{value_event_words('rule.closed', details)}."
+    # Only the title names the value, because it was checked for hidden values.
+    return None if event is None else f"{outage_words(event['details'], 'its jobs')}."
 
 
 def _open(found: Sequence[Finding]) -> list[Finding]:
@@ -170,22 +178,29 @@ def _open(found: Sequence[Finding]) -> list[Finding]:
 
 
 async def record(
-    conn: Connection, found: Sequence[Finding], to: Sequence[Receiver], now: datetime
+    conn: Connection,
+    found: Sequence[Finding],
+    to: Sequence[Receiver],
+    now: datetime,
+    mask: Mask = DEFAULT_MASK,
 ) -> None:
     """Store the present findings, and the notices of those that have begun or ended."""
-    # Of findings with the same key, the first is the most severe.
-    present = {
-        one.key: {"key": one.key, "rank": RANKS.index(one.severity) + 1, "finding": asdict(one)}
-        for one in reversed(found)
-    }
+    present: dict[str, Row] = {}
+    for finding, document in zip(found, await redacted(conn, found, mask), strict=True):
+        rank, document["place"] = RANKS.index(finding.severity) + 1, len(present)
+        # Of findings with the same key, the first is the most severe.
+        present.setdefault(finding.key, {"key": finding.key, "rank": rank, "finding": document})
     wanted = {receiver.name: RANKS.index(receiver.least) + 1 for receiver in to}
     steps: dict[str, Row] = {
-        "see_findings": {
-            "findings": Jsonb(list(present.values())),
+        "see_findings": {"findings": Jsonb(list(present.values()))},
+        "begin_episodes": {
             "of_restarts": OF_RESTARTS,
             "restart_s": RESTART_S,
+            "together_max": TOGETHER_MAX,
+            "open_max": OPEN_MAX_EPISODES,
+            "gather_s": GATHER_S,
         },
-        "announce_findings": {"receivers": Jsonb(wanted)},
+        "announce_findings": {"receivers": Jsonb(wanted), "named_max": NAMED_MAX_FINDINGS},
         "end_findings": {"quiet_s": QUIET_S, "quiet_max_s": QUIET_MAX_S},
     }
     for name, params in steps.items():

@@ -1,29 +1,58 @@
 -- name: see_findings
--- Stores the present findings. One that was also present the last time begins an episode. While a
--- worker may be restarting, those that this explains must have lasted for restart_s.
--- bound: the findings, and the runtimes of the last hours
--- params: findings (a JSON list of objects with key, rank and finding), of_restarts (codes),
---         restart_s, now
+-- Stores the present findings. One that is `unchecked` for hidden values keeps its earlier text.
+-- bound: the findings
+-- params: findings (a JSON list of objects with key, rank and finding), now
 INSERT INTO awa.findings AS f (key, finding, rank, began_at, seen_at)
 SELECT n.key, n.finding, n.rank, %(now)s, %(now)s
   FROM jsonb_to_recordset(%(findings)s::jsonb) n(key text, rank smallint, finding jsonb)
     ON CONFLICT (key) DO UPDATE
-   SET finding = excluded.finding, rank = excluded.rank, seen_at = excluded.seen_at,
-       began_at = CASE WHEN f.finding IS NULL THEN excluded.began_at ELSE f.began_at END,
-       episode = coalesce(f.episode, CASE WHEN f.finding IS NOT NULL AND NOT (
+   SET finding = excluded.finding || CASE
+           WHEN f.finding IS NOT NULL AND excluded.finding -> 'unchecked' = 'true'
+           THEN awa.only_keys(f.finding, '{title,detail}') ELSE '{}' END,
+       rank = excluded.rank, seen_at = excluded.seen_at,
+       began_at = CASE WHEN f.finding IS NULL THEN excluded.began_at ELSE f.began_at END
+
+
+-- name: begin_episodes
+-- Begins an episode for each finding that was also present the last time. While a worker may be
+-- restarting, those that this explains must have lasted for restart_s.
+-- bound: the findings, and the runtimes of the last hours
+-- params: of_restarts (codes), restart_s, together_max, open_max, gather_s, now
+-- More than together_max findings of one code and rank share an episode. So do all of them while
+-- the code has open_max episodes, and the next one then begins gather_s after the last.
+WITH ripe AS (
+    SELECT f.key, f.rank, f.finding ->> 'code' AS code,
+           count(*) OVER (PARTITION BY f.finding ->> 'code', f.rank) AS together
+      FROM awa.findings f
+     WHERE f.episode IS NULL AND f.seen_at = %(now)s AND f.began_at <> f.seen_at AND NOT (
            f.finding ->> 'code' = ANY (%(of_restarts)s::text[])
-           AND f.began_at > excluded.seen_at - make_interval(secs => %(restart_s)s)
+           AND f.began_at > f.seen_at - make_interval(secs => %(restart_s)s)
            AND EXISTS (SELECT FROM awa.runtimes r WHERE 'worker' = ANY (r.roles)
-                          AND r.ended_at > f.began_at - make_interval(secs => %(restart_s)s))
-       ) THEN gen_random_uuid() END)
+                          AND r.ended_at > f.began_at - make_interval(secs => %(restart_s)s)))
+), crowded AS (
+    SELECT f.finding ->> 'code' AS code,
+           abs(extract(epoch FROM %(now)s - max(f.episode_at))) < %(gather_s)s AS is_gathering
+      FROM awa.findings f WHERE f.episode IS NOT NULL
+     GROUP BY 1 HAVING count(DISTINCT f.episode) >= %(open_max)s
+), episodes AS MATERIALIZED (
+    SELECT gen_random_uuid() AS id, array_agg(r.key) AS keys
+      FROM ripe r LEFT JOIN crowded c ON c.code = r.code WHERE c.is_gathering IS NOT TRUE
+     GROUP BY r.code, r.rank,
+              CASE WHEN c.code IS NULL AND r.together <= %(together_max)s THEN r.key END
+)
+UPDATE awa.findings f SET episode = e.id, episode_at = %(now)s, is_shared = cardinality(e.keys) > 1
+  FROM episodes e, unnest(e.keys) k(key) WHERE f.key = k.key
 
 
 -- name: announce_findings
--- Adds a notice for each receiver that hasn't had one for a present finding and its rank.
+-- Adds a notice for each receiver and episode whose findings the receiver hasn't had with their
+-- present rank. The notice has the first of them, and names the `others`.
 -- bound: the findings times the receivers
--- params: receivers (a JSON object with the lowest rank that each wants), now
+-- params: receivers (a JSON object with the lowest rank that each wants), named_max, now
 WITH due AS MATERIALIZED (
-    SELECT f.*, r.key AS receiver
+    SELECT f.*, r.key AS receiver,
+           row_number() OVER (PARTITION BY r.key, f.episode
+                              ORDER BY f.rank DESC, f.finding -> 'place') AS place
       FROM awa.findings f, jsonb_each(%(receivers)s::jsonb) r
      WHERE f.episode IS NOT NULL AND f.seen_at = %(now)s AND f.rank >= r.value::int
        AND f.rank > coalesce((f.announced -> r.key)::int, 0)
@@ -33,14 +62,22 @@ WITH due AS MATERIALIZED (
      WHERE f.key = d.key
 )
 INSERT INTO awa.notices (receiver, episode, event, finding, began_at, at)
-SELECT d.receiver, d.episode, CASE WHEN d.announced ? d.receiver THEN 'worsened' ELSE 'began' END,
-       d.finding, d.began_at, d.seen_at
-  FROM due d ORDER BY d.rank DESC, d.began_at
+SELECT d.receiver, d.episode,
+       CASE WHEN EXISTS (SELECT FROM awa.findings f
+                          WHERE f.episode = d.episode AND f.announced ? d.receiver)
+            THEN 'worsened' ELSE 'began' END,
+       d.finding || (SELECT jsonb_build_object('more', count(*), 'others', coalesce(
+                                jsonb_agg(o.finding ORDER BY o.place)
+                                    FILTER (WHERE o.place <= %(named_max)s + 1), '[]'))
+                       FROM due o
+                      WHERE o.receiver = d.receiver AND o.episode = d.episode AND o.place > 1),
+       d.began_at, d.seen_at
+  FROM due d WHERE d.place = 1 ORDER BY d.rank DESC, d.began_at, d.finding -> 'place'
 
 
 -- name: end_findings
--- Ends the findings that have been absent for long enough, and adds their notices. Each recent
--- ending of a finding makes that time four times as long.
+-- Ends the findings that have been absent for long enough. Each recent ending of a finding makes
+-- that time four times as long. A receiver gets the end of an episode with its last finding.
 -- bound: the findings times the receivers
 -- params: quiet_s, quiet_max_s, now
 -- A finding that was last seen in the future has been absent since the clock was set back.
@@ -51,13 +88,19 @@ WITH ended AS MATERIALIZED (
                                  >= least(%(quiet_s)s * 4 ^ least(f.endings, 9), %(quiet_max_s)s))
 ), noted AS (
     UPDATE awa.findings f
-       SET finding = NULL, episode = NULL, announced = '{}',
+       SET finding = NULL, episode = NULL, announced = '{}', is_shared = false,
            endings = f.endings + (f.episode IS NOT NULL)::int
      WHERE f.key IN (SELECT e.key FROM ended e)
+), lasting AS MATERIALIZED (
+    SELECT DISTINCT f.episode, r FROM awa.findings f, jsonb_object_keys(f.announced) r
+     WHERE f.key NOT IN (SELECT e.key FROM ended e)
 )
 INSERT INTO awa.notices (receiver, episode, event, finding, began_at, at)
-SELECT r, e.episode, 'ended', e.finding, e.began_at, e.seen_at
+SELECT DISTINCT ON (e.episode, r) r, e.episode, 'ended',
+       e.finding || jsonb_build_object('is_shared', e.is_shared), e.began_at, e.seen_at
   FROM ended e, jsonb_object_keys(e.announced) r
+ WHERE NOT EXISTS (SELECT FROM lasting l WHERE l.episode = e.episode AND l.r = r.r)
+ ORDER BY e.episode, r, e.seen_at DESC, e.finding -> 'place'
 
 
 -- name: forget_findings
@@ -75,18 +118,22 @@ SELECT o.receiver, count(*) AS notices FROM old o GROUP BY o.receiver
 
 
 -- name: take_notice
--- Returns the oldest notice of a receiver that is due, and reserves it for one attempt. The notices
--- of one episode keep their order.
+-- Returns the next notice of a receiver that is due, and reserves it for one attempt. The notices
+-- of one episode keep their order, and new notices go before retries.
 -- bound: the undelivered notices
 -- params: receiver, reserved_s
+-- Recipients that have a notice must get the next one of its episode, so the notice gets a last
+-- attempt for the others at once.
 UPDATE awa.notices n
    SET attempts = n.attempts + 1, retry_at = now() + make_interval(secs => %(reserved_s)s)
- WHERE n.retry_at <= now() AND n.id = (
-       SELECT min(k.id)
-         FROM (SELECT DISTINCT ON (e.episode) e.id, e.retry_at FROM awa.notices e
-                WHERE e.receiver = %(receiver)s ORDER BY e.episode, e.id) k
-        WHERE k.retry_at <= now())
-RETURNING n.*, awa.fleet_name() AS database
+  FROM (SELECT k.* FROM (
+            SELECT DISTINCT ON (e.episode) e.id, e.retry_at, e.attempts,
+                   e.delivered <> '{}' AND count(*) OVER (PARTITION BY e.episode) > 1 AS is_last
+              FROM awa.notices e WHERE e.receiver = %(receiver)s ORDER BY e.episode, e.id) k
+         WHERE k.retry_at <= now() OR k.is_last
+         ORDER BY k.attempts > 0 AND NOT k.is_last, k.id LIMIT 1) next
+ WHERE n.id = next.id AND n.attempts = next.attempts
+RETURNING n.*, next.is_last AS is_last_attempt, awa.fleet_name() AS database
 
 
 -- name: delete_notice
@@ -97,9 +144,9 @@ DELETE FROM awa.notices n WHERE n.id = %(id)s
 
 -- name: postpone_notice
 -- Records why a notice wasn't delivered. The wait doubles with each attempt.
--- params: id, error, first_s, longest_s
+-- params: id, error, delivered (the recipients that have it), first_s, longest_s
 UPDATE awa.notices n
-   SET error = %(error)s, retry_at = now() + make_interval(
+   SET error = %(error)s, delivered = %(delivered)s, retry_at = now() + make_interval(
            secs => least(%(first_s)s * 2 ^ least(n.attempts - 1, 20), %(longest_s)s))
  WHERE n.id = %(id)s
 
@@ -125,3 +172,50 @@ SELECT e.details FROM awa.events e
    AND e.at > %(since)s::text::timestamptz
    AND (e.details ->> 'opened_at')::timestamptz = %(since)s::text::timestamptz
  ORDER BY e.at LIMIT 1
+
+
+-- name: quoted_jobs
+-- Returns jobs whose values a finding may quote, by the subject of that finding: for a rule's value
+-- one that failed, one that is held and, if the rule only observes, one that waits; for a rule one
+-- that it holds; for a queue its first jobs. Each rule and value also has a row with the filter.
+-- index: rule_failures (rule_id, value_key, at), deferred_jobs_held, deferred_jobs_held_by_value,
+--        those of awa.find_job and awa.lane_backlog
+-- bound: two jobs for each value in force, examined_max for each rule that observes, and tagged_max
+--        for each queue
+-- params: rules, queues, examined_max, tagged_max
+WITH rules AS MATERIALIZED (
+    SELECT r.id, r.spec, r.filter FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::text[]::uuid[])
+), vals AS MATERIALIZED (
+    SELECT r.*, v.value_key, r.id || ' ' || v.value_key AS subject
+      FROM rules r JOIN awa.rule_values v ON v.rule_id = r.id
+     WHERE v.state <> 'closed' AND r.spec ->> 'per' <> 'kind'
+), named AS (
+    SELECT v.subject, k.job_id FROM vals v CROSS JOIN LATERAL (
+           (SELECT f.job_id FROM awa.rule_failures f
+             WHERE f.rule_id = v.id AND f.value_key = v.value_key ORDER BY f.at DESC LIMIT 1)
+           UNION
+           (SELECT h.job_id FROM awa.held_by_value h
+             WHERE h.rule_id = v.id AND h.value_key = v.value_key LIMIT 1)) k
+    UNION ALL
+    SELECT r.id::text, k.job_id FROM rules r CROSS JOIN LATERAL (
+           SELECT d.job_id FROM awa.deferred_jobs d WHERE d.held_by = r.id LIMIT 1) k
+), jobs AS (
+    SELECT n.subject, j.args, j.metadata, j.tags FROM named n, awa.find_job(n.job_id) j
+    UNION ALL
+    (SELECT DISTINCT ON (1) r.id || ' ' || awa.value_key(value), j.args, j.metadata, j.tags
+       FROM rules r CROSS JOIN LATERAL (
+            SELECT b.kind, b.args, b.metadata, b.tags FROM awa.lane_backlog b
+             WHERE b.queue = coalesce(r.filter ->> 'queue', b.queue) LIMIT %(examined_max)s) j,
+            awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind, j.tags, j.args) value
+      WHERE awa.observes(r.spec) AND r.id IN (SELECT v.id FROM vals v))
+    UNION ALL
+    SELECT q.queue, j.* FROM unnest(%(queues)s::text[]) q(queue) CROSS JOIN LATERAL (
+           SELECT b.args, b.metadata, b.tags FROM awa.lane_backlog b WHERE b.queue = q.queue
+            LIMIT %(tagged_max)s) j
+)
+SELECT j.subject, true AS is_job, CASE WHEN awa.args_are_small(j.args) THEN j.args END AS args,
+       j.metadata, j.tags
+  FROM jobs j
+UNION ALL
+SELECT k.subject, false, (k.filter -> 'args_contains')::json, NULL, NULL
+  FROM (SELECT v.subject, v.filter FROM vals v UNION ALL SELECT r.id::text, r.filter FROM rules r) k

@@ -136,25 +136,16 @@ SELECT 'backlog' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.que
  GROUP BY k.kind, coalesce(k.queue, l.queue)
 
 
--- name: long_running
--- Returns the queues with long-running jobs, and the job of each that has been running longest.
--- Jobs that hold a concurrency key for which others of the queue wait come first, with that key.
--- index: ready_entries (job_id), deferred_jobs (concurrency_key, …)
--- bound: max_rows running jobs
--- params: longer_than_s, max_rows
-SELECT DISTINCT ON (r.queue) r.queue, r.id, r.kind, h.key,
-       extract(epoch FROM clock_timestamp() - r.attempted_at)::float8 AS age_s
-  FROM (SELECT k.queue, k.id, k.kind, k.attempted_at FROM awa.running_jobs k
+-- name: retried_kinds
+-- Returns the kinds of the jobs that wait for a retry, with their queues.
+-- index: deferred_jobs (state, queue)
+-- bound: max_rows jobs
+-- params: max_rows
+SELECT r.kind, array_agg(DISTINCT r.queue) AS queues
+  FROM (SELECT d.kind, d.queue FROM awa.deferred_jobs d
+         WHERE nullif(d.state, 'scheduled') IS NOT NULL AND d.state = 'retryable'
          LIMIT %(max_rows)s) r
-  LEFT JOIN LATERAL (
-       SELECT e.concurrency_key AS key FROM awa.ready_entries e
-        WHERE e.job_id = r.id AND e.concurrency_key IS NOT NULL
-          AND EXISTS (SELECT FROM awa.deferred_jobs d
-                       WHERE d.concurrency_key = e.concurrency_key AND d.state = 'available'
-                         AND d.queue = r.queue OFFSET 0)
-        LIMIT 1) h ON true
- WHERE r.attempted_at < clock_timestamp() - make_interval(secs => %(longer_than_s)s)
- ORDER BY r.queue, h.key IS NULL, r.attempted_at
+ GROUP BY r.kind
 
 
 -- name: missing_rights

@@ -1,8 +1,9 @@
 """Findings about queues and kinds: which jobs are delayed, and why."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from datetime import datetime
+from functools import partial
 from shlex import quote
 from typing import Any, Final
 
@@ -10,7 +11,7 @@ from awa import queues
 from awa.core.db.run import Connection, Row
 from awa.core.query.search_words import word
 from awa.core.units.formatting import format_span
-from awa.monitoring import offers
+from awa.monitoring import offers, stall_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
 
 # Workers often need some minutes for a burst of jobs.
@@ -25,61 +26,73 @@ Backlogs = Mapping[str, queues.Backlog]
 
 
 def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Finding]:
-    """Report queues whose jobs are delayed, and why."""
-    now, paused, served = facts["now"], facts["paused"], set(facts["runtimes"]["served"])
-    ready = {name: one for name, one in backlogs.items() if name not in paused}
-    unserved = {name: one for name, one in ready.items() if name not in served}
-    held = {name: one for name, one in backlogs.items() if name in paused}
-    late = {
-        name: one for name, one in ready.items() if name in served and one.age_s(now) > LONG_WAIT_S
-    }
-    if unserved and facts["runtimes"]["workers"]:
-        yield _queue_finding(
-            "unserved_queue",
-            "not served by any worker",
-            unserved,
-            now,
-            next_step="Start a worker, or move the jobs to a queue that is served.",
-            command="awa worker run MODULE:CLIENT --queue={name}",
-            severity=_after_a_deploy(max(one.age_s(now) for one in unserved.values())),
-        )
-    if held:
-        yield _queue_finding(
+    """Report each queue whose jobs are delayed, and why. Large backlogs come first."""
+    stalls = {one.subject: one for one in stall_findings.about_stalls(facts, backlogs)}
+    names = sorted(backlogs, key=lambda name: (-backlogs[name].total.jobs, name))
+    delays = [stalls.get(name) or _delay(name, backlogs[name], facts) for name in names]
+    yield from filter(None, delays)
+    if not any(delays) and (facts["runtimes"]["workers"] or not backlogs):
+        yield Finding("queues", Severity.OK, _trends(facts, backlogs))
+
+
+def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Finding | None:
+    now, quoted = facts["now"], quote(name)
+    argument = f"-- {quoted}" if name.startswith("-") else quoted
+    oldest = format_span(backlog.age_s(now))
+    waiting = f"Waiting jobs: {backlog.total.words()} in {name} (oldest {oldest})."
+    finding = partial(Finding, page="queues", queues=(name,), subject=name)
+    if pause := facts["paused"].get(name):
+        return finding(
             "paused_backlog",
-            "paused with waiting jobs",
-            held,
-            now,
-            notes=[_pause(paused[name]) for name in held if paused[name]["paused_reason"]],
-            next_step="Resume processing, or move the jobs to another queue.",
-            command="awa queue resume {argument}",
+            Severity.WARNING,
+            f"Queue {name} is paused with waiting jobs",
+            f"{waiting} {_pause(pause)}" if pause["paused_reason"] else waiting,
+            "Resume processing, or move the jobs to another queue.",
+            f"awa queue resume {argument}",
         )
-    # If all jobs wait for their concurrency keys, only the holder of such a key can be the cause.
-    slow = {
-        name: late.pop(name)
-        for name, job in facts["long_running"].items()
-        if name in late and (job["key"] or late[name].in_lanes)
-    }
-    if slow:
-        longest = max((facts["long_running"][name] for name in slow), key=lambda row: row["age_s"])
-        yield _queue_finding(
+    if name not in facts["runtimes"]["served"]:
+        unserved = finding(
+            "unserved_queue",
+            _after_a_deploy(backlog.age_s(now)),
+            f"Queue {name} is not served by any worker",
+            waiting,
+            "Start a worker, or move the jobs to a queue that is served.",
+            f"awa worker run MODULE:CLIENT --queue={quoted}",
+        )
+        return unserved if facts["runtimes"]["workers"] else None
+    if backlog.age_s(now) <= LONG_WAIT_S:
+        return None
+    if slow := _slowest(name, backlog, facts):
+        otherwise = "use a higher concurrency limit" if slow["holds_key"] else "add workers"
+        return finding(
             "slow_jobs",
-            "held up by long-running jobs",
-            slow,
-            now,
-            next_step=_about_slow_job(longest),
-            command=f"awa job show {longest['id']}",
+            Severity.WARNING,
+            f"Queue {name} is held up by long-running jobs",
+            f"{waiting} {stall_findings.describe_running(slow, now, name)}",
+            f"If a job hangs, cancel it, and set a deadline for the queue. Otherwise {otherwise}.",
+            f"awa job show {slow['ids'][0]}",
         )
-    if late:
-        yield _queue_finding(
-            "long_wait",
-            "falling behind",
-            late,
-            now,
-            next_step="Add workers, or raise the concurrency or the limits.",
-            command="awa queue stats {argument}",
-        )
-    if not (unserved or held or late or slow):
-        yield Finding("queues", Severity.OK, _trends(facts, ready))
+    return finding(
+        "long_wait",
+        Severity.WARNING,
+        f"Queue {name} is falling behind",
+        waiting,
+        "Add workers, or raise the concurrency or the limits.",
+        f"awa queue stats {argument}",
+    )
+
+
+def _slowest(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Row | None:
+    """Return the long-running jobs that most likely hold up a queue."""
+    slow = [
+        group
+        for group in facts["long_running"]
+        if group["queue"] == name
+        and (facts["now"] - group["first_at"]).total_seconds() > LONG_WAIT_S
+        # If all jobs wait for their concurrency keys, only the holder of one can be the cause.
+        and (group["holds_key"] or backlog.in_lanes)
+    ]
+    return min(slow, key=lambda group: (not group["holds_key"], group["first_at"]), default=None)
 
 
 def _after_a_deploy(waited_s: float) -> Severity:
@@ -139,85 +152,40 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
     return "All queues are keeping up"
 
 
-def _about_slow_job(job: Row) -> str:
-    # The key may be made of a secret. The job's page shows it if it isn't.
-    holds = " Other jobs wait for its concurrency key." if job["key"] else ""
-    otherwise = "use a higher concurrency limit" if job["key"] else "add workers"
-    return (
-        f"Job {job['id']} of kind {job['kind']} has been running for {format_span(job['age_s'])}."
-        f"{holds} If it hangs, cancel it, and set a deadline for the queue. Otherwise {otherwise}."
-    )
-
-
 def _pause(row: Row) -> str:
     by = f" by {row['paused_by']}" if row["paused_by"] else ""
     return f"Queue {row['queue']} was paused{by}: “{row['paused_reason']}”."
 
 
-def _queue_finding(
-    code: str,
-    state: str,
-    backlogs: Backlogs,
-    now: datetime,
-    *,
-    next_step: str,
-    command: str,
-    notes: Sequence[str] = (),
-    severity: Severity = Severity.WARNING,
-) -> Finding:
-    """Return a finding about queues. `command` is filled in for the one with the most jobs."""
-    names = sorted(backlogs, key=lambda name: (-backlogs[name].total.jobs, name))
-    quoted = quote(names[0])
-    subject = f"Queue {names[0]} is" if len(names) == 1 else f"{len(names)} queues are"
-    waiting = [
-        f"{backlogs[name].total.words()} in {name} (oldest "
-        f"{format_span(backlogs[name].age_s(now))})"
-        for name in names
-    ]
-    return Finding(
-        code,
-        severity,
-        f"{subject} {state}",
-        " ".join([f"Waiting jobs: {some(waiting)}.", *notes[:NAMES_MAX]]),
-        next_step,
-        command.format(
-            name=quoted, argument=f"-- {quoted}" if names[0].startswith("-") else quoted
-        ),
-        page="queues",
-        queues=tuple(names[:NAMES_MAX]),
-    )
-
-
 def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
-    """Report jobs that workers returned because they don't know the kind."""
-    unknown = [row for row in found if not row["knowing"]]
-    partly = [row for row in found if 0 < row["knowing"] < row["workers"]]
-    if unknown:
-        names = sorted({row["kind"] for row in unknown})
-        yield Finding(
-            "unknown_kind",
-            _after_a_deploy(max((now - row["since"]).total_seconds() for row in unknown)),
-            f"No worker knows {'this kind' if len(names) == 1 else 'these kinds'}: {some(names)}",
-            f"Waiting jobs: {_returned(unknown, now)}.",
-            "Start a worker of the version that has the task. If the task was renamed, give the "
-            "jobs its new name. The jobs wait and lose no attempts.",
-            f"awa bulk set-kind {quote(word('kind', names[0]))} --to NEW_KIND",
-            page="kinds",
-            kind=names[0],
-            queues=tuple(sorted({row["queue"] for row in unknown})[:NAMES_MAX]),
-        )
-    if partly:
-        names = sorted({row["kind"] for row in partly})
-        yield Finding(
-            "partly_known_kind",
-            Severity.WARNING,
-            f"Some workers don't know {'this kind' if len(names) == 1 else 'these kinds'}: "
-            f"{some(names)}",
-            f"They return its jobs, which delays them: {_returned(partly, now)}.",
-            "Wait for the deploy to finish. If this is permanent, use a separate queue.",
-            page="runtimes",
-            queues=tuple(sorted({row["queue"] for row in partly})[:NAMES_MAX]),
-        )
+    """Report each kind whose jobs workers returned because they don't know it."""
+    for kind in sorted({row["kind"] for row in found}):
+        rows = [row for row in found if row["kind"] == kind]
+        if unknown := [row for row in rows if not row["knowing"]]:
+            yield Finding(
+                "unknown_kind",
+                _after_a_deploy(max((now - row["since"]).total_seconds() for row in unknown)),
+                f"No worker knows this kind: {kind}",
+                f"Waiting jobs: {_returned(unknown, now)}.",
+                "Start a worker of the version that has the task. If the task was renamed, give "
+                "the jobs its new name. The jobs wait and lose no attempts.",
+                f"awa bulk set-kind {quote(word('kind', kind))} --to NEW_KIND",
+                page="kinds",
+                subject=kind,
+                kind=kind,
+                queues=tuple(row["queue"] for row in unknown[:NAMES_MAX]),
+            )
+        if partly := [row for row in rows if 0 < row["knowing"] < row["workers"]]:
+            yield Finding(
+                "partly_known_kind",
+                Severity.WARNING,
+                f"Some workers don't know this kind: {kind}",
+                f"They return its jobs, which delays them: {_returned(partly, now)}.",
+                "Wait for the deploy to finish. If this is permanent, use a separate queue.",
+                page="runtimes",
+                subject=kind,
+                queues=tuple(row["queue"] for row in partly[:NAMES_MAX]),
+            )
 
 
 def _returned(found: list[Row], now: datetime) -> str:

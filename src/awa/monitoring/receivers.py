@@ -7,9 +7,12 @@ import asyncio
 import logging
 import re
 from collections import Counter
+from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial
+from hashlib import sha256
 from importlib.util import find_spec
 from typing import Any, Final
 from uuid import uuid4
@@ -19,11 +22,13 @@ from awa.core.errors import install_hint
 from awa.core.json import to_json
 from awa.core.settings import VERSION, Settings
 from awa.core.support.waiting import in_daemon_thread
+from awa.monitoring import paging
 from awa.monitoring.findings import Finding, Severity
 from awa.monitoring.messages import Message, compose
 
 # Longer than the limits for a connection and a response, which a receiver can stretch.
 SEND_MAX_S: Final = 25.0
+WITHOUT_ENDS: Final = "can't be told that a finding has ended, so its alerts stay open"
 
 _TYPES: Final = {"note": "info", "warning": "warning", "problem": "failure"}
 _LIBRARIES: Final = ("apprise", "urllib3", "requests", "oauthlib")
@@ -40,40 +45,51 @@ class Receiver:
     least: str = webhooks.RANKS[0]
     secret: str | None = field(default=None, repr=False)
 
-    async def send(self, message: Message) -> str | None:
-        """Return why the message wasn't delivered, or None."""
+    async def send(self, message: Message, delivered: list[str] | None = None) -> str | None:
+        """Return why the message wasn't delivered to all recipients, or None.
+
+        Recipients whose digests are in `delivered` are skipped, and those that accept are added.
+        """
         try:
             async with asyncio.timeout(SEND_MAX_S):
-                error: str | None = await in_daemon_thread(self._send, message)
+                skipped = [] if delivered is None else delivered
+                error: str | None = await in_daemon_thread(self._send, message, skipped)
         except TimeoutError:
             return f"no response within {SEND_MAX_S:g} s"
         return error
 
     async def problem(self) -> str | None:
         """Return why nothing can be sent to this URL, or None. Contacts nobody."""
-        error: str | None = await in_daemon_thread(self._send, None)
+        if webhooks.is_http_url(self.url):
+            return None
+        error: str | None = await in_daemon_thread(_with_service, self.url, lambda _: True)
         return error
 
-    def _send(self, message: Message | None) -> str | None:
+    async def takes_ends(self) -> bool:
+        """Return whether a usable receiver can be told about an end. Contacts nobody."""
         if webhooks.is_http_url(self.url):
-            if message is None:
-                return None
+            return True
+        return await in_daemon_thread(_with_service, self.url, paging.takes_ends) is None
+
+    def _send(self, message: Message, delivered: list[str]) -> str | None:
+        if webhooks.is_http_url(self.url):
             body = to_json(message.document)
             return webhooks.post(self.url, self.secret, body, agent=f"awa/{VERSION}")
-        return _send_with_apprise(self.url, message)
+        return _with_service(self.url, partial(_notify, message=message, delivered=delivered))
 
 
 def receivers(settings: Settings) -> list[Receiver]:
     """Return the receivers. Their names stay the same when a token in a URL is replaced."""
-    found, seen, secret = [], Counter[str](), settings.operation_webhook_secret
-    listed = webhooks.addresses(settings.notify_urls)
-    for scheme, url, least in listed:
+    by_url: dict[str, Receiver] = {}
+    seen, secret = Counter[str](), settings.operation_webhook_secret
+    for scheme, url, least in webhooks.addresses(settings.notify_urls):
         seen[scheme] += 1
         name = scheme if seen[scheme] == 1 else f"{scheme} {seen[scheme]}"
-        found.append(Receiver(name, url, least, secret))
-    if (hook := settings.operation_webhook_url) and hook not in (one.url for one in listed):
-        found.append(Receiver("AWA_OPERATION_WEBHOOK_URL", hook, secret=secret))
-    return found
+        first = by_url.get(url) or Receiver(name, url, least, secret)
+        by_url[url] = replace(first, least=min(first.least, least, key=webhooks.RANKS.index))
+    if hook := settings.operation_webhook_url:
+        by_url.setdefault(hook, Receiver("AWA_OPERATION_WEBHOOK_URL", hook, secret=secret))
+    return list(by_url.values())
 
 
 async def check_receivers(settings: Settings) -> list[Finding]:
@@ -87,14 +103,22 @@ async def check_receivers(settings: Settings) -> list[Finding]:
         if error := await receiver.send(message):
             title = f"The receiver {receiver.name} didn't get the test notice"
             return Finding("test_notice", Severity.PROBLEM, title, f"{error}.", "Check its URL.")
+        if not await receiver.takes_ends():
+            return Finding(
+                "test_notice",
+                Severity.WARNING,
+                f"The receiver {receiver.name} isn't supported",
+                f"It accepted the test notice, but it {WITHOUT_ENDS}.",
+                "Close its alerts yourself, or use a service from docs/reference/notices.md.",
+            )
         return Finding("test_notice", Severity.OK, f"The receiver {receiver.name} got a notice")
 
     unset = Finding("test_notice", Severity.PROBLEM, "AWA_NOTIFY_URLS is not set")
     return await asyncio.gather(*map(check, receivers(settings))) or [unset]
 
 
-def _send_with_apprise(url: str, message: Message | None) -> str | None:
-    """Return why the URL can't be used or the message wasn't delivered. Runs in its own thread."""
+def _with_service(url: str, use: Callable[[Any], bool]) -> str | None:
+    """Call `use` with Apprise's service for a URL, and return why that failed. Needs a thread."""
     if find_spec("apprise") is None:
         return f"Apprise isn't installed; {install_hint('notify')}"
     import apprise
@@ -105,24 +129,48 @@ def _send_with_apprise(url: str, message: Message | None) -> str | None:
     # Without a timeout of its own, Apprise sends in this thread, which doesn't delay an exit.
     asset = apprise.AppriseAsset(app_id="Awa", async_mode=False, service_timeout=0)
     try:
-        service: Any = apprise.Apprise.instantiate(url, asset)
+        service = apprise.Apprise.instantiate(url, asset)
         if service is None:
             return "Apprise doesn't accept the URL"
-        if message is None:
-            return None
         _divert_logs()  # the service may have loaded another library
-        has_ended = message.document["ended_at"] is not None
-        if hasattr(service, "dedup") and not service.dedup:  # PagerDuty: end the same incident
-            service.dedup = str(message.document["id"])
-            service.action = "resolve" if has_ended else "trigger"
-        kind = "success" if has_ended else _TYPES[message.document["finding"]["severity"]]
-        sender = apprise.Apprise(service, asset)
-        if sender.notify(message.body, message.title, kind, apprise.NotifyFormat.TEXT):
+        if use(service):
             return None
     except Exception as problem:  # its message may contain the URL
         return f"Apprise raised {type(problem).__name__}"
     status = re.search(r"error=(\d{3})\b", " ".join(logged))
     return f"status {status[1]}" if status else "it can't be reached, or refuses the notice"
+
+
+def _notify(service: Any, message: Message, delivered: list[str]) -> bool:
+    import apprise
+
+    if message.has_ended and not paging.takes_ends(service):
+        return True
+    paging.address_alert(service, message)
+    _track_recipients(service, str(message.document["id"]), delivered)
+    kind = "success" if message.has_ended else _TYPES[message.document["finding"]["severity"]]
+    sender = apprise.Apprise(service, service.asset)
+    return bool(sender.notify(message.body, message.title, kind, apprise.NotifyFormat.TEXT))
+
+
+def _track_recipients(service: Any, salt: str, delivered: list[str]) -> None:
+    """Make a service skip the recipients in `delivered`, and add those that accept the notice.
+
+    Apprise only remembers them during one call. A recipient can be a token, so digests are kept.
+    """
+
+    def digest(key: object, per_message: bool) -> str:
+        return sha256(f"{salt}{service._slot(key, per_message)}".encode()).hexdigest()[:16]
+
+    service.is_delivered = lambda key, per_message=False: digest(key, per_message) in delivered
+    service.mark_delivered = lambda key, per_message=False: delivered.append(
+        digest(key, per_message)
+    )
+    if paging.name_of(service) == "email":
+        # Apprise sends the copies along with each mail, which fails if one of them is refused.
+        copies = sorted((service.cc | service.bcc) - {address for _, address in service.targets})
+        service.targets += [(service.names.get(address, False), address) for address in copies]
+        service.cc, service.bcc = set(), set()
 
 
 def _divert_logs() -> None:

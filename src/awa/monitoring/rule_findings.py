@@ -5,7 +5,7 @@ from typing import Final
 
 from awa.core.db.run import Row
 from awa.core.units.formatting import quantity
-from awa.monitoring.findings import SEPARATE_MAX, Finding, Severity, some
+from awa.monitoring.findings import Finding, Severity
 
 # By code: the rank, the title and the next step.
 _STATES: Final = {
@@ -35,8 +35,7 @@ _STATES: Final = {
 def about_values(states: list[Row]) -> Iterator[Finding]:
     """Report each value that a breaker or a fair rule is in force for, oldest first."""
     for code, (severity, title, next_step) in _STATES.items():
-        values = [row for row in states if code in _codes(row)]
-        for row in values[:SEPARATE_MAX]:
+        for row in (state for state in states if code in _codes(state)):
             yield Finding(
                 code,
                 severity,
@@ -49,10 +48,6 @@ def about_values(states: list[Row]) -> Iterator[Finding]:
                 since=row["opened_at"].isoformat(),
                 rule_id=str(row["rule_id"]),
             )
-        if others := [row["subject"] for row in values[SEPARATE_MAX:]]:
-            more = title.format(quantity(len(others), "more value"))
-            detail = f"Among them: {some(others)}."
-            yield Finding(code, severity, more, detail, next_step, "awa rule list", page="rules")
 
 
 def _codes(state: Row) -> tuple[str, ...]:

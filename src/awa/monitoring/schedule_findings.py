@@ -5,14 +5,42 @@ from typing import Final
 
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
-from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import Finding, Severity, some
+from awa.core.units.formatting import format_span
+from awa.monitoring.findings import Finding, Severity
 
 # During a deploy, it is normal that workers disagree.
 DISPUTED_S: Final = 15 * 60
 OVERDUE_S: Final = 2 * 60
 LONG_PAUSE_S: Final = 24 * 60 * 60
 SCHEDULES_MAX_ROWS: Final = 1_000
+
+# By trouble: the rank, the title, the detail and the next step.
+_TROUBLES: Final = {
+    "stopped": (
+        Severity.PROBLEM,
+        "An error has stopped the schedule {}",
+        "It enqueues no jobs: {error}.",
+        "Correct the schedule in the program, and restart a worker.",
+    ),
+    "overdue": (
+        Severity.PROBLEM,
+        "The schedule {} is overdue",
+        "It is late by {age}.",
+        "The maintenance leader enqueues its jobs. Check that one runs, and read its log.",
+    ),
+    "paused": (
+        Severity.WARNING,
+        "The schedule {} has been paused for more than a day",
+        "It was paused {age} ago.",
+        "Resume it, or remove it from the program.",
+    ),
+    "disputed": (
+        Severity.WARNING,
+        "Running workers disagree about the schedule {}",
+        "Only the newest version is in force.",
+        "Stop the outdated workers, or give each application its own app name.",
+    ),
+}
 
 
 def query() -> Query[list[Row]]:
@@ -22,52 +50,16 @@ def query() -> Query[list[Row]]:
 
 
 def about_schedules(troubled: list[Row]) -> Iterator[Finding]:
-    """Report schedules that don't enqueue jobs, or that workers declare in different ways."""
-
-    def those(trouble: str) -> list[Row]:
-        return [row for row in troubled if row["trouble"] == trouble]
-
-    if stopped := [f"{row['name']} ({row['last_error']})" for row in those("stopped")]:
+    """Report each schedule that enqueues no jobs, or that workers declare in different ways."""
+    for row in troubled:
+        severity, title, detail, next_step = _TROUBLES[row["trouble"]]
         yield Finding(
-            "schedules_stopped",
-            Severity.PROBLEM,
-            f"Errors have stopped {quantity(len(stopped), 'schedule')}",
-            f"No jobs are enqueued for {some(stopped)}.",
-            "Correct the schedule in the program, and restart a worker.",
+            f"schedules_{row['trouble']}",
+            severity,
+            title.format(row["name"]),
+            detail.format(error=row["last_error"], age=format_span(max(row["age_s"] or 0, 0))),
+            next_step,
             "awa cron list",
             page="cron",
+            subject=row["name"],
         )
-    if overdue := [f"{row['name']} by {format_span(row['age_s'])}" for row in those("overdue")]:
-        yield Finding(
-            "schedules_overdue",
-            Severity.PROBLEM,
-            f"{_subject(overdue, 'is', 'are')} overdue",
-            f"Late: {some(overdue)}.",
-            "The maintenance leader enqueues their jobs. Check that one runs, and read its log.",
-            "awa cron list",
-            page="cron",
-        )
-    if paused := [f"{row['name']} for {format_span(row['age_s'])}" for row in those("paused")]:
-        yield Finding(
-            "schedules_paused",
-            Severity.WARNING,
-            f"{_subject(paused, 'has', 'have')} been paused for more than a day",
-            f"Paused: {some(paused)}.",
-            "Resume them, or remove them from the program.",
-            "awa cron list",
-            page="cron",
-        )
-    if disputed := [row["name"] for row in those("disputed")]:
-        yield Finding(
-            "schedules_disputed",
-            Severity.WARNING,
-            f"Running workers disagree about {quantity(len(disputed), 'schedule')}",
-            f"Only the newest version is in force for {some(disputed)}.",
-            "Stop the outdated workers, or give each application its own app name.",
-            "awa cron list",
-            page="cron",
-        )
-
-
-def _subject(schedules: list[str], singular: str, plural: str) -> str:
-    return f"{quantity(len(schedules), 'schedule')} {singular if len(schedules) == 1 else plural}"

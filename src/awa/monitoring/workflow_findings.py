@@ -1,12 +1,13 @@
 """Findings about workflows that can't continue."""
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
 from awa import workflows
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import Finding, Severity, some
+from awa.monitoring.findings import Finding, Severity
 
 # The leader reads these events five times a second.
 UNREAD_MAX_S: Final = 30
@@ -33,21 +34,26 @@ def about_workflows(
             else "Start a maintenance process.",
             page="runtimes",
         )
-    if changed := health["changed"]:
+    for kind, count in sorted(health["changed"].items()):
         yield Finding(
             "workflows_changed",
             Severity.PROBLEM,
-            f"The deployed code doesn't fit {quantity(sum(changed.values()), 'open workflow')}",
-            f"Kinds: {some(sorted(changed))}. They raise WorkflowChanged, and are retried until "
-            "they have no attempts left.",
+            f"The deployed code doesn't fit {quantity(count, 'open workflow')} of the kind {kind}",
+            "They raise WorkflowChanged, and are retried until they have no attempts left.",
             "Roll back, or deploy code that passes this check.",
             "awa workflow check MODULE:CLIENT",
+            subject=kind,
+            kind=kind,
         )
-    if blocked := [row for row in health["blocked"] if has_holds or row["reason"] != "held"]:
+    by_kind: dict[str, list[Row]] = defaultdict(list)
+    for row in health["blocked"]:
+        if has_holds or row["reason"] != "held":
+            by_kind[row["kind"]].append(row)
+    for kind, blocked in by_kind.items():
         yield Finding(
             "workflows_blocked",
             Severity.WARNING,
-            "Workflows wait for jobs that don't run",
+            f"Workflows wait for jobs of the kind {kind} that don't run",
             " ".join(
                 f"{workflows.blocker(row)['description']}, which blocks the workflow "
                 f"{row['workflow_id']}."
@@ -55,4 +61,5 @@ def about_workflows(
             ),
             "Release or retry these jobs, or start a worker for them.",
             f"awa workflow show {blocked[0]['workflow_id']}",
+            subject=kind,
         )

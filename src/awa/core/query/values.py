@@ -24,6 +24,7 @@ _EFFECTS: Final = {
     "rule.flood_began": ("other jobs pass those of {}", "other jobs would pass those of {}"),
     "rule.limit_exceeded": ("", "it would hold jobs of {}"),
 }
+_LOSSES: Final = ("expired", "cancelled", "deleted")
 
 
 def check_per(given: object, *, field: str = "per") -> str:
@@ -84,6 +85,11 @@ def value_event_words(action: str, details: Mapping[str, Any]) -> str:
     subject = subject_of(details["spec"], details["filter"], details["value"])
     if action != "rule.closed":
         return effect_words(action, details["spec"], subject)
+    return outage_words(details, subject)
+
+
+def outage_words(details: Mapping[str, Any], subject: str) -> str:
+    """Say what had become of the jobs of an outage when its breaker closed."""
     began, ended = (
         datetime.fromisoformat(details[name]).astimezone(UTC) for name in ("opened_at", "closed_at")
     )
@@ -93,4 +99,6 @@ def value_event_words(action: str, details: Mapping[str, Any]) -> str:
     failed = f"{details['failed']:,} failed" if details["failed"] else "none failed"
     if details["spec"].get("observe"):
         return f"Would have held {subject} {period}: {failed}"
-    return f"Held {subject} {period}: {quantity(details['delayed'])} delayed, {failed}"
+    lost = [f"{details[name]:,} {name}" for name in _LOSSES if details.get(name)]
+    fates = ", ".join([f"{quantity(details['delayed'])} delayed", failed, *lost])
+    return f"Held {subject} {period}: {fates}"

@@ -1,0 +1,98 @@
+"""Remove from a notice what must not leave the company.
+
+A finding is made of names, but the value of a rule, its conditions and a tag come from jobs. They
+can repeat a hidden argument, and can be URLs.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Final
+from urllib.parse import quote, quote_plus
+
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.query.masking import MASKED, QUOTED_MIN_CHARS, Mask
+from awa.core.query.url_secrets import secret_spans
+from awa.monitoring.findings import Finding
+
+EXAMINED_MAX_JOBS: Final = 1_000
+TAGGED_MAX_JOBS: Final = 50
+
+# Ends before the punctuation of the sentence around it.
+_REST: Final = r"""\S*?(?=[.,;:)”'"]*(?:\s|$))"""
+_URL_PARTS: Final = (
+    # A host that was cut off may be the start of a user's name or password.
+    re.compile(r"(://)(?:[^\s/?#]*(?=@)|[^\s/?#@]*…)"),
+    re.compile(r"((?<![^\s=]))[^\s/:@=]+:[^\s/@]+(?=@[\w.-]+[:/])"),
+    re.compile(rf"(://[^\s?#]*[?#])(?=\S){_REST}"),
+    # The query of a URL without a scheme, and the rest of one that contains a space.
+    re.compile(rf"(\S[?&])[\w.%\[\]-]+={_REST}"),
+)
+_CUT: Final = "…"
+
+
+def without_url_secrets(text: str) -> str:
+    """Return a text without the credentials, queries and fragments of its URLs."""
+    for start, end in reversed(list(secret_spans(text, lambda _: False))):
+        text = f"{text[:start]}{MASKED}{text[end:]}"
+    for part in _URL_PARTS:
+        text = part.sub(rf"\1{MASKED}", text)
+    return text
+
+
+async def redacted(conn: Connection, found: Sequence[Finding], mask: Mask) -> list[Row]:
+    """Return findings as documents, without copies of the hidden values of their jobs.
+
+    A document is `unchecked` if those jobs are gone. Its earlier text must then be kept.
+    """
+    quoting = [one for one in found if one.rule_id or one.code == "dominating_tag"]
+    sources: dict[str, list[Row]] = defaultdict(list)
+    if quoting and mask.names:
+        params = {
+            "rules": list({one.rule_id for one in quoting if one.rule_id}),
+            "queues": [one.subject for one in quoting if not one.rule_id],
+            "examined_max": EXAMINED_MAX_JOBS,
+            "tagged_max": TAGGED_MAX_JOBS,
+        }
+        for row in await run.rows(conn, "monitoring/quoted_jobs", params):
+            sources[row["subject"]].append(row)
+    documents = []
+    for finding in found:
+        document = asdict(finding)
+        if rows := sources.get(finding.subject):
+            spellings = _spellings(rows, mask)
+            document |= {
+                name: without_copies(document[name], spellings) for name in ("title", "detail")
+            }
+            document["unchecked"] = not any(row["is_job"] for row in rows)
+        documents.append(document)
+    return documents
+
+
+def _spellings(rows: list[Row], mask: Mask) -> list[str]:
+    tags = [dict([tag.partition(":")[::2]]) for row in rows for tag in row["tags"] or ()]
+    plain = mask.spellings([tags, *(row[name] for row in rows for name in ("args", "metadata"))])
+    encoded = [
+        form
+        for text in plain
+        for raw in [text.encode(errors="replace")]
+        for form in (quote(raw), quote(raw, safe=""), quote_plus(raw))
+    ]
+    return sorted({*plain, *encoded}, key=len, reverse=True)
+
+
+def without_copies(text: str, spellings: Sequence[str]) -> str:
+    """Replace these texts, and their beginnings where a long value was cut off."""
+    for spelling in spellings:
+        text = text.replace(spelling, MASKED)
+    *pieces, last = text.split(_CUT)
+    return _CUT.join([*(_without_beginning(piece, spellings) for piece in pieces), last])
+
+
+def _without_beginning(text: str, spellings: Sequence[str]) -> str:
+    for start in range(len(text) - QUOTED_MIN_CHARS + 1):
+        if any(spelling.startswith(text[start:]) for spelling in spellings):
+            return f"{text[:start]}{MASKED}"
+    return text

@@ -1,0 +1,135 @@
+"""The finding about a queue whose jobs wait while none ends. See docs/adr/0086-alarms.md."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import Any, Final
+
+from awa import queues, rules
+from awa.core.db.reading import Query
+from awa.core.db.run import Row
+from awa.core.engine import statistics
+from awa.core.units.formatting import format_span, quantity
+from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
+
+# With the delays of the statistics and of a notice, a stall is reported within two minutes.
+STALLED_S: Final = 60.0
+# A slower queue gets this multiple of the time within which that share of its jobs end.
+USUAL_FACTOR: Final = 1.5
+USUAL_SHARE: Final = 0.9
+# After a time without a leader, the statistics must first cover this much of the last minute.
+COVERED_MIN_S: Final = 40.0
+RESTART_S: Final = 15.0
+# Younger attempts aren't named as the cause of a wait.
+OCCUPYING_S: Final = 5.0
+RUNNING_MAX_ROWS: Final = 10_000
+
+
+def queries() -> dict[str, Query[Any]]:
+    """Return the queries for `about_stalls`."""
+    running = {"longer_than_s": OCCUPYING_S, "max_rows": RUNNING_MAX_ROWS}
+    return {
+        "quiet": Query("monitoring/quiet_queues", {"restart_s": RESTART_S}, list),
+        "long_running": Query("monitoring/long_running", running, list),
+    }
+
+
+def about_stalls(
+    facts: Mapping[str, Any], backlogs: Mapping[str, queues.Backlog]
+) -> Iterator[Finding]:
+    """Report each queue that workers should be working on, and in which no job ends."""
+    if not facts["statistics"].is_known or facts["statistics"].seconds < COVERED_MIN_S:
+        return
+    stopped = {*facts["paused"], *(name for row in facts["releases"] for name in row["unserved"])}
+    expected = (backlogs.keys() & set(facts["runtimes"]["served"])) - stopped
+    quiet = [row for row in facts["quiet"] if row["queue"] in expected]
+    for queue in sorted(quiet, key=lambda row: -backlogs[row["queue"]].total.jobs):
+        backlog = backlogs[queue["queue"]]
+        running = [group for group in facts["long_running"] if group["queue"] == queue["queue"]]
+        if (waits_since := _waits_since(backlog, running, facts["rules"])) is None:
+            continue
+        since = max(waits_since, _quiet_since(queue, running))
+        usual_s = (statistics.percentile_ms(queue["run"], USUAL_SHARE) or 0.0) / 1e3
+        period_s = facts["limits"].get(queue["queue"], {}).get("rate_period_s", 0.0)
+        allowed_s = max(STALLED_S, USUAL_FACTOR * (usual_s + period_s))
+        if (quiet_s := (queue["until"] - since).total_seconds()) > allowed_s:
+            summary = (
+                f"Waiting jobs: {backlog.total.words()}. "
+                f"None has ended for at least {format_span(quiet_s)}."
+            )
+            yield _stall(queue, summary, running, facts)
+
+
+def _waits_since(backlog: queues.Backlog, running: list[Row], active: list[Row]) -> datetime | None:
+    """Return since when jobs have waited for a slot, or for a running job to end."""
+    if backlog.in_lanes or (backlog.parked.jobs and any(group["holds_key"] for group in running)):
+        return backlog.oldest
+    limits = [rule for rule in active if rule["held"] and rule["spec"].get("max_running")]
+    starts = [
+        group["first_at"]
+        for group in running
+        if backlog.held.jobs and rules.may_cover(limits, "limit", group["kind"], group["queue"])
+    ]
+    return min(starts, default=None)
+
+
+def _quiet_since(queue: Row, running: list[Row]) -> datetime:
+    """Return the last end. If the statistics can't tell, the newest running job took its slot."""
+    since: datetime = queue["since"]
+    if (shared := queue["shared_ended_at"]) and shared > since:
+        since = max(since, max((group["last_at"] for group in running), default=shared))
+    return since
+
+
+def _stall(queue: Row, summary: str, running: list[Row], facts: Mapping[str, Any]) -> Finding:
+    name, now = queue["queue"], facts["now"]
+    # Queues can share the slots of their workers.
+    occupants = running or [
+        group for group in facts["long_running"] if set(group["workers"]) & set(queue["workers"])
+    ]
+    causes = [describe_running(group, now, name) for group in occupants[:NAMES_MAX]]
+    kinds: Counter[str] = Counter()
+    for group in occupants:
+        kinds[group["kind"]] += group["jobs"]
+    if queue["lost_slots"]:
+        lost = sorted(set(queue["lost_kinds"]))
+        kinds = kinds if running else Counter(lost)
+        slots = quantity(queue["lost_slots"], "slot")
+        causes.append(f"Handlers of {some(lost)} that don't return take up {slots}.")
+    if retried := facts["rates"].get(name, {}).get("retried"):
+        causes.append(f"In the last minute, {quantity(retried, 'attempt')} failed.")
+    kind = max(kinds, key=kinds.__getitem__, default=None)
+    job_id = next((group["ids"][0] for group in occupants if group["kind"] == kind), None)
+    return Finding(
+        "queue_stalled",
+        Severity.PROBLEM,
+        f"Queue {name} is stuck"
+        + (f" behind jobs of the kind {kind}" if kind else ": jobs wait, and none ends"),
+        " ".join([summary, *causes]),
+        "Check what these jobs wait for. If they hang, cancel them, and give their calls a timeout "
+        "or the queue a deadline. If they are only slow, add workers."
+        if kind
+        else "Check the logs of its workers for errors.",
+        f"awa job show {job_id}" if job_id else "",
+        page="queues",
+        queues=(name,),
+        subject=name,
+        kind=kind,
+        job_id=job_id,
+    )
+
+
+def describe_running(group: Row, now: datetime, queue: str) -> str:
+    """Describe a row of monitoring/long_running, for a finding about `queue`."""
+    age = format_span((now - group["first_at"]).total_seconds())
+    kind = group["kind"] + ("" if group["queue"] == queue else f" in {group['queue']}")
+    line = f", at {group['line']}" if group["line"] else ""
+    ids = ", ".join(map(str, group["ids"]))
+    if group["jobs"] == 1:
+        words = f"Job {ids} of the kind {kind} has run for {age}{line}."
+    else:
+        more = ", …" if group["jobs"] > len(group["ids"]) else ""
+        jobs = quantity(group["jobs"])
+        words = f"{jobs} of the kind {kind} ({ids}{more}) have run for up to {age}{line}."
+    # The key may be made of a secret. The job's page shows it if it isn't.
+    return words + (" Other jobs wait for the same concurrency key." if group["holds_key"] else "")

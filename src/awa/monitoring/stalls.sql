@@ -1,0 +1,63 @@
+-- name: quiet_queues
+-- Returns the served queues, each with the time `since` which a job could have ended and none has,
+-- and the time `until` which the statistics know that.
+-- index: queue_paces primary key, events_without_jobs
+-- bound: the queues of the live workers, and the events of the last hour
+-- params: restart_s (a worker that starts this soon after another's end continues its service)
+-- A queue that isn't among the busiest shares its statistics, so each of their ends may be its own.
+WITH serving AS MATERIALIZED (
+    SELECT q.queue, r.id, r.state, r.started_at, r.ended_at, r.lost_slots, r.lost_kinds
+      FROM awa.runtimes r, jsonb_object_keys(r.queues) q(queue)
+     WHERE 'worker' = ANY (r.roles) AND (r.state = 'alive' OR r.ended_at > now() - interval '1 hour')
+), served AS (
+    SELECT s.queue, min(s.started_at) AS since, array_agg(s.id) AS workers,
+           sum(s.lost_slots) AS lost_slots,
+           jsonb_path_query_array(jsonb_agg(s.lost_kinds), '$[*][*]') AS lost_kinds
+      FROM serving s WHERE s.state = 'alive' GROUP BY s.queue
+), resumed AS MATERIALIZED (
+    SELECT CASE WHEN starts_with(e.action, 'queue.') THEN e.subject END AS queue, max(e.at) AS at
+      FROM awa.events e
+     WHERE NOT starts_with(e.action, 'job.') AND e.at > now() - interval '1 hour'
+       AND e.action IN ('queue.resumed', 'queue.limited', 'release.resumed')
+     GROUP BY 1
+)
+SELECT s.queue, s.workers, s.lost_slots, s.lost_kinds, coalesce(p.run, '{}') AS run,
+       greatest(p.ended_at,
+                least(s.since, (SELECT min(o.started_at) FROM serving o
+                                 WHERE o.queue = s.queue AND o.ended_at
+                                       > s.since - make_interval(secs => %(restart_s)s))),
+                (SELECT max(e.at) FROM resumed e WHERE coalesce(e.queue, s.queue) = s.queue))
+           AS since,
+       (SELECT o.ended_at FROM awa.queue_paces o WHERE o.queue = '') AS shared_ended_at,
+       (SELECT a.until FROM awa.activity_state a) AS until
+  FROM served s LEFT JOIN awa.queue_paces p ON p.queue = s.queue
+
+
+-- name: long_running
+-- Returns the jobs that have run for long, grouped by queue, kind and the line of their handler,
+-- and by whether other jobs of the queue wait for their concurrency key. Large groups come first.
+-- index: ready_entries (job_id), deferred_jobs (concurrency_key, …), handler_stacks primary key
+-- bound: max_rows running jobs
+-- params: longer_than_s, max_rows
+-- The line is the innermost one outside of libraries, or else the innermost one.
+SELECT r.queue, r.kind, s.line, h.key IS NOT NULL AS holds_key, count(*) AS jobs,
+       (array_agg(r.id ORDER BY r.attempted_at, r.id))[:3] AS ids,
+       array_agg(DISTINCT r.runtime_id) AS workers,
+       min(r.attempted_at) AS first_at, max(r.attempted_at) AS last_at
+  FROM (SELECT k.queue, k.id, k.kind, k.attempted_at, k.runtime_id FROM awa.running_jobs k
+         LIMIT %(max_rows)s) r
+  LEFT JOIN LATERAL (
+       SELECT e.concurrency_key AS key FROM awa.ready_entries e
+        WHERE e.job_id = r.id AND e.concurrency_key IS NOT NULL
+          AND EXISTS (SELECT FROM awa.deferred_jobs d
+                       WHERE d.concurrency_key = e.concurrency_key AND d.state = 'available'
+                         AND d.queue = r.queue OFFSET 0)
+        LIMIT 1) h ON true
+  LEFT JOIN LATERAL (
+       SELECT coalesce(jsonb_path_query_array(x.frames, '$[*] ? (@.library == false)') -> -1,
+                       x.frames -> -1) ->> 'line' AS line
+         FROM awa.handler_stacks x WHERE x.job_id = r.id AND x.requested_at >= r.attempted_at
+       OFFSET 0) s ON true
+ WHERE r.attempted_at < clock_timestamp() - make_interval(secs => %(longer_than_s)s)
+ GROUP BY 1, 2, 3, 4
+ ORDER BY jobs DESC, first_at, 1, 2, 3
