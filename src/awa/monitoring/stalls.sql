@@ -1,7 +1,7 @@
 -- name: quiet_queues
 -- Returns the served queues, each with the time `since` which a job could have ended and none has,
 -- and the time `until` which the statistics know that.
--- index: queue_paces primary key, events_without_jobs
+-- index: queue_paces and activity primary keys, events_without_jobs
 -- bound: the queues of the live workers, and the events of the last hour
 -- params: restart_s (a worker that starts this soon after another's end continues its service)
 -- A queue that isn't among the busiest shares its statistics, so each of their ends may be its own.
@@ -22,7 +22,10 @@ WITH serving AS MATERIALIZED (
      GROUP BY 1
 )
 SELECT s.queue, s.workers, s.lost_slots, s.lost_kinds, coalesce(p.run, '{}') AS run,
-       greatest(p.ended_at,
+       greatest(coalesce(p.ended_at, (  -- just after the migration, no queue has a pace
+                    SELECT max(a.at) FROM awa.activity a
+                     WHERE a.scope = 'queue' AND a.at > now() - interval '1 minute'
+                       AND a.name = s.queue AND a.completed > 0)),
                 least(s.since, (SELECT min(o.started_at) FROM serving o
                                  WHERE o.queue = s.queue AND o.ended_at
                                        > s.since - make_interval(secs => %(restart_s)s))),

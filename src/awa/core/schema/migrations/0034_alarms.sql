@@ -13,10 +13,3 @@ CREATE TABLE awa.queue_paces (
     ended_at timestamptz NOT NULL,  -- the end of that interval of the statistics
     run      float8[] NOT NULL      -- a histogram like activity.run, in which old intervals fade
 ) WITH (fillfactor = 50);
-
-INSERT INTO awa.queue_paces (queue, ended_at, run)
-SELECT k.name, max(k.at), array_agg(k.jobs ORDER BY k.bucket)
-  FROM (SELECT a.name, h.bucket, max(a.at) AS at, sum(h.jobs)::float8 AS jobs
-          FROM awa.activity a, unnest(a.run) WITH ORDINALITY h(jobs, bucket)
-         WHERE a.scope = 'queue' AND a.completed > 0 GROUP BY 1, 2) k
- GROUP BY k.name;
