@@ -23,32 +23,24 @@ from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
 from awa.batch.shorthands import Shorthands
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.errors import Conflict
-from awa.core.fleet.gather import gather
 from awa.core.options import UNCHANGED
 from awa.core.support.waiting import Backoff
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import in_each_database
 
 if TYPE_CHECKING:
-    from awa.batch import service
-    from awa.batch.controlling import control
-    from awa.batch.gates import approval
+    from awa.batch import fleet, service
     from awa.batch.previewing import preview
-    from awa.batch.running import retention
     from awa.batch.submitting import submit
     from awa.batch.undoing import undo
     from awa.core.query import remarks
     from awa.core.query.filter import JobFilter
 else:
-    approval = lazy.module("awa.batch.gates.approval")
-    control = lazy.module("awa.batch.controlling.control")
+    fleet = lazy.module("awa.batch.fleet")
     preview = lazy.module("awa.batch.previewing.preview")
     service = lazy.module("awa.batch.service")
     submit = lazy.module("awa.batch.submitting.submit")
     undo = lazy.module("awa.batch.undoing.undo")
-    retention = lazy.module("awa.batch.running.retention")
     remarks = lazy.module("awa.core.query.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
@@ -253,8 +245,8 @@ class BatchMethods(ClientBase):
         `trusted_roles` may name their callers, as `awa serve` does. Raises ValidationError, and
         Forbidden unless the role owns the schema.
         """
-        change = partial(
-            approval.set_policy,
+        await fleet.set_policy(
+            self._databases,
             irreversible=irreversible,
             kinds=kinds,
             more_than=more_than,
@@ -262,8 +254,6 @@ class BatchMethods(ClientBase):
             trusted_roles=trusted_roles,
             reason=reason,
         )
-        gathered = await gather(self._databases, lambda _, conn: change(conn))
-        gathered.check_all("repeat the call when all databases are reachable")
 
     async def change_batch_operation(
         self,
@@ -304,26 +294,20 @@ class BatchMethods(ClientBase):
             self._databases, operation_id, plan_limits=self.settings.plan_limits, **options
         )
 
-    @in_each_database(merge.row, ignore=Conflict)
     async def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
         """Hold all operations after their current chunks, until they are released.
 
         Raises Conflict.
         """
-        async with self.connection() as conn:
-            return await control.hold_all(conn, reason=reason)
+        return await fleet.hold_all(self._databases, reason=reason)
 
-    @in_each_database(merge.row, ignore=Conflict)
     async def release_batch_operations(self, *, reason: str | None = None) -> Hold:
         """Release all operations. Raises Conflict if they aren't held."""
-        async with self.connection() as conn:
-            return await control.release_all(conn, reason=reason)
+        return await fleet.release_all(self._databases, reason=reason)
 
-    @in_each_database(merge.row)
     async def batch_operations_held(self) -> Hold:
         """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
-        async with self.connection() as conn:
-            return await control.present_hold(conn)
+        return await fleet.present_hold(self._databases)
 
     async def list_batch_operation_items(
         self,
@@ -372,8 +356,6 @@ class BatchMethods(ClientBase):
             cursor=cursor,
         )
 
-    @in_each_database(merge.total)
     async def purge_batch_operations(self, before: datetime) -> int:
         """Delete operations that ended before a time. Returns how many."""
-        async with self.connection() as conn:
-            return await retention.purge(conn, before)
+        return await fleet.purge(self._databases, before)

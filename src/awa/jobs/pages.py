@@ -30,9 +30,10 @@ from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
-from awa.toolkit.http.fleet import reading_all, select_job, unreachable
+from awa.toolkit.http.fleet import select_job, target_of, unreachable
 from awa.toolkit.http.forms import Form, read_form
 from awa.toolkit.http.route import job_number, mask_of
+from awa.toolkit.http.shares import Use
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +133,7 @@ async def _find(
     by_state: dict[str, Count] | None = None
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         listed = await near_matches.for_listing(target, wanted.filter, is_first_page=cursor is None)
         wanted = replace(wanted, filter=listed.filter)
         try:

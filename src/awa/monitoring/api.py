@@ -17,7 +17,7 @@ from awa.core.telemetry.metrics import metrics_text, read_metrics, registry
 from awa.monitoring import fleet, kinds, service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
-from awa.toolkit.http.fleet import databases_of, problems_of, reading_each
+from awa.toolkit.http.fleet import databases_of, problems_of, target_of
 from awa.toolkit.http.openapi import (
     AUTHORIZED,
     COUNT,
@@ -145,7 +145,7 @@ awa_batch_operations_active{state="running"} 1.0
 async def metrics(request: Request) -> Response:
     """Return the metrics of this process in Prometheus' text format."""
     if served(request).members:
-        families = [*read_metrics(), *await fleet.read_gauges(reading_each(request))]
+        families = [*read_metrics(), *await fleet.read_gauges(target_of(request))]
         return Response(metrics_text(families), media_type=CONTENT_TYPE_LATEST)
     # Without the database, the counters of this process are still useful.
     with suppress(AwaError):

@@ -8,10 +8,11 @@ from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.releases import service
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of
-from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.openapi import NO_REASON, Reason, fields_of, page_of, problems, shown
 from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Limit, api_router
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/releases", "releases")
 
@@ -41,7 +42,7 @@ class Release(fields_of(service.Release, optional=["paused"])):  # type: ignore[
 @needs(Right.READ)
 async def list_releases(request: Request, limit: Limit = PAGE_DEFAULT_ROWS) -> Response:
     """List the releases that run or are paused, and then the others, latest deploy first."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         return page_response(request, (await service.list_releases(target, limit), None))
 
 
@@ -56,7 +57,7 @@ async def pause_release(
     allow_unknown: Annotated[bool, Query(description="also if no worker has reported it")] = False,
 ) -> service.Release:
     """Stop the workers of a release from claiming jobs. Jobs that they have claimed finish."""
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         actor = actor_of(request).name
         return await service.pause(target, release, actor, body.reason, allow_unknown=allow_unknown)
 
@@ -69,5 +70,5 @@ async def resume_release(
     request: Request, release: ReleaseName, body: Reason = NO_REASON
 ) -> service.Release:
     """Let the workers of a release claim jobs again."""
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         return await service.resume(target, release, body.reason)

@@ -7,8 +7,9 @@ from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of
-from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
+from awa.toolkit.http.shares import Use
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -17,7 +18,7 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 @needs(Right.READ)
 async def releases_page(request: Request) -> Response:
     """Show the releases."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         rows = await service.list_releases(target)
     return render(request, "releases/releases.html", rows=rows)
 
@@ -28,7 +29,7 @@ async def pause(request: Request) -> Response:
     """Pause the workers of a release."""
     form = await read_form(request)
     release = form.one("release")
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         row = await service.pause(target, release, actor_of(request).name, form.get("reason"))
     notice = f"The workers of the release {release} claim no more jobs. Running jobs finish."
     return go(request, "/releases", notice="\n".join([notice, *row.get("warnings", ())]))
@@ -39,7 +40,7 @@ async def pause(request: Request) -> Response:
 async def resume(request: Request) -> Response:
     """Resume the workers of a release."""
     release = (await read_form(request)).one("release")
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         await service.resume(target, release)
     return go(
         request, "/releases", notice=f"The workers of the release {release} claim jobs again."

@@ -12,11 +12,12 @@ from awa.rules.actions import ACTIONS
 from awa.rules.read import StoredRule
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served, with_etag
-from awa.toolkit.http.fleet import reading_each, stopping_each
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import off_loop
 from awa.toolkit.http.openapi import example, like, page_of, problems, shown
 from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/rules", "rules")
 
@@ -96,7 +97,7 @@ class RuleChange(BaseModel):
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
     """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
-    databases, settings = reading_each(request, search=True), served(request).settings
+    databases, settings = target_of(request, Use.SEARCH), served(request).settings
     return await service.preview(databases, body.action, body.spec, wanted, settings=settings)
 
 
@@ -114,7 +115,7 @@ async def create_rule(request: Request, body: RuleRequest) -> StoredRule:
     """
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     return await service.create(
-        stopping_each(request),
+        target_of(request, Use.URGENT),
         body.action,
         body.spec,
         wanted,
@@ -135,7 +136,7 @@ async def list_rules(
     cursor: Cursor = None,
 ) -> Response:
     """List the rules in force, newest first."""
-    page = await service.page(reading_each(request), ended=ended, limit=limit, cursor=cursor)
+    page = await service.page(target_of(request), ended=ended, limit=limit, cursor=cursor)
     return page_response(request, page)
 
 
@@ -145,7 +146,7 @@ async def get_rule(request: Request, id: OperationId) -> Response:
     """Return a rule with the numbers of its jobs, the values that it is in force for, and its
     events.
     """
-    return with_etag(request, await service.get(reading_each(request), id))
+    return with_etag(request, await service.get(target_of(request), id))
 
 
 @router.get(
@@ -159,7 +160,7 @@ async def list_rule_jobs(
     request: Request, id: OperationId, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
 ) -> Response:
     """List the jobs that a rule has affected or couldn't evaluate."""
-    page = await service.jobs_page(reading_each(request), id, limit=limit, cursor=cursor)
+    page = await service.jobs_page(target_of(request), id, limit=limit, cursor=cursor)
     return page_response(request, page)
 
 
@@ -168,7 +169,7 @@ async def list_rule_jobs(
 async def change_rule(request: Request, id: OperationId, body: RuleChange) -> StoredRule:
     """Change an active rule. Returns 409 if it has ended."""
     return await service.change(
-        stopping_each(request), id, actor=actor_of(request).name, **body.model_dump()
+        target_of(request, Use.URGENT), id, actor=actor_of(request).name, **body.model_dump()
     )
 
 
@@ -184,7 +185,7 @@ async def end_rule(
 ) -> StoredRule:
     """End a rule, and release the jobs that it holds. The rule stays on record."""
     return await service.end(
-        stopping_each(request),
+        target_of(request, Use.URGENT),
         id,
         spread_seconds=spread_seconds,
         actor=actor_of(request).name,

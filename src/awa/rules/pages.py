@@ -21,8 +21,9 @@ from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
-from awa.toolkit.http.fleet import reading_each, stopping_each
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
+from awa.toolkit.http.shares import Use
 
 # The form doesn't wait longer for its numbers, because it is used in emergencies.
 PREVIEW_MAX_MS: Final = 2_000
@@ -46,7 +47,7 @@ class RuleForm:
 @needs(Right.READ)
 async def rules(request: Request, cursor: str | None = None) -> Response:
     """Show the rules in force, and then the ended ones."""
-    databases = reading_each(request)
+    databases = target_of(request)
     active = [] if cursor else (await service.page(databases, limit=100))[0]
     rows, more = await service.page(databases, ended=True, limit=page_rows(request), cursor=cursor)
     shown = {row["id"] for row in active}
@@ -77,7 +78,7 @@ async def create(request: Request) -> Response:
         return await _form_page(request, form, 422, **entered)
     try:
         rule = await service.create(
-            stopping_each(request),
+            target_of(request, Use.URGENT),
             form.action,
             form.rule.spec.to_json(),
             form.rule.filter,
@@ -98,7 +99,7 @@ async def create(request: Request) -> Response:
 @needs(Right.READ)
 async def rule_page(request: Request, id: str, cursor: str | None = None) -> Response:
     """Show a rule with its jobs."""
-    databases = reading_each(request)
+    databases = target_of(request)
     rule = await service.get(databases, id)
     jobs, more = await service.jobs_page(databases, id, limit=page_rows(request), cursor=cursor)
     spec = rule["spec"]
@@ -126,13 +127,13 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
 async def change(request: Request, id: str) -> Response:
     """Change its expiry or its numbers."""
     given = await read_form(request)
-    stored = await service.get(reading_each(request), id)
+    stored = await service.get(target_of(request), id)
     names = [name for name, _, _ in _changeable(stored["action"])]
     texts = {name: text for name in names if (text := given.get(name).strip())}
     texts |= {"per": stored["spec"]["per"]} if "per" in stored["spec"] else {}
     has_spec = names and any(name in given for name in ("spec", *names))
     rule = await service.change(
-        stopping_each(request),
+        target_of(request, Use.URGENT),
         id,
         spec=_spec(stored["action"], texts) if has_spec else None,
         expires_at=given.get("expires_at").strip() or None,
@@ -152,7 +153,7 @@ async def end(request: Request, id: str) -> Response:
         hint = f"write it like {DURATION_EXAMPLES}"
         raise invalid_field("spread", f"{text[:40]!r} is not a duration", hint=hint)
     rule = await service.end(
-        stopping_each(request),
+        target_of(request, Use.URGENT),
         id,
         spread_seconds=spread,
         actor=actor_of(request).name,
@@ -216,7 +217,7 @@ async def _form_page(
     if form.rule is not None:
         try:
             preview = await service.preview(
-                reading_each(request, search=True),
+                target_of(request, Use.SEARCH),
                 form.action,
                 form.rule.spec.to_json(),
                 form.rule.filter,

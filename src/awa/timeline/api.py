@@ -10,7 +10,7 @@ from awa.timeline import service
 from awa.timeline.service import Wanted
 from awa.timeline.wording import ACTIONS, TYPES
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.fleet import reading_each
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.openapi import page_of
 from awa.toolkit.http.responses import download, downloads, format_of, page_response
 from awa.toolkit.http.route import Cursor, Limit, api_router
@@ -56,7 +56,7 @@ async def list_events(
     request: Request, wanted: Conditions, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
 ) -> Response:
     """List who changed what, when and why, newest first."""
-    page = await service.page(reading_each(request), wanted, limit=limit, cursor=cursor)
+    page = await service.page(target_of(request), wanted, limit=limit, cursor=cursor)
     return page_response(request, page)
 
 
@@ -71,4 +71,4 @@ _EXAMPLES = {
 async def export_events(request: Request, wanted: Conditions) -> Response:
     """Download all matching events, newest first."""
     form = format_of(request)
-    return download("events", form, await service.export(reading_each(request), wanted, form))
+    return download("events", form, await service.export(target_of(request), wanted, form))

@@ -12,7 +12,7 @@ from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.fleet import reading_each
+from awa.toolkit.http.fleet import target_of
 
 FIELDS: Final = ("since", "until", "actor", "queue", "action", "subject")
 
@@ -35,7 +35,7 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
         }
     else:
         events, more = await service.page(
-            reading_each(request), wanted, limit=page_rows(request), cursor=cursor
+            target_of(request), wanted, limit=page_rows(request), cursor=cursor
         )
     return render(
         request,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from awa.core import lazy
 from awa.core.checks import APP_DEFAULT, check_queue
-from awa.core.fleet.gather import SOLE, Databases
+from awa.core.fleet.gather import Databases, as_only
 from awa.core.options import check_options
 from awa.core.tasks.task import Event, Hook, Tasks
 from awa.toolkit.connector import Connector
@@ -77,7 +77,7 @@ class ClientBase:
     @property
     def _databases(self) -> Databases:
         """The databases for a service that also works in a fleet."""
-        return {SOLE: self.connection}
+        return as_only(self.connection)
 
     async def _home(self) -> ClientBase:
         """Return the client of the database that has the unique jobs without a `key`."""

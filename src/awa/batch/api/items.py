@@ -19,7 +19,7 @@ from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.formats.tables import CSV, NDJSON
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
-from awa.toolkit.http.fleet import databases_of, reading_all, with_gaps
+from awa.toolkit.http.fleet import databases_of, target_of, with_gaps
 from awa.toolkit.http.openapi import as_text, fields_of, problems, shown
 from awa.toolkit.http.responses import download, downloads, format_of, page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
@@ -68,16 +68,13 @@ async def watch_operation(
     All clients share one query per second. `transition` events have ids, so a reconnecting browser
     gets what it missed.
     """
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         operation_id = await resolve(target, id)
     if last_event_id and last_event_id.endswith(_DONE):
         return Response(status_code=204)
 
     async def read_again(before: Progress | None) -> Progress:
-        if context.members:
-            databases = databases_of(context, ServerContext.reading, {})
-            return await progress.read_progress(databases, operation_id, before)
-        async with context.reading() as target:
+        async with databases_of(context, ServerContext.reading, {}) as target:
             return await progress.read_progress(target, operation_id, before)
 
     context = served(request)
@@ -165,7 +162,7 @@ async def list_items(
     cursor: Cursor = None,
 ) -> Response:
     """List the result of each job of an operation, by job id."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         page = await service.items_page(
             target, id, outcome=outcome, reason=reason, limit=limit, cursor=cursor
         )
@@ -234,7 +231,7 @@ class Unmatched(fields_of(rows.Unmatched, without=["similar"])):  # type: ignore
 @needs(Right.READ)
 async def unmatched(request: Request, id: OperationId) -> Response:
     """List the values or ids of an operation's list for which its scan found no job to change."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         report = await service.unmatched(target, id)
     return with_etag(request, with_gaps(request, {**report}))
 
@@ -248,7 +245,7 @@ async def unmatched(request: Request, id: OperationId) -> Response:
 @needs(Right.READ)
 async def unmatched_csv(request: Request, id: OperationId) -> Response:
     """Download the unmatched values. Cells that look like formulas begin with an apostrophe."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         return unmatched_file(await service.unmatched(target, id))
 
 

@@ -33,11 +33,12 @@ from awa.core.query.filter import JobFilter
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, served, with_etag
-from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import off_loop
 from awa.toolkit.http.openapi import NO_REASON, Reason, problems
 from awa.toolkit.http.responses import page_response
 from awa.toolkit.http.route import Cursor, Limit, OperationId, api_router
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/batch-ops", "batch operations")
 
@@ -46,7 +47,7 @@ router = api_router("/api/batch-ops", "batch operations")
 @needs(Right.READ)
 async def get_hold(request: Request) -> Response:
     """Return whether all operations are held, and by whom, since when and why."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         return with_etag(request, await service.present_hold(target))
 
 
@@ -58,7 +59,7 @@ async def hold_operations(request: Request, body: Reason = NO_REASON) -> rows.Ho
     Operations can be submitted, paused and stopped meanwhile. Returns 409 if they are frozen
     already.
     """
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         return await service.hold_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
@@ -66,7 +67,7 @@ async def hold_operations(request: Request, body: Reason = NO_REASON) -> rows.Ho
 @needs(Right.CHANGE)
 async def release_operations(request: Request, body: Reason = NO_REASON) -> rows.Hold:
     """Release all operations. Paused ones stay paused. Returns 409 if they aren't held."""
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         return await service.release_all(target, actor=actor_of(request).name, reason=body.reason)
 
 
@@ -99,7 +100,7 @@ def options_of(request: Request, **given: Any) -> dict[str, Any]:
 async def preview_operation(request: Request, body: PreviewRequest) -> rows.Preview:
     """Count and sample the jobs that an operation would change. Changes nothing."""
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         limits = served(request).settings.plan_limits
         return await preview(target, body.op_kind, wanted, body.spec, plan_limits=limits)
 
@@ -118,7 +119,7 @@ async def submit_operation(request: Request, body: SubmitRequest) -> rows.Operat
     check_may_submit(request, body.op_kind)
     wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
     options = options_of(request, **body.options(), allow_all=body.allow_all)
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         operation = await submit(target, body.op_kind, wanted, body.spec, **options)
     return await confirmed(request, operation)
 
@@ -142,7 +143,7 @@ async def list_operations(
     cursor: Cursor = None,
 ) -> Response:
     """List operations, newest first."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         page = await service.operations_page(target, state=state, limit=limit, cursor=cursor)
     return page_response(request, page)
 
@@ -151,7 +152,7 @@ async def list_operations(
 @needs(Right.READ)
 async def get_operation(request: Request, id: OperationId) -> Response:
     """Return an operation with its totals by reason. Supports entity tags."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         operation = await service.get(target, id)
     return with_etag(request, operation)
 
@@ -173,7 +174,7 @@ async def change_operation(
     """
     changes = _pace(body)
     who: dict[str, Any] = {"actor": actor_of(request).name, "reason": body.reason}
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         if changes or body.state == "running":
             await check_may_continue(request, target, id)
         if changes:
@@ -249,7 +250,7 @@ async def preview_of_undo(request: Request, id: OperationId) -> rows.Preview:
 
     Changes nothing. Returns 409 if the operation can't be undone.
     """
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         return await preview_undo(target, id, plan_limits=served(request).settings.plan_limits)
 
 
@@ -269,7 +270,7 @@ async def undo_operation(
     Jobs that were changed since are skipped. Returns 409 if the operation is active, changed
     nothing, or was undone, and with a `plan_token` also if the number of jobs has changed.
     """
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         async with located(target, id):  # its error explains the id of a rule
             await check_may_continue(request, target, id)
         return await undo(target, id, **options_of(request, **body.options()))
@@ -287,7 +288,7 @@ _UNPLANNED = MissingRequest()
 @needs(Right.PREVIEW)
 async def preview_missing(request: Request, id: OperationId) -> rows.Preview:
     """Preview a fleet's operation in the databases that it lists as `missing`."""
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         return await service.preview_missing(
             target, id, plan_limits=served(request).settings.plan_limits
         )
@@ -307,7 +308,7 @@ async def submit_missing(
 
     Returns 409 if it was paused, cancelled or undone, and 503 if they are still unreachable.
     """
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         operation = await service.get(target, id)
         if operation["undo_of"] is None:
             check_may_submit(request, operation["op_kind"])
@@ -326,7 +327,7 @@ async def approve_operation(
 
     Returns 409 if it doesn't wait for an approval, is the caller's own, or has expired.
     """
-    async with changing_all(request) as target:
+    async with target_of(request, Use.CHANGE) as target:
         await check_may_continue(request, target, id)
         return await service.approve(target, id, actor=actor_of(request).name, reason=body.reason)
 
@@ -340,7 +341,7 @@ async def reject_operation(
 ) -> rows.Operation:
     """Reject and cancel an operation. Returns 409 if it doesn't wait for an approval."""
     days = served(request).settings.batch_op_retention_days
-    async with changing_all(request, urgent=True) as target:
+    async with target_of(request, Use.URGENT) as target:
         return await service.reject(
             target, id, actor=actor_of(request).name, reason=body.reason, retention_days=days
         )

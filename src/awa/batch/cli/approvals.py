@@ -6,7 +6,7 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.batch import service, wording
+from awa.batch import fleet, service, wording
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
@@ -105,7 +105,8 @@ def policy(
 
     async def work(session: Session[BatchMethods]) -> None:
         if off or has_condition:
-            await session.client.set_approval_policy(
+            await session.parts(
+                fleet.replace_policy,
                 irreversible=irreversible,
                 kinds=kinds or (),
                 more_than=more_than,
@@ -113,12 +114,11 @@ def policy(
                 trusted_roles=trusted_roles or (),
                 reason=reason,
             )
-        async with session.client.connection() as conn:
-            stored = await approval.policy(conn)
-        words = approval.policy_in_words(stored)
-        if stored is not None:
-            words += f"\nRequests expire after {format_span(stored['expiry_seconds'])}."
-            words += f" Trusted roles: {', '.join(['the owner', *stored['trusted_roles']])}."
-        session.out.result({"enabled": stored is not None, **(stored or {})}, words)
+        for out, stored in await session.parts(fleet.policy):
+            words = approval.policy_in_words(stored)
+            if stored is not None:
+                words += f"\nRequests expire after {format_span(stored['expiry_seconds'])}."
+                words += f" Trusted roles: {', '.join(['the owner', *stored['trusted_roles']])}."
+            out.result({"enabled": stored is not None, **(stored or {})}, words)
 
     run(context, work, BatchMethods)

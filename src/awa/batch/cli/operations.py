@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from awa.batch import service, wording
+from awa.batch import fleet, service, wording
 from awa.batch.cli import approvals, control, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
@@ -15,7 +15,6 @@ from awa.batch.cli.lists import unmatched
 from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_preview
 from awa.batch.client import BatchMethods
 from awa.batch.operation import ItemState, OperationState
-from awa.batch.running import retention
 from awa.batch.undoing import undo as undos
 from awa.batch.undoing.undo import preview_undo
 from awa.batch.watching import misses
@@ -23,7 +22,7 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Scope, Session, in_session, run, run_in_turn
 from awa.toolkit.cli.values import past_time
 
 
@@ -114,7 +113,7 @@ async def items(
         rows, more = await service.items_page(
             conn, operation_id, outcome=state, reason=reason, limit=limit, cursor=cursor
         )
-    columns = (DATABASE_COLUMN, *render.ITEM_COLUMNS) if session.databases else render.ITEM_COLUMNS
+    columns = (DATABASE_COLUMN, *render.ITEM_COLUMNS) if session.is_fleet else render.ITEM_COLUMNS
     shown: Sequence[Mapping[str, Any]] = rows
     if not session.out.as_json:
         shown = [{**row, "state": wording.outcome_in_words(row["state"])} for row in rows]
@@ -161,12 +160,11 @@ def purge(
         session.if_interrupted = (
             "Interrupted. Some records were deleted. Run the command again to continue."
         )
-        async with session.client.connection() as conn:
-            purged = await retention.purge(conn, moment)
+        purged = await session.call(fleet.purge, moment)
         words = f"Deleted the records of {quantity(purged, 'operation')}."
         session.out.result({"purged": purged, "before": moment}, words)
 
-    run(context, work, BatchMethods)
+    run_in_turn(context, work)
 
 
 PANELS: Final[dict[str, dict[str, Callable[..., None]]]] = {

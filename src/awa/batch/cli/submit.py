@@ -269,7 +269,7 @@ async def _submit_confirmed(
             if not 0 < drift.now.changing < drift.planned.changing:
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
-            planned = None if session.databases else drift.planned
+            planned = None if session.is_fleet else drift.planned
             row = await send(ask(out, await preview(*declined), planned, max_jobs))
     _report(session, row, flags)
     return row

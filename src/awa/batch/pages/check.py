@@ -11,10 +11,9 @@ from typing import Any, Final
 
 from fastapi import Request, Response
 
-from awa.batch import service, wording
+from awa.batch import fleet, service, wording
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.spelling import bulk_words
-from awa.batch.controlling import control as batch_control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import UNDO, Kind
 from awa.batch.pages.form import (
@@ -26,23 +25,21 @@ from awa.batch.pages.form import (
     trial_option,
 )
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline, with_dead_letters_named
-from awa.batch.records import read as batch_read
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.db.run import Connection, Row
-from awa.core.engine import runtimes
+from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.query import remarks
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.pages import go, go_to
-from awa.toolkit.fleet import Target, each, for_database
+from awa.toolkit.fleet import Target, for_database
 from awa.toolkit.http.context import served
-from awa.toolkit.http.fleet import changing_all, reading_all, unreachable
+from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form
 from awa.toolkit.http.paths import local_path
+from awa.toolkit.http.shares import Use
 
 CHECK_MAX_MS: Final = 20_000
 REASON_FIELD: Final = "reason"
@@ -105,7 +102,7 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
 
     The preview comes last, because it leaves its own time limits in the transaction.
     """
-    own = remarks.by_database(await each(target, lambda conn: _warnings(conn, spec)))
+    own = await fleet.warnings(target, spec)
     seen = await preview()
     seen["warnings"] = list(dict.fromkeys(seen["warnings"] + own))
     jobs = jobs_to_change(seen)
@@ -123,7 +120,7 @@ async def submit_checked(
 
     `submit` receives a connection and the options as keyword arguments.
     """
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         try:
             plan, now = await service.unsealed(target, form.get(PLAN_FIELD), subject)
         except ValidationError:
@@ -132,8 +129,7 @@ async def submit_checked(
         if names := ", ".join(name for name in unreachable(request) if name in previewed):
             return Refusal(409, lapsed=f"{names} can no longer be reached")
         key = f"console:{plan.nonce}"
-        operation_ids = await each(target, lambda conn: batch_read.submitted_with(conn, key))
-    earlier = next(filter(None, operation_ids.values()), None)
+        earlier = await fleet.submitted_with(target, key)
     if earlier is not None:  # the button was pressed twice
         return go(
             request, "/operations/{}", earlier, notice="This operation has already been submitted."
@@ -144,7 +140,7 @@ async def submit_checked(
         if problems:
             return Refusal(422, plan=plan, problems=problems)
         options |= options_of(request, idempotency_key=key, plan_token=form.get(PLAN_FIELD))
-        async with changing_all(request) as target:
+        async with target_of(request, Use.CHANGE) as target:
             operation = await submit(target, plan_max_ms=CHECK_MAX_MS, **options)
     except PlanDrifted as error:
         if name := (error.details or {}).get("database"):
@@ -206,26 +202,6 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
     if not console.is_confirmed(form, plan.count.changing):
         problems[console.TYPED_FIELD] = "The number doesn't match. Nothing was submitted."
     return options, problems
-
-
-async def _warnings(conn: Connection, spec: Kind) -> list[str]:
-    warnings = []
-    queue = getattr(spec, "queue", None)
-    if queue is not None:
-        warnings += await remarks.about_target(conn, queue, needs_worker=True)
-    hold = await batch_control.present_hold(conn)
-    if hold["held"]:
-        why = f" (“{hold['reason']}”)" if hold["reason"] else ""
-        warnings.append(
-            f"{hold['held_by']} froze all operations{why}. This one will wait until they are "
-            "unfrozen."
-        )
-    if await runtimes.leader(conn) is None:
-        warnings.append(
-            "No maintenance leader is running, so the operation waits until you start a worker "
-            "or awa maintenance run."
-        )
-    return warnings
 
 
 _DEFAULT_OPTIONS: Final = {

@@ -3,12 +3,11 @@
 import asyncio
 import re
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from fastapi import APIRouter, Request, Response
-from psycopg.types.json import Jsonb
 
-from awa.batch import service
+from awa.batch import fleet, service
 from awa.batch.api.items import unmatched_file
 from awa.batch.pages import check, last_list
 from awa.batch.pages.form import OperationForm, read_operation
@@ -16,7 +15,6 @@ from awa.batch.pages.new import show_form
 from awa.batch.previewing import lists
 from awa.batch.previewing.preview import preview
 from awa.batch.records.parts import refuse_old_ids
-from awa.core.db import run
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formats.files import File
 from awa.core.lists.list_files import ListReader
@@ -24,14 +22,13 @@ from awa.core.lists.list_reading import Reading
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
-from awa.core.query.secrets import refuse_hidden_fields
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
-from awa.toolkit.fleet import each
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
-from awa.toolkit.http.fleet import changing_all, reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form, takes_files
+from awa.toolkit.http.shares import Use
 
 # Shorter lists are written out in the search, which needs no right to change anything.
 WRITTEN_MAX_CHARS: Final = 200
@@ -90,19 +87,13 @@ def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
 async def _term(request: Request, given: JobFilter) -> str:
     """Return the term of a search for a list. A long or secret one is stored in each database."""
     server = served(request)
-    refuse_old_ids(dict.fromkeys(server.members), given)  # type: ignore[arg-type]
+    refuse_old_ids(target_of(request), given)
     path, values = ("", given.ids) if given.ids else (given.args_in["path"], given.args_in.listed)
     is_secret = any(map(Mask.of(server.settings.masked_keys).hides, path.split(".")))
     if not is_secret and len(term := search_text.write(given)) <= WRITTEN_MAX_CHARS:
         return term
     server.access.check_right(actor_of(request), Right.CHANGE)
-
-    async def store(conn: run.Connection) -> Any:
-        refuse_hidden_fields(given)
-        return await run.value(conn, "awa.store_list", {"path": path, "values": Jsonb(values)})
-
-    async with changing_all(request) as target:
-        name, *_ = (await each(target, store)).values()
+    name = await fleet.store_list(target_of(request, Use.CHANGE), given, path, values)
     return search_text.write(
         {"args_in": {"path": path, "list": name}} if path else {"ids_in": name}
     )
@@ -115,7 +106,7 @@ async def unmatched_of_preview(request: Request) -> Response:
     operation = read_operation(request.query_params, datetime.now(UTC))
     if operation.filter is None or operation.spec is None:
         return await show_form(request, operation)
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         spec = operation.spec
         seen = await preview(
             target, spec.name, operation.filter, spec.to_json(), max_ms=check.CHECK_MAX_MS
@@ -129,6 +120,6 @@ async def unmatched_of_preview(request: Request) -> Response:
 @needs(Right.READ)
 async def unmatched_of_operation(request: Request, id: str) -> Response:
     """Show the values of an operation's list that matched nothing."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         report = await service.unmatched(target, id)
     return render(request, "batch/unmatched.html", id=id, unmatched=report, reasons=lists.REASONS)

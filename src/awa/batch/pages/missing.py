@@ -12,7 +12,7 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.console.pages import PageRoute, go, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
@@ -44,7 +44,7 @@ async def _page(
     request: Request, operation_id: str, status: int = 200, refusal: str = ""
 ) -> Response:
     preview = with_fixed_search(await preview_missing(request, operation_id))
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         operation = await service.get(target, operation_id)
     spec = kinds.parse(operation["op_kind"], operation["spec"])
     jobs = jobs_to_change(preview)

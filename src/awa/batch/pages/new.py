@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import wording
+from awa.batch import fleet, wording
 from awa.batch.api.operations import check_may_submit
 from awa.batch.gates import approval
 from awa.batch.kinds.base import KINDS, Kind
@@ -28,20 +28,20 @@ from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting.submit import submit
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.query import count as query
 from awa.core.query import near_matches, search_text, search_words
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
-from awa.core.units.formatting import STATES, ZERO, Count, total, totals_by_key
+from awa.core.units.formatting import STATES, ZERO, Count, total
 from awa.toolkit.console.context import url_for
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
-from awa.toolkit.fleet import Target, each
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import served
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.shares import Use
 
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _GROWTH_FIELD: Final = "accept_growth"
@@ -60,7 +60,7 @@ async def new_operation(request: Request) -> Response:
     """Show the page. `part=which` returns only the number of jobs, while the user types."""
     operation = read_operation(request.query_params, datetime.now(UTC))
     if request.query_params.get("part") == "which":
-        async with reading_all(request, search=True) as target:
+        async with target_of(request, Use.SEARCH) as target:
             return render(request, "batch/operation/which.html", **await _which(target, operation))
     return await _page(request, operation, wanted="check" in request.query_params)
 
@@ -127,7 +127,7 @@ async def _page(
     """Show as many steps as possible. `wanted` is true if the user requested the third."""
     check, whole, slow = None, None, refusal.slow
     has_consent = form is not None or _CONSENT_FIELD in request.query_params
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         which = await _which(target, operation)
         if wanted and operation.filter is not None and operation.spec is not None and not slow:
             try:
@@ -310,7 +310,7 @@ async def _split_failed(target: Target, given: JobFilter, failed: Count) -> dict
         update={"state": JobState.FAILED, "dlq_at_gte": given.dlq_at_gte or _EPOCH}
     )
     try:
-        dead = total((await each(target, lambda conn: query.count(conn, only_letters))).values())
+        dead = await fleet.count(target, only_letters)
     except TooSlow:
         return {}
     bound = (failed + dead).bound
@@ -321,11 +321,9 @@ async def _split_failed(target: Target, given: JobFilter, failed: Count) -> dict
 
 async def _count(target: Target, given: JobFilter, eligible: frozenset[str]) -> MatchCounts:
     if given.state is not None:
-        counts = await each(target, lambda conn: query.count(conn, given))
-        by_state = {given.state: total(counts.values())}
+        by_state = {given.state: await fleet.count(target, given)}
     else:
-        by_database = await each(target, lambda conn: query.counts_by_state(conn, given))
-        counted = totals_by_key(by_database.values())
+        counted = await fleet.counts_by_state(target, given)
         by_state = {state: counted[state] for state in STATES if state in counted}
     groups: dict[str, Count] = {state.value: count for state, count in by_state.items()}
     failed = by_state.get(JobState.FAILED, ZERO)

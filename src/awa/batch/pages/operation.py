@@ -28,7 +28,7 @@ from awa.batch.watching import misses
 from awa.batch.watching.progress import OperationStatus, fleet_status, operation_status
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.fleet.gather import SOLE
+from awa.core.fleet.gather import is_fleet
 from awa.core.query import search_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import with_named_ids
@@ -39,7 +39,7 @@ from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import served
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.openapi import ReasonBody
 
@@ -59,7 +59,7 @@ async def operations(
     request: Request, state: str | None = None, cursor: str | None = None, part: str | None = None
 ) -> Response:
     """Show the list, or with `part` the section that changes."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         hold = await service.present_hold(target)
         active = await active_operations(request, target, hold)
         rows: list[Operation] = []
@@ -118,7 +118,9 @@ def status_of(
         )
         for name, part in parts.items()
     }
-    return statuses.get(SOLE) or fleet_status(operation, statuses)
+    return (
+        fleet_status(operation, statuses) if is_fleet(statuses) else next(iter(statuses.values()))
+    )
 
 
 def _runs_before(other: Operation, operation: Operation) -> bool:
@@ -145,7 +147,7 @@ async def operation(
     cursor: str | None = None,
 ) -> Response:
     """Show an operation, or with `part` the section that changes."""
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         shown = await _live(request, target, operation_id)
         part = request.query_params.get("part")
         if part in (None, "since") and service.is_followed(shown["operation"]):
@@ -234,7 +236,7 @@ async def _description(
         return {"filter_shown": shown, "filter_words": None, "filter_text": None, "result": ""}
     error = None
     if given.error_fingerprint:
-        async with reading_all(request) as target:
+        async with target_of(request) as target:
             error = await example_error(
                 target, given, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
             )

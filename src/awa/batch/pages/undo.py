@@ -24,8 +24,9 @@ from awa.toolkit.console.render import render
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import served
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
+from awa.toolkit.http.shares import Use
 
 _NOT_SUBMITTED: Final = Refusal()
 
@@ -44,7 +45,7 @@ async def check_undo(request: Request, operation_id: str) -> Response:
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
-    async with reading_all(request) as target:
+    async with target_of(request) as target:
         spec = undo_spec(await service.get(target, operation_id))
     if spec["op_kind"] in KINDS:
         check_may_submit(request, spec["op_kind"])
@@ -71,7 +72,7 @@ async def _page(
 ) -> Response:
     check, refused = None, None
     limits, max_ms = served(request).settings.plan_limits, pages.CHECK_MAX_MS
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
         preview = partial(preview_undo, target, operation_id, plan_limits=limits, max_ms=max_ms)
         try:

@@ -113,7 +113,12 @@ class Gathered(Generic[T]):
 
 def as_databases(target: Target) -> Databases:
     """Return the databases. A connection that the caller holds is a set of one."""
-    return target if isinstance(target, Mapping) else {SOLE: lambda: nullcontext(target)}
+    return target if isinstance(target, Mapping) else as_only(lambda: nullcontext(target))
+
+
+def as_only(borrow: Borrow) -> Databases:
+    """Return the set of one for a database that isn't part of a fleet."""
+    return {SOLE: borrow}
 
 
 def is_fleet(target: Target | Mapping[str, object]) -> bool:

@@ -8,9 +8,10 @@ from awa.core.formats.tables import CSV, NDJSON
 from awa.jobs.api.models import FilterJson, Reveal, SearchLine, from_query, mask_unless
 from awa.jobs.export import Export
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.fleet import reading_each
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.responses import download, downloads, format_of
 from awa.toolkit.http.route import api_router
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/jobs", "jobs")
 
@@ -31,7 +32,7 @@ async def export(
     """
     del q, filter_json  # `from_query` reads them
     mask, form = mask_unless(request, reveal, "export"), format_of(request)
-    databases = reading_each(request, search=True)
+    databases = target_of(request, Use.SEARCH)
     jobs = await Export.begin(databases, await from_query(request, databases), form, mask)
     response = download("jobs", form, jobs.blocks())
     if jobs.warnings:

@@ -44,7 +44,7 @@ from awa.toolkit.http.context import (
     with_actor,
     with_etag,
 )
-from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
+from awa.toolkit.http.fleet import target_of, unreachable, with_gaps
 from awa.toolkit.http.openapi import COUNT, NO_REASON, Reason, problems
 from awa.toolkit.http.route import (
     Cursor,
@@ -55,6 +55,7 @@ from awa.toolkit.http.route import (
     job_number,
     mask_of,
 )
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/jobs", "jobs")
 
@@ -84,7 +85,7 @@ async def list_jobs(
     Each request searches for a limited time, so a page may be short or empty and still have a
     `next_cursor`.
     """
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         wanted = await from_query(request, target)
         listed = await near_matches.for_listing(target, wanted, is_first_page=not cursor)
         page = await fleet.list_jobs(
@@ -117,7 +118,7 @@ async def count_jobs(request: Request) -> Response:
     If nothing matches, the header `Awa-Warnings` may have a JSON list of remarks about names that
     don't exist. Only while databases of a fleet are left out, `unreachable` has their errors.
     """
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         wanted = await from_query(request, target)
         counts = await fleet.counts_by_state(target, wanted)
         warnings = (

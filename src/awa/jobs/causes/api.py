@@ -10,9 +10,10 @@ from awa.jobs.api.models import Counted, filter_fields, from_query
 from awa.jobs.causes import groups, hints, why
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
-from awa.toolkit.http.fleet import reading_all, unreachable, with_gaps
+from awa.toolkit.http.fleet import target_of, unreachable, with_gaps
 from awa.toolkit.http.openapi import fields_of, shown
 from awa.toolkit.http.route import Limit, api_router, mask_of
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/jobs", "jobs")
 
@@ -92,7 +93,7 @@ async def count_jobs_by(
 
     Large numbers are estimated from a sample. Hidden arguments are refused.
     """
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         wanted, mask = await from_query(request, target), mask_of(request)
         found = await groups.count_by(target, wanted, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
@@ -119,7 +120,7 @@ async def explain_failures(
     Looks at tags, arguments, releases, kinds and queues, but never at hidden values.
     """
     start = why.read_since(since)
-    async with reading_all(request, search=True) as target:
+    async with target_of(request, Use.SEARCH) as target:
         wanted = await from_query(request, target)
         found = await why.explain(target, wanted, mask=mask_of(request), since=start)
         warnings = wanted.warnings()

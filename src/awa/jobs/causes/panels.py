@@ -14,8 +14,9 @@ from awa.core.query.narrowing import narrowed
 from awa.core.query.search import Search
 from awa.jobs.causes import groups, hints, why
 from awa.toolkit.fleet import Target
-from awa.toolkit.http.fleet import reading_all
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.route import mask_of
+from awa.toolkit.http.shares import Use
 
 SHOWN_MAX_GROUPS: Final = 10
 
@@ -46,7 +47,7 @@ async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Pa
     if not (panels.by or panels.explains):
         return panels
     try:
-        async with reading_all(request, search=True) as target:
+        async with target_of(request, Use.SEARCH) as target:
             settled = await near_matches.settle(target, wanted.filter)
             wanted = replace(wanted, filter=settled.filter)
             if panels.by:

@@ -10,7 +10,6 @@ from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
     asynccontextmanager,
-    nullcontext,
     suppress,
 )
 from functools import partial
@@ -21,7 +20,7 @@ from fastapi import Request
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated
-from awa.core.fleet.gather import SOLE, Borrow, Databases, gather, is_fleet
+from awa.core.fleet.gather import Borrow, as_only, gather, is_fleet, sole
 from awa.core.fleet.nodes import locate
 from awa.core.logs import Log
 from awa.toolkit.fleet import Locate, Target
@@ -49,8 +48,7 @@ class RequestTarget(dict[str, Borrow]):
         self._held = AsyncExitStack()
         if is_fleet(self):
             return self
-        (begin,) = self.values()
-        return await self._held.enter_async_context(begin())
+        return await self._held.enter_async_context(sole(self))
 
     async def __aexit__(self, *error: Any) -> None:
         await self._held.__aexit__(*error)
@@ -64,33 +62,6 @@ def target_of(request: Request, use: Use = Use.READ) -> RequestTarget:
     begin: Begin = partial(reading, request, search=use is Use.SEARCH)
     if use in (Use.CHANGE, Use.URGENT):
         begin = partial(changing, request, urgent=use is Use.URGENT)
-    return RequestTarget(databases_of(served(request), begin, unreachable(request)))
-
-
-def reading_all(request: Request, *, search: bool = False) -> AbstractAsyncContextManager[Target]:
-    """As `reading`, but yield the databases if the request is about a fleet."""
-    if not served(request).members:
-        return reading(request, search=search)
-    return nullcontext(reading_each(request, search=search))
-
-
-def changing_all(request: Request, *, urgent: bool = False) -> AbstractAsyncContextManager[Target]:
-    """As `changing`, but yield the databases if the request is about a fleet."""
-    if not served(request).members:
-        return changing(request, urgent=urgent)
-    begin = partial(changing, request, urgent=urgent)
-    return nullcontext(databases_of(served(request), begin, unreachable(request)))
-
-
-def reading_each(request: Request, *, search: bool = False) -> Databases:
-    """Return the request's databases, for work that takes several read-only transactions."""
-    begin = partial(reading, request, search=search)
-    return databases_of(served(request), begin, unreachable(request))
-
-
-def stopping_each(request: Request) -> Databases:
-    """As `reading_each`, for urgent changes."""
-    begin = partial(changing, request, urgent=True)
     return databases_of(served(request), begin, unreachable(request))
 
 
@@ -118,10 +89,10 @@ async def select_job(request: Request, job_id: int) -> None:
     await select_database(request, partial(locate, job=job_id, hint=hint))
 
 
-def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -> Databases:
+def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -> RequestTarget:
     """Return the databases with this kind of transaction. Failures are added to `left_out`."""
     if not fleet.members:
-        return {SOLE: partial(begin, fleet)}
+        return RequestTarget(as_only(partial(begin, fleet)))
 
     @asynccontextmanager
     async def transaction(name: str, member: ServerContext) -> AsyncIterator[Connection]:
@@ -140,7 +111,9 @@ def databases_of(fleet: ServerContext, begin: Begin, left_out: dict[str, str]) -
         left_out[name] = problem
         raise DatabaseError(problem)
 
-    return {name: partial(transaction, name, member) for name, member in fleet.members.items()}
+    return RequestTarget(
+        (name, partial(transaction, name, member)) for name, member in fleet.members.items()
+    )
 
 
 async def problems_of(
