@@ -6,9 +6,10 @@ lock the operation's row, so a leader may start at any time.
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 from uuid import UUID, uuid4
@@ -25,12 +26,22 @@ from awa.core.db.pool import Pool, connection
 from awa.core.engine import runtimes
 from awa.core.engine.leases import LeaseGuard
 from awa.core.errors import AwaError, Conflict, DatabaseError
-from awa.core.fleet.gather import only
+from awa.core.fleet.gather import (
+    Borrow,
+    Databases,
+    Gathered,
+    as_only,
+    for_each,
+    is_fleet,
+    only,
+    responsive,
+)
 from awa.core.logs import Log
 from awa.core.query import remarks
 from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff
-from awa.toolkit.fleet import REPEATED_IN, each
+from awa.toolkit import merge
+from awa.toolkit.fleet import each, log_gaps
 
 log = Log("awa.operations")
 
@@ -49,6 +60,8 @@ class Result:
     operation: Operation
     changed: int
     warnings: Sequence[str] = ()
+    ids: Mapping[str, UUID] = field(default_factory=dict)
+    """The operation of each database. In a fleet, `operation` is that of the first."""
 
     @property
     def more(self) -> bool:
@@ -60,20 +73,61 @@ class Result:
 class Bulk:
     """Runs operations for one caller, who waits for up to `max_s` seconds."""
 
-    pool: Pool
+    target: Pool | Databases
     settings: Settings
     actor: str | None = None
     max_s: float = math.inf
     on_progress: Callable[[int], object] | None = None
+    fleet: Databases | None = None
+    """The databases whose jobs count for an approval, if the target is only one of them."""
 
     async def run(self, op_kind: str, filter: Any, spec: Any, reason: str | None = None) -> Result:
-        """Change the matching jobs. Cancelling the call cancels the operation.
+        """Change the matching jobs, with an operation in each database. Cancelling the call cancels
+        them.
 
         An operation that an earlier call left unfinished is continued first. Raises
         `ValidationError`, `Conflict` if the operation needs an approval or somebody cancels it, and
         `DatabaseError` if it fails.
         """
-        async with connection(self.pool) as conn:
+        target = self.target
+        databases = target if isinstance(target, Mapping) else as_only(partial(connection, target))
+        fleet = self.fleet or (databases if is_fleet(databases) else {})
+
+        async def run_in(name: str) -> Result:
+            if is_fleet(databases):
+                async with responsive(databases[name]):
+                    pass
+            part = _Part(
+                databases[name], fleet, self.settings, self.actor, self.max_s, self.on_progress
+            )
+            return await part.run(op_kind, filter, spec, reason)
+
+        outcome = await for_each(databases, run_in)
+        log_gaps(databases, outcome)
+        ids = {name: part.operation["id"] for name, part in outcome.results.items()}
+        return replace(outcome.check().merged(_added_up), ids=ids)
+
+
+def _added_up(outcome: Gathered[Result]) -> Result:
+    changed = {name: part.changed for name, part in outcome.results.items()}
+    warnings = dict.fromkeys(text for part in outcome.results.values() for text in part.warnings)
+    total = merge.total(Gathered(changed, outcome.errors))
+    return Result(merge.first(outcome).operation, total, list(warnings))
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """Runs the operation of one database."""
+
+    borrow: Borrow
+    fleet: Databases
+    settings: Settings
+    actor: str | None
+    max_s: float
+    on_progress: Callable[[int], object] | None
+
+    async def run(self, op_kind: str, filter: Any, spec: Any, reason: str | None) -> Result:
+        async with self.borrow() as conn:
             options: Options = {"allow_all": True, "actor": self.actor, "reason": reason}
             request = await submission_of(conn, op_kind, filter, spec, options)
             warnings = await remarks.about(conn, request.subject.filter, request.subject.spec)
@@ -81,7 +135,7 @@ class Bulk:
 
     async def _run(self, request: Submission) -> Result:
         until_s, changed, params = monotonic() + self.max_s, 0, request.params
-        async with connection(self.pool) as conn:
+        async with self.borrow() as conn:
             earlier = await run.row(conn, "batch/same_active", params)
         if earlier is not None:
             row = await self._follow(earlier["id"], until_s, is_earlier=True)
@@ -97,7 +151,7 @@ class Bulk:
 
     async def _submit(self, request: Submission, until_s: float) -> Operation:
         why = await self._approval_reason(request)
-        async with connection(self.pool) as conn:
+        async with self.borrow() as conn:
             operation_id = await request.record(conn, None, why)
         assert operation_id is not None, "it has no idempotency key"
         try:
@@ -108,10 +162,10 @@ class Bulk:
 
     async def _approval_reason(self, request: Submission) -> str | None:
         """Return why this database's jobs need an approval, counted with those of its fleet."""
-        fleet = REPEATED_IN.get()
+        fleet = self.fleet
         if not fleet or not any((policies := await each(fleet, approval.policy)).values()):
             return None
-        async with connection(self.pool) as conn:
+        async with self.borrow() as conn:
             if not any(await request.count(conn)):
                 return None
         counts = await each(only(fleet, policies), request.count)
@@ -126,12 +180,12 @@ class Bulk:
         runner = self._runner(operation_id)
         pause, polls, updated_at = Backoff(POLL_FIRST_S, POLL_MAX_S), 0, None
         while True:
-            async with connection(self.pool) as conn:
+            async with self.borrow() as conn:
                 row = await read.get(conn, operation_id)
                 is_led = row["not_before"] is None and await runtimes.leader(conn) is not None
             if row["approval"] and approval.is_requested(row["approval"]):
                 hint = f"somebody else can start it with: awa bulk approve {operation_id}"
-                if len(REPEATED_IN.get() or ()) > 1:
+                if len(self.fleet) > 1:
                     hint = f"each database with matching jobs has its own request; {hint}"
                 if is_earlier:
                     hint += (
@@ -159,14 +213,14 @@ class Bulk:
         """Cancel the operation, so that a later leader doesn't continue it unexpectedly."""
         try:
             async with asyncio.timeout(CANCEL_MAX_S):
-                async with connection(self.pool) as conn:
+                async with self.borrow() as conn:
                     await control.cancel(conn, operation_id, actor=self.actor, reason="interrupted")
                 await self._runner(operation_id).step()
         except (AwaError, TimeoutError) as error:
             log.warning("operation %s could not be cancelled: %r", operation_id, error)
 
     def _runner(self, operation_id: UUID) -> Runner:
-        return Runner(self.pool, LeaseGuard(uuid4(), None), self.settings, only=operation_id)
+        return Runner(self.borrow, LeaseGuard(uuid4(), None), self.settings, only=operation_id)
 
 
 def _result(row: Operation, changed: int) -> Result:

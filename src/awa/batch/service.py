@@ -37,7 +37,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes
 from awa.core.errors import Conflict, DatabaseError, NotFound
-from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, only
+from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, is_fleet, only, sole
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
 from awa.core.query import near_matches
 from awa.core.query.secrets import mask_filters
@@ -110,8 +110,9 @@ async def approve(
 ) -> Operation:
     """Approve all waiting parts. If one of them refuses or can't be reached, none is approved."""
     answer = partial(answers.approve, operation_id=operation_id, **who)
-    if SOLE in databases:
-        return (await each(databases, answer))[SOLE]
+    if not is_fleet(databases):
+        async with sole(databases) as conn:
+            return await answer(conn)
     operation = await get(databases, operation_id)
     if unknown := sorted(operation["unreachable"].keys() - operation["missing"]):
         raise DatabaseError(
@@ -232,8 +233,9 @@ async def events(target: Target, operation: Operation) -> list[Event]:
 async def unmatched(databases: Databases, operation_id: UUID) -> Unmatched:
     """Return the values of an operation's list that select a job in none of its databases."""
     report_of = partial(lists.of_operation, operation_id=operation_id)
-    if SOLE in databases:
-        return (await each(databases, report_of))[SOLE]
+    if not is_fleet(databases):
+        async with sole(databases) as conn:
+            return await report_of(conn)
     operation = await get(databases, operation_id)
     reports = await each(only(databases, operation["databases"]), report_of)
     report = lists.merged(list(reports.values()), is_complete=len(reports) == len(databases))

@@ -5,7 +5,6 @@ from typing import Annotated, Any
 import typer
 
 from awa.callbacks import service
-from awa.callbacks.client import CallbackMethods
 from awa.core.callback import Action, check_callback_id
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import json_value, seconds
@@ -72,10 +71,10 @@ def show(context: typer.Context, callback_id: CallbackId) -> None:
     """Show a callback and the state of its job."""
     check_callback_id(callback_id, field="ID")
 
-    async def work(session: Session[CallbackMethods]) -> None:
+    async def work(session: Session) -> None:
         session.out.record(await session.call(service.get, callback_id))
 
-    run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
+    run(context, work, holder=holder_of(lambda conn: service.get(conn, callback_id)))
 
 
 def _payload(text: str | None) -> Any:
@@ -85,11 +84,11 @@ def _payload(text: str | None) -> Any:
 def _respond(context: typer.Context, callback_id: str, action: Action, **respond: Any) -> None:
     check_callback_id(callback_id, field="ID")
 
-    async def work(session: Session[CallbackMethods]) -> None:
+    async def work(session: Session) -> None:
         response = await session.call(service.respond, callback_id, action, **respond)
         session.out.result(response, _result_text(response))
 
-    run(context, work, CallbackMethods, holder_of(lambda conn: service.get(conn, callback_id)))
+    run(context, work, holder=holder_of(lambda conn: service.get(conn, callback_id)))
 
 
 def _result_text(response: service.CallbackResult) -> str:

@@ -11,14 +11,13 @@ from awa.core.errors import AwaError, ValidationError
 from awa.core.units.formatting import quantity
 from awa.cron import backfill as backfills
 from awa.cron import history, service, wording
-from awa.cron.client import CronMethods
 from awa.cron.history import SHOWN_TICKS, CronHistory
 from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.cron.times import local_time
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes
 from awa.toolkit.cli.output import Column, Output, confirm
-from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
+from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
 from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import wrong
 
@@ -54,9 +53,9 @@ _OPTIONS: Final = {"since": "--from", "until": "--to", "before": "--before", "ti
 
 
 @app.command("list")
-@in_session(CronMethods, Scope.TOGETHER)
+@in_session
 async def list_schedules(
-    session: Session[CronMethods],
+    session: Session,
     *,
     everything: Annotated[
         bool,
@@ -83,13 +82,13 @@ def show(
 ) -> None:
     """Show a schedule, and whether its last ticks have run, have failed or were missed."""
 
-    async def work(session: Session[CronMethods]) -> None:
+    async def work(session: Session) -> None:
         with _named_as_options(session):
             parts = await session.parts(history.get, name, ticks=ticks, before=before)
         for out, row in parts:
             _show(context, out, row)
 
-    run(context, work, CronMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 def _show(context: typer.Context, out: Output, row: CronHistory) -> None:
@@ -132,7 +131,7 @@ def backfill(
     The range includes both ends. No tick is enqueued twice, so you can repeat the command.
     """
 
-    async def work(session: Session[CronMethods]) -> None:
+    async def work(session: Session) -> None:
         out = session.out
         with _named_as_options(session):
             plan = await session.call(backfills.preview, name, since, until)
@@ -158,7 +157,7 @@ def backfill(
             out.json(done | {"warnings": plan["warnings"]} if "warnings" in plan else done)
         out.say(wording.backfill_words(done))
 
-    run(context, work, CronMethods)
+    run_in_turn(context, work)
 
 
 @app.command("trigger")
@@ -168,7 +167,7 @@ def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -
     """
     require_choice(context)
 
-    async def work(session: Session[CronMethods]) -> None:
+    async def work(session: Session) -> None:
         for out, job in await session.parts(service.trigger, name, reason=reason):
             words = {
                 "inserted": f"Enqueued job {job.id} of the schedule {name} into {job.queue}.",
@@ -178,13 +177,13 @@ def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -
             result = {"name": name, "job_id": job.id, "queue": job.queue}
             out.result(result | {"insertion": job.insertion}, words[str(job.insertion)])
 
-    run(context, work, CronMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("pause")
-@in_session(CronMethods, Scope.TOGETHER)
+@in_session
 async def pause(
-    session: Session[CronMethods],
+    session: Session,
     name: ScheduleName,
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it, shown in the list.")
@@ -200,17 +199,17 @@ async def pause(
 def resume(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
     """Resume a paused schedule. The ticks of its pause stay missed until you backfill them."""
 
-    async def work(session: Session[CronMethods]) -> None:
+    async def work(session: Session) -> None:
         for out, (row, missed) in await session.parts(history.resume, name, reason=reason):
             out.result(row, f"The schedule {name} is not paused.")
             _offer_backfill(context, out, missed)
 
-    run(context, work, CronMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("remove")
-@in_session(CronMethods, Scope.TOGETHER)
-async def remove(session: Session[CronMethods], name: ScheduleName, reason: Reason = None) -> None:
+@in_session
+async def remove(session: Session, name: ScheduleName, reason: Reason = None) -> None:
     """Delete a retired schedule with its arguments. Its jobs stay."""
     for out, row in await session.parts(service.remove, name, reason=reason):
         out.result(row, f"Removed the schedule {name}.")
@@ -225,7 +224,7 @@ def _offer_backfill(context: typer.Context, out: Output, row: CronHistory) -> No
 
 
 @contextmanager
-def _named_as_options(session: Session[CronMethods]) -> Iterator[None]:
+def _named_as_options(session: Session) -> Iterator[None]:
     """Report an invalid argument of a service as the option that it came from."""
     try:
         yield

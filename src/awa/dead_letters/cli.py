@@ -12,13 +12,12 @@ from awa.core.checks import check_queue
 from awa.core.query import remarks
 from awa.core.units.formatting import attempts, quantity
 from awa.dead_letters import service
-from awa.dead_letters.client import DeadLetterMethods
 from awa.dead_letters.service import REASONS, DeadLetterFilter
 from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, confirm
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
+from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
 from awa.toolkit.cli.values import past_time, start_time, wrong
 
 app = typer.Typer(
@@ -103,18 +102,18 @@ def list_letters(
     if cursor is not None:
         require_choice(context, allow_all=False)
 
-    async def work(session: Session[DeadLetterMethods]) -> None:
+    async def work(session: Session) -> None:
         pages = await session.parts(service.page_for_reader, chosen, limit=limit, cursor=cursor)
         for out, (rows, more, warnings) in pages:
             shown = rows if out.as_json else [_line(row) for row in rows]
             out.page(shown, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings)
 
-    run(context, work, DeadLetterMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("depth")
-@in_session(DeadLetterMethods, Scope.TOGETHER)
-async def depth(session: Session[DeadLetterMethods], queue: Queue = None) -> None:
+@in_session
+async def depth(session: Session, queue: Queue = None) -> None:
     """Show the number of dead letters by queue and cause."""
     for out, summary in await session.parts(service.summary, queue):
         _show_depth(out, summary)
@@ -151,12 +150,12 @@ def keep(
     """From now on, keep a queue's failed jobs as dead letters."""
     check_queue(queue)
 
-    async def work(session: Session[DeadLetterMethods]) -> None:
+    async def work(session: Session) -> None:
         words = "no longer become" if off else "become"
         for out, row in await session.parts(service.enable, queue, not off):
             out.result(row, f"Jobs of the queue {queue} that fail {words} dead letters.")
 
-    run(context, work, DeadLetterMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("retry")
@@ -190,15 +189,15 @@ def retry(
             "To move the retried job, use --to-queue and --priority.",
         )
 
-    async def retry_one(letter: int, session: Session[DeadLetterMethods]) -> None:
+    async def retry_one(letter: int, session: Session) -> None:
         warnings: list[str] = []
-        async with session.client.connection() as conn:
+        async with session.connection() as conn:
             job = await service.retry_one(conn, letter, **target, warn=warnings.extend)
         words = f"Job {letter} is {job.state} in the queue {job.queue}."
         result = {"id": letter, "state": str(job.state), "queue": job.queue}
         session.out.result(remarks.added(result, warnings), words)
 
-    async def retry_many(session: Session[DeadLetterMethods]) -> None:
+    async def retry_many(session: Session) -> None:
         chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
         done = await _confirm_and_run(session, chosen, "Retry", yes, "retry_from_dlq", **target)
         kept = done.operation["errored"]
@@ -208,7 +207,10 @@ def retry(
             f"Retried {quantity(done.changed, 'dead letter')}.{note}",
         )
 
-    run(context, retry_many if job_id is None else partial(retry_one, job_id), DeadLetterMethods)
+    if job_id is None:
+        run_in_turn(context, retry_many)
+    else:
+        run(context, partial(retry_one, job_id))
 
 
 @app.command("purge")
@@ -219,7 +221,7 @@ def purge(
     """Delete dead letters permanently."""
     chosen = flags.filter(context)
 
-    async def work(session: Session[DeadLetterMethods]) -> None:
+    async def work(session: Session) -> None:
         chosen.check_scope("purge", allow_all=everything, hint=ALL_HINT)
         done = await _confirm_and_run(session, chosen, "Permanently delete", yes, "purge_dlq")
         session.out.result(
@@ -227,11 +229,11 @@ def purge(
             f"Deleted {quantity(done.changed, 'dead letter')}.",
         )
 
-    run(context, work, DeadLetterMethods)
+    run_in_turn(context, work)
 
 
 async def _confirm_and_run(
-    session: Session[DeadLetterMethods],
+    session: Session,
     chosen: DeadLetterFilter,
     action: str,
     yes: bool,
@@ -240,7 +242,7 @@ async def _confirm_and_run(
 ) -> batch.Result:
     """Ask for confirmation, then change the dead letters that were counted."""
     session.if_interrupted = "Interrupted. Nothing was changed."
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         seen = await service.frozen(conn, chosen)
         total = await service.count_to_change(conn, seen)
         warnings = await remarks.about(conn, None, {"queue": spec.get("queue")})
@@ -250,8 +252,9 @@ async def _confirm_and_run(
     session.if_interrupted = (
         "Interrupted. Some jobs were changed. Run the command again to continue."
     )
+    settings = session.client.settings
     with progress(session.out, action, total=total, unit="dead letter") as bar:
-        bulk = batch.Bulk(session.client.pool, session.client.settings, on_progress=bar.at)
+        bulk = batch.Bulk(session.databases, settings, on_progress=bar.at, fleet=session.fleet)
         return await bulk.run(op_kind, seen.for_jobs(), spec)
 
 

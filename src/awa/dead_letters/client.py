@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from awa.core import lazy
 from awa.core.job import Job
-from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import in_each_database, in_job_database
+from awa.toolkit.fleet import in_job_database
 
 if TYPE_CHECKING:
     from awa import batch
@@ -99,7 +98,6 @@ class DeadLetterMethods(ClientBase):
                 conn, job_id, queue=queue, priority=priority, run_at=run_at
             )
 
-    @in_each_database(merge.total)
     async def retry_all_from_dlq(
         self,
         *,
@@ -122,17 +120,14 @@ class DeadLetterMethods(ClientBase):
         """
         chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
         chosen.check_scope("retry", allow_all=allow_all, hint=_ALL_HINT)
-        await self.open()
-        bulk = batch.Bulk(self.pool, self.settings)
+        bulk = batch.Bulk(self._databases, self.settings)
         spec = {"queue": to_queue, "priority": to_priority, "run_at": run_at}
         done = await bulk.run("retry_from_dlq", chosen.for_jobs(), spec)
         remarks.log(done.warnings)
         if kept is not None:
-            async with self.connection() as conn:
-                kept += await service.kept_by(conn, done)
+            kept += await service.kept_by(self._databases, done)
         return done.changed
 
-    @in_each_database(merge.total)
     async def purge_dlq(
         self,
         *,
@@ -148,7 +143,7 @@ class DeadLetterMethods(ClientBase):
         """
         chosen = DeadLetterFilter(queue, kind, fingerprint, reason, before)
         chosen.check_scope("purge", allow_all=allow_all, hint=_ALL_HINT)
-        await self.open()
-        done = await batch.Bulk(self.pool, self.settings).run("purge_dlq", chosen.for_jobs(), {})
+        bulk = batch.Bulk(self._databases, self.settings)
+        done = await bulk.run("purge_dlq", chosen.for_jobs(), {})
         remarks.log(done.warnings)
         return done.changed

@@ -26,6 +26,7 @@ from awa.core.db.reading import PYTHON_FACTOR, clock, omitting_large
 from awa.core.db.run import Connection
 from awa.core.engine.change import Retried, check_job_id, check_retried, get_job, record_change
 from awa.core.errors import Conflict, NotConfirmed, invalid_field
+from awa.core.fleet.gather import gather
 from awa.core.job import Job
 from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
@@ -34,7 +35,7 @@ from awa.core.query.variants import Variant, variants
 from awa.core.rows import Result, StoredJob
 from awa.core.units.formatting import Count
 from awa.toolkit import merge
-from awa.toolkit.fleet import takes_target
+from awa.toolkit.fleet import Target, takes_target
 
 MAX_ROWS = 1_000
 MAX_GROUPS = 200
@@ -284,7 +285,10 @@ async def retry_one(
     return job
 
 
-async def kept_by(conn: Connection, retry: batch.Result) -> list[int]:
+async def kept_by(target: Target, retry: batch.Result) -> list[int]:
     """Return the ids of the dead letters that could not be retried."""
-    rows = await run.rows(conn, "dead_letters/unchanged", {"id": retry.operation["id"]})
-    return [row["job_id"] for row in rows]
+    unchanged = await gather(
+        target,
+        lambda name, conn: run.rows(conn, "dead_letters/unchanged", {"id": retry.ids[name]}),
+    )
+    return [row["job_id"] for rows in unchanged.check_all().results.values() for row in rows]

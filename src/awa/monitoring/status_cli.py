@@ -15,7 +15,6 @@ from awa.toolkit.cli.fleet import DATABASE_COLUMN, check_all_done
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.session import Session, connections, hiding_secrets, run, whole_fleet
-from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import Target
 
 _COLUMNS: Final = (
@@ -36,7 +35,7 @@ def status(context: typer.Context) -> None:
     """Show the jobs, workers and health of each database, and when backlogs will be gone."""
     options = options_of(context)
     if not (urls := whole_fleet(options, quiet=True)):
-        run(context, _show_one, ClientBase, must_fit=False)
+        run(context, _show_one, must_fit=False)
         return
     seen, errors = asyncio.run(_status(connections(urls), None))
     parts, down = seen["databases"], seen["unreachable"]
@@ -52,7 +51,7 @@ def status(context: typer.Context) -> None:
     check_all_done(list(urls), errors)
 
 
-async def _show_one(session: Session[ClientBase]) -> None:
+async def _show_one(session: Session) -> None:
     seen, _ = await session.call(_status, session.out.database)
     _show(session.out, seen, [_line(seen)])
 

@@ -14,11 +14,10 @@ from awa.core.units.formatting import format_span, limit_words, outlook_words, q
 from awa.core.units.formatting import rate as jobs_per_s
 from awa.core.units.rates import read_rate
 from awa.queues import fleet, service
-from awa.queues.client import QueueMethods
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session, run, run_in_turn
 from awa.toolkit.cli.values import wrong
 
 app = typer.Typer(help="List, pause and limit queues.", no_args_is_help=True)
@@ -66,7 +65,7 @@ _ALWAYS_SHOWN: Final = frozenset({"queue", "available", "running"})
 @app.command("list")
 def list_queues(context: typer.Context) -> None:
     """List queues and their jobs."""
-    run(context, _list, QueueMethods, Scope.TOGETHER)
+    run(context, _list)
 
 
 @app.command("stats")
@@ -81,18 +80,18 @@ def stats(
 ) -> None:
     """Show the statistics of a queue, and when its backlog will be gone."""
     if queue is None:
-        run(context, _list, QueueMethods, Scope.TOGETHER)
+        run(context, _list)
         return
     check_queue(queue)
 
-    async def work(session: Session[QueueMethods]) -> None:
+    async def work(session: Session) -> None:
         for out, (row, now) in await session.parts(fleet.outlook, queue):
             if out.as_json:
                 out.json({**row, **{name: dict(now)[name] for name in _OUTLOOK}})
             for sentence in _sentences(row, now):
                 out.say(sentence)
 
-    run(context, work, QueueMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
@@ -119,7 +118,7 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
     yield f"It {limit_words(row)}" + (f", and has {shards} shards." if shards > 1 else ".")
 
 
-async def _list(session: Session[QueueMethods]) -> None:
+async def _list(session: Session) -> None:
     for out, rows in await session.parts(service.stats):
         shown = rows if out.as_json else [_line(row) for row in rows]
         columns = list(_COLUMNS)
@@ -139,9 +138,9 @@ async def _list(session: Session[QueueMethods]) -> None:
 
 
 @app.command("pause")
-@in_session(QueueMethods, Scope.TOGETHER)
+@in_session
 async def pause(
-    session: Session[QueueMethods],
+    session: Session,
     queue: QueueName,
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it. Default: the database user.")
@@ -154,8 +153,8 @@ async def pause(
 
 
 @app.command("resume")
-@in_session(QueueMethods, Scope.TOGETHER)
-async def resume(session: Session[QueueMethods], queue: QueueName, reason: Reason = None) -> None:
+@in_session
+async def resume(session: Session, queue: QueueName, reason: Reason = None) -> None:
     """Resume a paused queue."""
     for out, row in await session.parts(service.resume, queue, reason=reason):
         out.result(row, f"The queue {queue} is not paused.")
@@ -185,7 +184,7 @@ def limit(
     """Show or set the limits of a queue for all workers together. Running jobs finish."""
     changes = _limits(max_running, rate)
 
-    async def work(session: Session[QueueMethods]) -> None:
+    async def work(session: Session) -> None:
         parts: Sequence[tuple[Output, Any]]
         if changes:
             checked = service.queue_limits(**changes)
@@ -197,7 +196,7 @@ def limit(
             result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
             out.result(result, f"The queue {queue} {limit_words(limits)}.")
 
-    run(context, work, QueueMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
@@ -217,17 +216,20 @@ def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
 
 
 @app.command("drain")
-@in_session(QueueMethods)
-async def drain(
-    session: Session[QueueMethods],
+def drain(
+    context: typer.Context,
     queue: QueueName,
     *,
     yes: Yes = False,
     reason: Annotated[str | None, typer.Option(help="The reason, stored with each job.")] = None,
 ) -> None:
     """Cancel all waiting jobs of a queue. Running jobs finish."""
+    run_in_turn(context, lambda session: _drain(session, queue, reason, yes=yes))
+
+
+async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool) -> None:
     session.if_interrupted = "Interrupted. Nothing was cancelled."
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         await service.require(conn, queue)
         asked_at = None if yes else await statements.value(conn, "db/now")
     if not yes:
@@ -235,7 +237,7 @@ async def drain(
     session.if_interrupted = (
         "Interrupted. Some jobs were cancelled. Run the command again to continue."
     )
-    bulk = batch.Bulk(session.client.pool, session.client.settings)
+    bulk = batch.Bulk(session.databases, session.client.settings, fleet=session.fleet)
     done = await service.drain(bulk, queue, reason, asked_at)
     remarks.log(done.warnings)
     words = f"Cancelled {quantity(done.changed, 'waiting job')} of the queue {queue}."

@@ -6,9 +6,7 @@ from typing import TYPE_CHECKING
 
 from awa.core import lazy
 from awa.core.options import UNCHANGED
-from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import in_each_database
 
 if TYPE_CHECKING:
     from awa import batch
@@ -38,14 +36,12 @@ class QueueMethods(ClientBase):
         """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
         return await service.resume(self._databases, queue, reason=reason)
 
-    @in_each_database(merge.total)
     async def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
         """Cancel all waiting jobs of a queue. Returns how many. Running jobs finish.
 
         This is a batch operation, which can be undone.
         """
-        await self.open()
-        done = await service.drain(batch.Bulk(self.pool, self.settings), queue, reason)
+        done = await service.drain(batch.Bulk(self._databases, self.settings), queue, reason)
         remarks.log(done.warnings)
         return done.changed
 

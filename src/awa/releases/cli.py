@@ -9,9 +9,8 @@ from awa.core.query.search_words import word
 from awa.releases import service
 from awa.releases.service import Release
 from awa.toolkit.cli.output import Column, short_time
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.suggestions import command
-from awa.toolkit.client import ClientBase
 
 app = typer.Typer(help="List releases, and pause or resume their workers.", no_args_is_help=True)
 
@@ -38,9 +37,9 @@ _COLUMNS: Final = (
 
 
 @app.command("list")
-@in_session(ClientBase, Scope.TOGETHER)
+@in_session
 async def list_releases(
-    session: Session[ClientBase],
+    session: Session,
     limit: Annotated[
         int, typer.Option(metavar="N", help="Maximum number of rows.", min=1, max=PAGE_MAX_ROWS)
     ] = PAGE_DEFAULT_ROWS,
@@ -65,7 +64,7 @@ def pause(
 ) -> None:
     """Stop the workers of a release from claiming jobs. Running jobs finish."""
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         row = await session.call(service.pause, release, None, reason, allow_unknown=allow_unknown)
         words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
         session.out.result(row, words)
@@ -73,12 +72,12 @@ def pause(
             count = command(context, "job", "count", word("release", release), "--by", "kind")
             session.out.literally(f"To see what they have run: {count}", style="dim")
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("resume")
-@in_session(ClientBase, Scope.TOGETHER)
-async def resume(session: Session[ClientBase], release: ReleaseName, reason: Reason = None) -> None:
+@in_session
+async def resume(session: Session, release: ReleaseName, reason: Reason = None) -> None:
     """Let the workers of a release claim jobs again."""
     row = await session.call(service.resume, release, reason)
     session.out.result(row, f"The workers of the release {release} claim jobs again.")

@@ -11,7 +11,7 @@ from awa.core.db import run
 from awa.core.db.reasons import because
 from awa.core.db.run import Connection, Row
 from awa.core.errors import NotFound
-from awa.core.fleet.gather import SOLE, Gathered, gather
+from awa.core.fleet.gather import Gathered, gather
 from awa.core.query import remarks
 from awa.core.rows import Result
 from awa.toolkit import merge
@@ -38,8 +38,8 @@ class Release(Result):
 async def list_releases(target: Target, limit: int = PAGE_DEFAULT_ROWS) -> merge.Listed[Release]:
     """Return the releases that run or are paused, and then the others, latest deploy first."""
     params = {"release": None, "max_rows": check_page(limit)}
-    found = await gather(target, lambda _, conn: run.rows(conn, "releases/list", params))
-    rows = merge.rows_by("release", _combined)(found.check())
+    outcome = await gather(target, lambda _, conn: run.rows(conn, "releases/list", params))
+    rows = merge.rows_by("release", _combined)(outcome.check())
     rows.sort(key=_rank, reverse=True)
     return merge.Listed(cast("list[Release]", rows[:limit]), rows.unreachable)
 
@@ -69,9 +69,11 @@ async def pause(
         paused = await run.rows(conn, "releases/paused")
         return await _read(conn, release), list(_unserved(paused, release))
 
-    found = (await gather(target, work)).check()
-    row = _combined(Gathered({name: own for name, (own, _) in found.results.items()}, found.errors))
-    warnings = remarks.by_database({name: texts for name, (_, texts) in found.results.items()})
+    outcome = (await gather(target, work)).check()
+    row = _combined(
+        Gathered({name: own for name, (own, _) in outcome.results.items()}, outcome.errors)
+    )
+    warnings = remarks.by_database({name: texts for name, (_, texts) in outcome.results.items()})
     return remarks.added(cast("Release", row), warnings)
 
 
@@ -89,10 +91,10 @@ async def resume(target: Target, release: str, reason: str | None = None) -> Rel
 
 async def _require(target: Target, release: str) -> None:
     params = {"name": release, "max_rows": remarks.RELEASES_SHOWN_COUNT}
-    found = await gather(target, lambda _, conn: run.rows(conn, "query/known_releases", params))
-    known = [row["name"] for rows in found.check().results.values() for row in rows]
+    outcome = await gather(target, lambda _, conn: run.rows(conn, "query/known_releases", params))
+    known = [row["name"] for rows in outcome.check().results.values() for row in rows]
     if release not in known:
-        found.check_all("the release may be known there")
+        outcome.check_all("the release may be known there")
         latest = f"; the latest are {', '.join(dict.fromkeys(known))}" if known else ""
         raise NotFound(
             f"no worker has reported the release {release!r}{latest}",
@@ -115,11 +117,11 @@ def _unserved(paused: list[Row], release: str) -> Iterator[str]:
         yield f"Other queues without a worker: {more:,}."
 
 
-def _combined(found: Gathered[Row]) -> Row:
-    rows = list(found.results.values())
-    if SOLE in found.results:
+def _combined(outcome: Gathered[Row]) -> Row:
+    rows = list(outcome.results.values())
+    if not outcome.is_fleet:
         return rows[0]
-    return merge.row(found) | {
+    return merge.row(outcome) | {
         **{name: sum(merge.values(rows, name)) for name in ("workers", "crashes")},
         **{
             name: max(merge.values(rows, name), default=None)

@@ -12,7 +12,6 @@ from rich.text import Text
 from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.errors import DatabaseError, NotConfirmed
-from awa.core.fleet.gather import Databases
 from awa.core.query import search, search_text
 from awa.core.query.values import PER_EXAMPLES
 from awa.core.units.formatting import quantity
@@ -25,10 +24,9 @@ from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags, with_p
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import seconds, wrong
-from awa.toolkit.client import ClientBase
 
 app = typer.Typer(
     help="Hold, limit, protect, move or cancel matching jobs, including those that arrive later.",
@@ -200,9 +198,9 @@ def set_priority(
 
 
 @app.command("list")
-@in_session(ClientBase, Scope.TOGETHER)
+@in_session
 async def list_rules(
-    session: Session[ClientBase],
+    session: Session,
     *,
     ended: Annotated[
         bool, typer.Option("--all", help="Include the rules that have ended.")
@@ -211,31 +209,31 @@ async def list_rules(
     cursor: Cursor = None,
 ) -> None:
     """List the rules in force, newest first."""
-    rows, more = await service.page(_of(session), ended=ended, limit=limit, cursor=cursor)
+    rows, more = await service.page(session.databases, ended=ended, limit=limit, cursor=cursor)
     shown = rows if session.out.as_json else [render.listed(row) for row in rows]
     empty = "No rules." if ended else "No rule is in force. To see ended ones, add --all."
     session.out.page(shown, render.COLUMNS, empty=empty, more=more)
 
 
 @app.command("show")
-@in_session(ClientBase, Scope.TOGETHER)
-async def show(session: Session[ClientBase], rule_id: RuleId) -> None:
+@in_session
+async def show(session: Session, rule_id: RuleId) -> None:
     """Show a rule with the numbers of its jobs, and its history."""
-    row = await service.get(_of(session), rule_id)
+    row = await service.get(session.databases, rule_id)
     session.out.record(row, render.facts(row))
 
 
 @app.command("jobs")
-@in_session(ClientBase, Scope.TOGETHER)
+@in_session
 async def jobs(
-    session: Session[ClientBase],
+    session: Session,
     rule_id: RuleId,
     *,
     limit: Limit = PAGE_DEFAULT_ROWS,
     cursor: Cursor = None,
 ) -> None:
     """List the jobs that a rule has affected or couldn't evaluate."""
-    rows, more = await service.jobs_page(_of(session), rule_id, limit=limit, cursor=cursor)
+    rows, more = await service.jobs_page(session.databases, rule_id, limit=limit, cursor=cursor)
     session.out.page(rows, render.JOB_COLUMNS, empty="The rule hasn't affected any job.", more=more)
 
 
@@ -260,14 +258,16 @@ def change(
     numbers = _limits(max_running, rate) | _thresholds(failure_rate, min_attempts, max_open)
     numbers |= _given(observe=observe)
 
-    async def work(session: Session[ClientBase]) -> None:
-        spec = (await service.get(_of(session), rule_id))["spec"] | numbers if numbers else None
+    async def work(session: Session) -> None:
+        spec = (
+            (await service.get(session.databases, rule_id))["spec"] | numbers if numbers else None
+        )
         row = await service.change(
-            _of(session), rule_id, spec=spec, expires_at=lifetime, reason=reason
+            session.databases, rule_id, spec=spec, expires_at=lifetime, reason=reason
         )
         _report(session, row, f"In force: {row['description']}, {render.expiry(row)}.")
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 @app.command("end")
@@ -285,12 +285,12 @@ def end(
     """End a rule. The jobs that it holds run again, and those that it has changed stay changed."""
     period = None if spread is None else seconds(spread, "--spread")
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. The rule may still be in force."
-        row = await service.end(_of(session), rule_id, spread_seconds=period, reason=reason)
+        row = await service.end(session.databases, rule_id, spread_seconds=period, reason=reason)
         _report(session, row, f"Ended: {row['description']}.\n{render.aftermath(row)}")
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 def _create(
@@ -311,25 +311,21 @@ def _create(
                 hint="check the jobs with --preview, then add --yes",
             )
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. No rule was created."
         if flags.only_preview or not flags.yes:
-            seen = await service.preview(_of(session), action, spec, rule.filter)
+            seen = await service.preview(session.databases, action, spec, rule.filter)
             _show_preview(context, session.out, seen)
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
         session.if_interrupted = "Interrupted. The rule may be in force: see awa rule list."
-        row = await service.create(_of(session), action, spec, rule.filter, **options)
+        row = await service.create(session.databases, action, spec, rule.filter, **options)
         words = f"In force: {row['description']}, {render.expiry(row)}."
         ending = command(context, "rule", "end", str(row["id"]))
         _report(session, row, words, f"To end it: {ending}")
 
-    run(context, work, ClientBase, Scope.TOGETHER)
-
-
-def _of(session: Session[ClientBase]) -> Databases:
-    return session.databases or session.client._databases
+    run(context, work)
 
 
 def _limits(max_running: int | None, rate: str | None) -> dict[str, Any]:
@@ -363,7 +359,7 @@ def _show_preview(context: typer.Context, out: Output, seen: service.RulePreview
     out.show(Group(*breakdown_lines(seen["breakdown"]), *sample_lines(seen)))
 
 
-def _report(session: Session[ClientBase], row: StoredRule, words: str, then: str = "") -> None:
+def _report(session: Session, row: StoredRule, words: str, then: str = "") -> None:
     """Write the result of a change, which fails for the databases that it didn't reach."""
     session.out.result(row, words)
     if then:

@@ -5,7 +5,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.core.checks import PAGE_MAX_ROWS
-from awa.core.fleet.gather import SOLE
 from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format
 from awa.timeline import service
@@ -13,9 +12,8 @@ from awa.timeline.service import Event, Wanted
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, short_time
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import wrong
-from awa.toolkit.client import ClientBase
 
 _TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
 _COLUMNS: Final = (
@@ -55,9 +53,9 @@ def events(
         since, until, actor=actor, queue=queue, action=action, subject=subject, zone=None
     )
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         out = session.out
-        databases = session.databases or {SOLE: session.client.connection}
+        databases = session.databases
         if output is not None:
             session.if_interrupted = f"Interrupted. {output} was not written."
             blocks = await service.export(databases, wanted, _format_of(output))
@@ -73,12 +71,12 @@ def events(
                 out.say(f"{words} {at.astimezone():%Y-%m-%d %H:%M:%S %Z}.", style="dim")
         out.page(
             rows if out.as_json else [_line(event) for event in rows],
-            (DATABASE_COLUMN, *_COLUMNS) if session.databases else _COLUMNS,
+            (DATABASE_COLUMN, *_COLUMNS) if session.is_fleet else _COLUMNS,
             empty="No events found.",
             more=more,
         )
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 def _format_of(file: str) -> Format:

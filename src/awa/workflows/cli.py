@@ -12,7 +12,6 @@ from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.output import Column, Output, short_time
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import json_value
-from awa.toolkit.client import ClientBase
 from awa.workflows import read, signals
 
 JobId = Annotated[int, typer.Argument(metavar="ID", help="The workflow's job id.")]
@@ -36,16 +35,16 @@ def show(
 ) -> None:
     """Show the latest steps of a workflow, and what it waits for. Secrets are hidden."""
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         mask = Mask.of(session.client.settings.masked_keys)
-        async with session.client.connection() as conn, snapshot(conn), omitting_large(conn):
+        async with session.connection() as conn, snapshot(conn), omitting_large(conn):
             found = await read.get(conn, job_id, limit=limit, cursor=cursor, mask=mask)
         if session.out.as_json:
             session.out.json(found)
         else:
             _show(session.out, found)
 
-    run(context, work, ClientBase)
+    run(context, work)
 
 
 def _show(out: Output, found: read.WorkflowDetail) -> None:
@@ -125,14 +124,14 @@ def signal(
     """Send a signal to a workflow, which keeps it until it is received."""
     value = None if payload is None else json_value(payload, "--payload")
 
-    async def work(session: Session[ClientBase]) -> None:
-        async with session.client.connection() as conn:
+    async def work(session: Session) -> None:
+        async with session.connection() as conn:
             sent = await signals.send_as_operator(
                 conn, job_id, name, value, actor=by, idempotency_key=idempotency_key
             )
         session.out.result(sent, f"Sent the signal {name} to job {job_id}.")
 
-    run(context, work, ClientBase)
+    run(context, work)
 
 
 def remove_signal(
@@ -144,10 +143,10 @@ def remove_signal(
 ) -> None:
     """Remove a signal that a workflow hasn't received, such as one that it can't read."""
 
-    async def work(session: Session[ClientBase]) -> None:
-        async with session.client.connection() as conn:
+    async def work(session: Session) -> None:
+        async with session.connection() as conn:
             name = await signals.remove_signal(conn, job_id, signal_id, actor=by)
         removed = {"id": signal_id, "job_id": job_id, "name": name}
         session.out.result(removed, f"Removed the signal {name} from job {job_id}.")
 
-    run(context, work, ClientBase)
+    run(context, work)

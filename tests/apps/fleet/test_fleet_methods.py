@@ -10,8 +10,7 @@ import pytest
 import awa
 from awa.core.errors import TooMany
 from awa.core.fleet.gather import SOLE, Gathered, for_each, gather
-from awa.toolkit import merge
-from awa.toolkit.fleet import holder_of, in_each_database
+from awa.toolkit.fleet import holder_of, in_job_database
 from tests.apps.fleet.conftest import Line
 
 # These need a single database, and a fleet refuses them.
@@ -25,7 +24,7 @@ def needs_one_database(kind: type, name: str, seen: frozenset[str] = frozenset()
     method = inspect.getattr_static(kind, name, None)
     if name in seen or name in vars(awa.Fleet) or not inspect.isfunction(method):
         return False
-    if method.__code__.co_filename == in_each_database.__code__.co_filename:
+    if method.__code__.co_filename == in_job_database.__code__.co_filename:
         return False
     used = re.findall(r"\bself\.(\w+)", inspect.getsource(method))
     return any(needs_one_database(kind, other, seen | {name}) for other in used)
@@ -37,7 +36,7 @@ def lacking(kind: type) -> set[str]:
 
 
 def test_every_method_of_a_client_works_in_a_fleet() -> None:
-    assert not lacking(awa.Fleet), "use self._databases, or a decorator of awa.toolkit.fleet"
+    assert not lacking(awa.Fleet), "pass self._databases to a service, or use in_job_database"
 
 
 def test_method_for_one_database_is_detected() -> None:
@@ -50,7 +49,7 @@ def test_method_for_one_database_is_detected() -> None:
             async with self._in_transaction():
                 pass
 
-        routed = in_each_database(merge.first)(direct)
+        routed = in_job_database()(direct)
 
     assert lacking(Extended) == {"direct", "indirect"}
 

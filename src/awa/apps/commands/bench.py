@@ -16,7 +16,7 @@ from awa.core.job import Job
 from awa.core.tasks.prepare import NewJob
 from awa.toolkit.cli.output import Column
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, require_choice, run_in_turn
 
 QUEUE: Final = "awa-bench"
 KIND: Final = "awa_bench.nothing"
@@ -43,9 +43,8 @@ def bench(
     ] = 1_000,
 ) -> None:
     """Measure how fast empty jobs are enqueued and run, in the queue awa-bench."""
-    run(
-        context, lambda session: _bench(session, jobs, args_bytes, width), AsyncClient, Scope.CHOSEN
-    )
+    require_choice(context)
+    run_in_turn(context, lambda session: _bench(session, jobs, args_bytes, width), AsyncClient)
 
 
 async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, width: int) -> None:
@@ -63,7 +62,7 @@ async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) ->
     with progress(session.out, "Enqueueing", jobs, "jobs") as bar:
         while done < jobs:
             chunk = [job] * min(CHUNK_JOBS, jobs - done)
-            async with session.client.connection() as conn:
+            async with session.connection() as conn:
                 done += len(await enqueue_many(conn, chunk))
             bar.at(done)
     return _measured("bulk enqueue", jobs, began)

@@ -22,8 +22,14 @@ from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.fleet import check_all_done
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
-from awa.toolkit.cli.session import Scope, Session, connections, database, run, whole_fleet
-from awa.toolkit.client import ClientBase
+from awa.toolkit.cli.session import (
+    Session,
+    connections,
+    database,
+    run,
+    run_in_turn,
+    whole_fleet,
+)
 
 
 def migrate(
@@ -132,10 +138,10 @@ _WORDS = {
 @app.command("status")
 def status(context: typer.Context) -> None:
     """Show which storage the schema has, and how much it holds."""
-    run(context, _status, ClientBase, Scope.TOGETHER)
+    run(context, _status)
 
 
-async def _status(session: Session[ClientBase]) -> None:
+async def _status(session: Session) -> None:
     for out, row in await session.parts(monitoring.storage):
         engine, about = row["storage"], row["rows_about"]
         size = "size not estimated yet"
@@ -153,10 +159,10 @@ def convert(
     yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
 ) -> None:
     """Convert canonical storage to lanes, in one transaction. Stop all workers first."""
-    run(context, lambda session: _convert(session, yes=yes), ClientBase)
+    run_in_turn(context, lambda session: _convert(session, yes=yes))
 
 
-async def _convert(session: Session[ClientBase], *, yes: bool) -> None:
+async def _convert(session: Session, *, yes: bool) -> None:
     out = session.out
     if not yes:
         confirm(
@@ -169,7 +175,7 @@ async def _convert(session: Session[ClientBase], *, yes: bool) -> None:
         if not out.as_json:
             out.say(f"{words} …", style="dim")
 
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         done = await convert_to_lanes(conn, stale_s=Settings.from_env().runtime_stale_s, say=say)
     by_state = ", ".join(f"{jobs:,} {state}" for state, jobs in sorted(done.by_state.items()))
     out.result(

@@ -55,11 +55,11 @@ def serve(
             raise Interrupted(_STOPPED) from None
         return
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         session.if_interrupted = _STOPPED
         await _serve(session.out, chosen, session.client)
 
-    run(context, work, ClientBase, must_fit=False)
+    run(context, work, must_fit=False)
 
 
 class _Options(NamedTuple):

@@ -1,7 +1,7 @@
 """`Fleet`: several databases behind the methods of one client (docs/adr/0046-fleet.md).
 
 This class has only what differs from a client: its databases, and where new jobs go. The methods of
-the features work in a fleet by themselves, see `awa.toolkit.fleet`.
+the features pass its databases to their services, see `awa.toolkit.fleet`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from awa.core.db.pool import Pool, Url
 from awa.core.db.run import Connection
 from awa.core.errors import NoDatabase, ValidationError, invalid_field
 from awa.core.fleet import config, nodes
-from awa.core.fleet.gather import Databases, without_name
+from awa.core.fleet.gather import Databases, for_each, without_name
 from awa.core.fleet.placement import Key, key_moved
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
@@ -32,6 +32,7 @@ from awa.core.settings import Settings
 from awa.core.tasks.prepare import prepare, prepare_alike, prepare_many
 from awa.jobs.client import Transaction
 from awa.monitoring.client import Health
+from awa.toolkit.fleet import log_gaps
 from awa.toolkit.merge import values
 
 A = TypeVar("A")
@@ -178,7 +179,9 @@ class Fleet(AsyncClient):
         alike = prepare_alike(jobs, checked, self.tasks)
         each = [] if alike else prepare_many(jobs, checked, self.tasks)
         used = alike[0] if alike else {name for job in each for name in job.options}
-        return await self._members.anywhere(used, lambda one: one.insert_many(jobs, **options))
+        return await self._members.anywhere(
+            used, lambda member: member.insert_many(jobs, **options)
+        )
 
     @asynccontextmanager
     async def transaction(
@@ -234,9 +237,12 @@ class Fleet(AsyncClient):
 
     async def health_check(self) -> Health:
         """Return whether jobs can run in all `databases`, and the `problems` of each."""
-        found = await self._members.each(_health)
-        down = {n: {"healthy": False, "problems": [str(why)]} for n, why in found.errors.items()}
-        each: dict[str, Any] = dict.fromkeys(self.databases) | down | found.results
+        outcome = await for_each(self.databases, self._health_of)
+        log_gaps(self._databases, outcome)
+        down = {
+            name: {"healthy": False, "problems": [str(why)]} for name, why in outcome.errors.items()
+        }
+        each: dict[str, Any] = dict.fromkeys(self.databases) | down | outcome.results
         problems = [
             f"{name}: {without_name(problem, name)}"
             for name, seen in each.items()
@@ -253,8 +259,16 @@ class Fleet(AsyncClient):
             "maintenance": max(values(each.values(), "maintenance"), default=0),
             "database_ms": max(values(each.values(), "database_ms"), default=0),
             "databases": each,
-            "unreachable": found.unreachable,
+            "unreachable": outcome.unreachable,
         }
+
+    async def _health_of(self, name: str) -> dict[str, Any]:
+        member = await self._members.responding(name)
+        seen: dict[str, Any] = dict(await member.health_check())
+        if seen.get("pending_migrations") == []:
+            async with member.connection() as conn:
+                seen |= await nodes.identity(conn)
+        return seen
 
     @cached_property
     def _members(self) -> FleetMembers:  # type: ignore[override]
@@ -322,11 +336,3 @@ class Fleet(AsyncClient):
                 del self._members
                 if before is not None:
                     self._members = before
-
-
-async def _health(member: AsyncClient) -> dict[str, Any]:
-    seen: dict[str, Any] = dict(await member.health_check())
-    if seen.get("pending_migrations") == []:
-        async with member.connection() as conn:
-            seen |= await nodes.identity(conn)
-    return seen

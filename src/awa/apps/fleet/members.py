@@ -28,7 +28,7 @@ from awa.core.fleet.placement import Key, Placement, check_key, rendezvous
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.tasks.prepare import DEPENDENT
-from awa.toolkit.fleet import ProgramDatabases
+from awa.toolkit.fleet import ProgramDatabases, log_gaps
 
 T = TypeVar("T")
 
@@ -70,7 +70,8 @@ class FleetMembers:
 
     async def open(self) -> None:
         """Connect to the databases that respond soon. Raises an error if none does."""
-        _warn_about(await first_successes(self.clients, lambda name: self.clients[name].open()))
+        opened = await first_successes(self.clients, lambda name: self.clients[name].open())
+        log_gaps(self.databases, opened)
 
     async def close(self) -> None:
         """Close the pools."""
@@ -81,24 +82,16 @@ class FleetMembers:
         """Migrate all databases, and return the names of the applied migrations."""
         self.numbers.clear()  # they may be wrong if this fails
         self._names.clear()
-        found = await nodes.migrate_all(self.databases, storage)
-        self.numbers.update({name: one["node"] for name, one in found.items()})
-        return list(dict.fromkeys(name for one in found.values() for name in one["applied"]))
-
-    async def each(self, call: Callable[[AsyncClient], Awaitable[T]]) -> Gathered[T]:
-        """Call all clients at once, and log which databases are unreachable."""
-
-        async def one(name: str) -> T:
-            return await call(await self._responding(name))
-
-        return _warn_about(await for_each(self.clients, one))
+        parts = await nodes.migrate_all(self.databases, storage)
+        self.numbers.update({name: part["node"] for name, part in parts.items()})
+        return list(dict.fromkeys(name for part in parts.values() for name in part["applied"]))
 
     async def of_job(
         self, job: Job[Any] | int, database: str | None, *, waits: bool
     ) -> AsyncClient:
         """Return the client of a job. Unless the caller `waits`, its database must respond."""
         name = await self.database_of(job) if database is None else database
-        return self[name] if waits else await self._responding(name)
+        return self[name] if waits else await self.responding(name)
 
     async def database_of(self, job: Job[Any] | int) -> str:
         """Return the name of a job's database, by the node number in its id if possible."""
@@ -153,7 +146,7 @@ class FleetMembers:
         for name in names:
             client = None
             try:
-                client = await self._responding(name)
+                client = await self.responding(name)
                 return await insert(client)
             except (DatabaseError, SchemaNotMigrated) as error:
                 refused = isinstance(error, SchemaNotMigrated) or sqlstate(error) in _REFUSALS
@@ -161,7 +154,7 @@ class FleetMembers:
                     raise  # the jobs may have been stored
                 avoided[name] = monotonic() + AVOID_S
                 log.warning("jobs without a key avoid %s", with_name(name, error).message)
-        return await insert(await self._responding(last))
+        return await insert(await self.responding(last))
 
     async def _names_by_node(self) -> dict[int, str]:
         """Return the names that `migrate` has recorded. Each database knows all of them."""
@@ -172,12 +165,12 @@ class FleetMembers:
 
     async def _read_soon(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
         """Read from the databases that respond soon. Raises an error if none does."""
-        found = await gather(
+        outcome = await gather(
             self.databases, lambda _, conn: read(conn), others_wait_s=OTHERS_WAIT_S
         )
-        return found.check().results
+        return outcome.check().results
 
-    async def _responding(self, name: str) -> AsyncClient:
+    async def responding(self, name: str) -> AsyncClient:
         """Return the client of a database after it has responded."""
         client = self[name]
         if len(self.clients) > 1:
@@ -192,9 +185,3 @@ async def first_successes(
 ) -> Gathered[T]:
     """Wait for one database to succeed, and briefly for the others. Raises an error if all fail."""
     return (await for_each(names, work, others_wait_s=OTHERS_WAIT_S)).check()
-
-
-def _warn_about(found: Gathered[T]) -> Gathered[T]:
-    for message in found.unreachable.values() if found.results else ():
-        log.warning("continuing without %s", message)
-    return found

@@ -10,20 +10,19 @@ from awa.batch import fleet, service, wording
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
-from awa.batch.client import BatchMethods
 from awa.batch.gates import approval
 from awa.core.units import times
 from awa.core.units.formatting import format_span
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import confirm, fields_table
 from awa.toolkit.cli.preview import breakdown_lines
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def approve(
-    session: Session[BatchMethods],
+    session: Session,
     operation_id: OperationId,
     *,
     reason: Reason = None,
@@ -51,10 +50,8 @@ async def approve(
         out.result(row, f"Approved. To watch it: awa bulk watch {operation_id}")
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def reject(
-    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
-) -> None:
+@in_session
+async def reject(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Reject an operation that waits for an approval, which ends it."""
     days = session.client.settings.batch_op_retention_days
     row = await session.call(service.reject, operation_id, reason=reason, retention_days=days)
@@ -103,7 +100,7 @@ def policy(
     if expiry is None:
         raise wrong("--expire-after", f"--expire-after is {expire_after!r}, expected 30m or 24h")
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         if off or has_condition:
             await session.parts(
                 fleet.replace_policy,
@@ -121,4 +118,4 @@ def policy(
                 words += f" Trusted roles: {', '.join(['the owner', *stored['trusted_roles']])}."
             out.result({"enabled": stored is not None, **(stored or {})}, words)
 
-    run(context, work, BatchMethods)
+    run(context, work)

@@ -11,10 +11,9 @@ import typer
 from awa.batch import service, wording
 from awa.batch.cli.flags import Reason
 from awa.batch.cli.render import held_words
-from awa.batch.client import BatchMethods
 from awa.batch.operation import Rate, operation_changes
 from awa.core.options import UNCHANGED
-from awa.toolkit.cli.session import Scope, Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 
@@ -34,20 +33,16 @@ OperationId = Annotated[
 ]
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def pause(
-    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
-) -> None:
+@in_session
+async def pause(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Pause an operation after its current chunk."""
     row = await session.call(service.pause, operation_id, reason=reason)
     words = f"Operation {operation_id} is paused. To resume it: awa bulk resume {operation_id}"
     session.out.result(row, words)
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def resume(
-    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
-) -> None:
+@in_session
+async def resume(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Resume a paused operation where it stopped. After a failed trial, it changes all jobs."""
     row = await session.call(service.resume, operation_id, reason=reason)
     session.out.result(row, f"Operation {operation_id} is {row['state']}.")
@@ -69,17 +64,15 @@ def change(
     """Change the rate or the priority of an active operation."""
     changes = operation_changes(_rate(max_rows_per_second), priority)
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         row = await session.call(service.change, operation_id, changes, reason=reason)
         session.out.result(row, f"Changed operation {operation_id}: {wording.pace(row)}.")
 
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    run(context, work)
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def stop(
-    session: Session[BatchMethods], operation_id: OperationId, reason: Reason = None
-) -> None:
+@in_session
+async def stop(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Stop an operation for good, after its current chunk.
 
     Its state becomes cancelled. Changed jobs stay changed, unless you undo it.
@@ -89,9 +82,9 @@ async def stop(
     session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def freeze(
-    session: Session[BatchMethods],
+    session: Session,
     reason: Annotated[
         str | None, typer.Option(help="The reason, shown in the console and in awa doctor.")
     ] = None,
@@ -101,9 +94,9 @@ async def freeze(
     session.out.result(row, f"{held_words(row)} To unfreeze them: awa bulk unfreeze")
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def unfreeze(
-    session: Session[BatchMethods],
+    session: Session,
     reason: Annotated[str | None, typer.Option(help="The reason, stored in the history.")] = None,
 ) -> None:
     """Unfreeze all operations. Paused ones stay paused."""

@@ -15,7 +15,6 @@ from awa.batch.cli import submit as cli
 from awa.batch.cli.bulk_options import SpecOption, options_of_kind
 from awa.batch.cli.flags import SubmitFlags
 from awa.batch.cli.render import watch
-from awa.batch.client import BatchMethods
 from awa.batch.gates import approval
 from awa.batch.kinds import Kind, get
 from awa.batch.previewing.preview import preview
@@ -25,7 +24,7 @@ from awa.batch.submitting.submit import jobs_for_policy
 from awa.core.errors import NotConfirmed, TooSlow, ValidationError
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import wrong
 
 _PANEL: Final = "Dead letters"
@@ -93,7 +92,7 @@ def submit_both(
     letters = _for_letters(others)
     offers = others.spec.offers_dead_letters and not (flags.yes or flags.plan or only_preview)
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         out, chosen = session.out, [others]
         session.if_interrupted = "Interrupted. Nothing was changed."
         count = await _count(session, letters) if letters and (included or not out.as_json) else 0
@@ -111,11 +110,11 @@ def submit_both(
         for row in rows if flags.follow else ():
             await watch(session, row["id"])
 
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 async def _other_jobs(
-    session: Session[BatchMethods], chosen: list[ParsedOperation], *, included: bool
+    session: Session, chosen: list[ParsedOperation], *, included: bool
 ) -> list[int]:
     """Return the jobs that an approval policy adds to those of each operation.
 
@@ -129,7 +128,7 @@ async def _other_jobs(
 
 async def _submit(
     context: typer.Context,
-    session: Session[BatchMethods],
+    session: Session,
     chosen: list[ParsedOperation],
     flags: SubmitFlags,
     other_jobs: list[int],
@@ -160,7 +159,7 @@ def _for_letters(others: ParsedOperation) -> ParsedOperation | None:
 
 
 async def _count(
-    session: Session[BatchMethods], operation: ParsedOperation, *, everywhere: bool = False
+    session: Session, operation: ParsedOperation, *, everywhere: bool = False
 ) -> int | None:
     """Return the number of jobs, or None if there are too many to count.
 

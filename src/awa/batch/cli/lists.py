@@ -6,19 +6,18 @@ from typing import Annotated
 import typer
 
 from awa.batch import service
-from awa.batch.client import BatchMethods
 from awa.batch.previewing import lists
 from awa.batch.rows import Preview
 from awa.core.formats.files import written
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.raw_output import safe_to_print
-from awa.toolkit.cli.session import Scope, Session, in_session
+from awa.toolkit.cli.session import Session, in_session
 from awa.toolkit.cli.values import wrong
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def unmatched(
-    session: Session[BatchMethods],
+    session: Session,
     operation_id: Annotated[str, typer.Argument(metavar="ID", help="The operation's id.")],
 ) -> None:
     """Print the values or ids of an operation's list that matched nothing, as CSV."""

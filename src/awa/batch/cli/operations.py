@@ -13,7 +13,6 @@ from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
 from awa.batch.cli.lists import unmatched
 from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_preview
-from awa.batch.client import BatchMethods
 from awa.batch.operation import ItemState, OperationState
 from awa.batch.undoing import undo as undos
 from awa.batch.undoing.undo import preview_undo
@@ -22,7 +21,7 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
-from awa.toolkit.cli.session import Scope, Session, in_session, run, run_in_turn
+from awa.toolkit.cli.session import Session, in_session, run, run_in_turn
 from awa.toolkit.cli.values import past_time
 
 
@@ -39,7 +38,7 @@ def undo(
     if not flags.yes and not only_preview:
         refuse_unattended(context, f"awa bulk undo {operation_id} --preview")
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         preview = bound(session, preview_undo, operation_id)
         if not only_preview:
             submit = bound(session, undos.undo, operation_id, **options)
@@ -47,15 +46,15 @@ def undo(
         else:
             show_preview(session.out, await preview(), ["bulk", "undo", operation_id])
 
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 Cursor = Annotated[str | None, typer.Option(metavar="CURSOR", help="The cursor of the next page.")]
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def list_operations(
-    session: Session[BatchMethods],
+    session: Session,
     *,
     state: Annotated[OperationState | None, typer.Option(help="Only in this state.")] = None,
     limit: Limit = 20,
@@ -76,8 +75,8 @@ async def list_operations(
     out.page(shown, columns, empty="No operations found.", more=more)
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def show(session: Session[BatchMethods], operation_id: OperationId) -> None:
+@in_session
+async def show(session: Session, operation_id: OperationId) -> None:
     """Show an operation with its progress, its totals by reason, and what became of its jobs."""
     row = await session.call(service.get, operation_id)
     events = await session.call(service.events, row)
@@ -89,9 +88,9 @@ async def show(session: Session[BatchMethods], operation_id: OperationId) -> Non
         session.out.show(render.operation_page(row, events, fates, missed))
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def items(
-    session: Session[BatchMethods],
+    session: Session,
     operation_id: OperationId,
     *,
     outcome: Annotated[
@@ -120,15 +119,15 @@ async def items(
     session.out.page(shown, columns, empty="No items found.", more=more)
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
-async def watch(session: Session[BatchMethods], operation_id: OperationId) -> None:
+@in_session
+async def watch(session: Session, operation_id: OperationId) -> None:
     """Follow an operation until it ends. Ctrl-C only ends the display."""
     await render.watch(session, operation_id)
 
 
-@in_session(BatchMethods, Scope.TOGETHER)
+@in_session
 async def submit_missing(
-    session: Session[BatchMethods],
+    session: Session,
     operation_id: OperationId,
     *,
     yes: Yes = False,
@@ -154,7 +153,7 @@ def purge(
     """Delete the records of operations that ended before a date."""
     moment = past_time(before, "--before")
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         if not yes:
             confirm(session.out, f"Delete the records of operations that ended before {moment}?")
         session.if_interrupted = (

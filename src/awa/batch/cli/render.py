@@ -11,7 +11,6 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import service, wording
-from awa.batch.client import BatchMethods
 from awa.batch.gates import approval, trial
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -131,7 +130,7 @@ def operation_page(
     )
 
 
-async def read_fates(session: Session[BatchMethods], row: Operation) -> Since | None:
+async def read_fates(session: Session, row: Operation) -> Since | None:
     """Return what became of the changed jobs, or None if there are none or too many."""
     if not row["processed"] or not service.is_followed(row):
         return None
@@ -276,7 +275,7 @@ class OperationFailed(AwaError):
     code = "operation_failed"
 
 
-async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> None:
+async def watch(session: Session, operation_id: UUID | str) -> None:
     """Show the progress of an operation until it ends, then its result. Raises an error if it
     or its trial has failed.
     """
@@ -305,7 +304,7 @@ async def watch(session: Session[BatchMethods], operation_id: UUID | str) -> Non
         )
 
 
-async def _until_ended(session: Session[BatchMethods], operation_id: UUID | str) -> _Watched:
+async def _until_ended(session: Session, operation_id: UUID | str) -> _Watched:
     row = await _read(session, operation_id)
     with progress(session.out, row["op_kind"], None, "jobs") as bar:
         while True:
@@ -354,7 +353,7 @@ def _phase_label(row: _Watched) -> str:
     return str(row["op_kind"])
 
 
-async def _read(session: Session[BatchMethods], operation_id: UUID | str) -> _Watched:
+async def _read(session: Session, operation_id: UUID | str) -> _Watched:
     hold = await session.call(service.present_hold)
     row = await session.call(service.get, operation_id)
     return {**row, "held": hold if hold["held"] else None}

@@ -19,7 +19,6 @@ from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.spelling import bulk_words
-from awa.batch.client import BatchMethods
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
@@ -39,7 +38,7 @@ from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, selection_again, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import checked_object
 
 T = TypeVar("T")
@@ -89,11 +88,11 @@ def preview(
 def preview_operation(context: typer.Context, operation: ParsedOperation) -> None:
     """Run the preview of an operation as a command."""
     work = partial(show_operation, context, operation=operation)
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 async def show_operation(
-    context: typer.Context, session: Session[BatchMethods], operation: ParsedOperation
+    context: typer.Context, session: Session, operation: ParsedOperation
 ) -> None:
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
@@ -137,12 +136,12 @@ def submit_operation(
     """Preview, confirm, submit and watch an operation, as the flags ask."""
     check_submission(context, operation, flags)
 
-    async def work(session: Session[BatchMethods]) -> None:
+    async def work(session: Session) -> None:
         row = await submit_one(context, session, operation, flags)
         if flags.follow:
             await watch(session, row["id"])
 
-    run(context, work, BatchMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 def check_submission(
@@ -160,7 +159,7 @@ def check_submission(
 
 async def submit_one(
     context: typer.Context,
-    session: Session[BatchMethods],
+    session: Session,
     operation: ParsedOperation,
     flags: SubmitFlags,
     after: Operation | None = None,
@@ -189,7 +188,7 @@ async def submit_one(
 
 
 async def _planned(
-    session: Session[BatchMethods], operation: ParsedOperation, token: str, reason: str | None
+    session: Session, operation: ParsedOperation, token: str, reason: str | None
 ) -> tuple[ParsedOperation, Count]:
     """Return the operation of a plan token, and its count."""
     try:
@@ -205,7 +204,7 @@ async def _planned(
 
 
 def bound(
-    session: Session[BatchMethods],
+    session: Session,
     function: Callable[..., Awaitable[T]],
     *args: Any,
     **options: Any,
@@ -216,7 +215,7 @@ def bound(
 
 
 async def confirm_and_submit(
-    session: Session[BatchMethods],
+    session: Session,
     preview: Callable[[], Awaitable[Preview]],
     submit: Callable[..., Awaitable[Operation]],
     flags: Flags,
@@ -234,7 +233,7 @@ async def confirm_and_submit(
 
 
 async def _submit_confirmed(
-    session: Session[BatchMethods],
+    session: Session,
     preview: Callable[..., Awaitable[Preview]],
     submit: Callable[..., Awaitable[Operation]],
     flags: Flags,
@@ -275,7 +274,7 @@ async def _submit_confirmed(
     return row
 
 
-def _report(session: Session[BatchMethods], row: Operation, flags: Flags) -> None:
+def _report(session: Session, row: Operation, flags: Flags) -> None:
     out = session.out
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."

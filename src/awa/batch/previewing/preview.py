@@ -43,6 +43,7 @@ from awa.core.fleet.gather import (
     as_databases,
     borrowed,
     gather,
+    is_fleet,
     named_errors,
     only,
 )
@@ -120,9 +121,9 @@ async def preview_jobs(
         about_names = partial(remarks.about, databases, operation.filter, operation.subject.spec)
         # Counting leaves a short time limit in the caller's transaction, so the names come first.
         # A fleet checks them afterwards, so that it waits only once for a database that is down.
-        warnings = await about_names() if SOLE in databases else []
+        warnings = await about_names() if not is_fleet(databases) else []
         seen = added_up(await gather(databases, partial(_preview_part, operation, **limits)))
-        if SOLE not in databases:
+        if is_fleet(databases):
             warnings += [] if is_subset else await _unlisted_warnings(databases, seen)
             warnings += await about_names(without=seen["unreachable"])
     warnings += unchecked.warnings(seen["unchecked"])

@@ -33,6 +33,7 @@ from awa.core.db.run import Connection
 from awa.core.engine import metrics as engine_metrics
 from awa.core.engine.leases import Guard
 from awa.core.errors import AwaError, TooSlow
+from awa.core.fleet.gather import Borrow
 from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.core.support.pace import Pace
@@ -68,13 +69,13 @@ class Runner:
 
     def __init__(
         self,
-        pool: Pool,
+        pool: Pool | Borrow,
         guard: Guard,
         settings: Settings,
         first_rows: int = CHUNK_START_ROWS,
         only: UUID | None = None,
     ) -> None:
-        self._pool = pool
+        self._borrow = pool if callable(pool) else partial(connection, pool)
         self._guard = guard
         self._settings = settings
         self._chunks: dict[UUID, Pace] = defaultdict(
@@ -108,7 +109,7 @@ class Runner:
                 due.clear()
             try:
                 if not published:
-                    async with connection(self._pool) as conn:
+                    async with self._borrow() as conn:
                         await publish_kinds(conn)
                     published = True
                 busy = await slow_steps.run(partial(self.guarded_step, stop), self._may_overlap)
@@ -145,7 +146,7 @@ class Runner:
     async def _check(self) -> None:
         """Ask the dispatch guard."""
         began_s = time.monotonic()
-        async with connection(self._pool) as conn:
+        async with self._borrow() as conn:
             await self._dispatch.check(conn)
         now_s = time.monotonic()
         steps_s = 0.0 if self._dispatch.is_holding else STEPS_TO_CHECK * (now_s - began_s)
@@ -159,7 +160,7 @@ class Runner:
         """
         context = StepContext(self._guard, self._settings.batch_op_retention_days, now)
         # The block commits a transaction that is still open, or rolls it back after an error.
-        async with connection(self._pool) as conn:
+        async with self._borrow() as conn:
             began_s = time.monotonic()
             turn = await steps.enter(conn, context, self._turns, self._only, self._stepping)
             if turn is None:
@@ -303,7 +304,7 @@ class Runner:
 
     async def _idle_s(self) -> float:
         """Return the time until the next operation is due."""
-        async with connection(self._pool) as conn:
+        async with self._borrow() as conn:
             params = {"stepping": list(self._stepping), "now": None}
             due_s: float | None = await run.value(conn, "running/next_due", params)
         return math.inf if due_s is None else max(0.01, due_s)

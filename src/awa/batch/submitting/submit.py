@@ -39,7 +39,15 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
 from awa.core.errors import Conflict, invalid_field
-from awa.core.fleet.gather import SOLE, Databases, Gathered, as_databases, gather, only
+from awa.core.fleet.gather import (
+    Databases,
+    Gathered,
+    as_databases,
+    gather,
+    is_fleet,
+    only,
+    sole,
+)
 from awa.core.query import remarks
 from awa.toolkit.fleet import Target, each
 
@@ -63,12 +71,12 @@ async def submit(
     databases = as_databases(target)
     filter, of_list = await lists.to_submit(target, filter, options)
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
-    if SOLE not in databases:
+    if is_fleet(databases):
         refuse_old_ids(databases, filter)
         row = await Rounds(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
         return remarks.added(row, of_list + warnings + wording.left_out(row))
-    async with databases[SOLE]() as conn:
+    async with sole(databases) as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
         submitted = await submission.record(conn, options.get("plan_token"))

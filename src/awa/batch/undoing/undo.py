@@ -43,7 +43,7 @@ from awa.batch.submitting.submit import Rounds, new_id
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, ValidationError
-from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, only
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, only, sole
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target
@@ -166,10 +166,10 @@ async def undo(target: Target, given: UUID | str, **options: Unpack[Options]) ->
     """
     async with located(target, given) as (operation_id, databases):
         prepare = partial(undo_submission, operation_id=operation_id, options=options)
-        if SOLE not in databases:
+        if is_fleet(databases):
             rounds = Rounds(as_databases(target), new_id(options), prepare)
             return await rounds.submit(databases, options)
-        async with databases[SOLE]() as conn:
+        async with sole(databases) as conn:
             async with conn.transaction():
                 submission = await prepare(conn)
                 submitted = await submission.record(conn, options.get("plan_token"))
@@ -182,7 +182,7 @@ async def located(target: Target, given: UUID | str) -> AsyncIterator[tuple[UUID
     """Yield the id of an operation, and the databases that have a part of it or may have one."""
     try:
         operation_id, databases = await resolve(target, given), as_databases(target)
-        if SOLE not in databases:
+        if is_fleet(databases):
             row = await parts.get(databases, operation_id)
             names = {*row["databases"], *row["unreachable"]}.difference(row["missing"])
             databases = only(databases, names)

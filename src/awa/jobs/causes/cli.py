@@ -15,9 +15,8 @@ from awa.jobs.causes.groups import Groups
 from awa.jobs.causes.why import Explanation, Remedy, explain, read_since
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.suggestions import command
-from awa.toolkit.client import ClientBase
 
 SHOWN_GROUPS: Final = 20
 
@@ -40,7 +39,7 @@ def count(
     wanted, mask = read_search(words), Mask.of(Settings.from_env().masked_keys)
     groups.check_by(by, mask)
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         found = await session.call(groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact)
         warnings = await session.call(
             hints.about_groups, wanted, found, mask=mask, without=session.errors
@@ -51,7 +50,7 @@ def count(
             _show_groups(session.out, found)
             session.out.warn(warnings)
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 def _show_groups(out: Output, found: Groups) -> None:
@@ -96,7 +95,7 @@ def why(
     wanted, mask = read_search(words), Mask.of(Settings.from_env().masked_keys)
     start = read_since(since, None)
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         found = await session.call(explain, wanted, mask=mask, since=start)
         warnings = wanted.warnings()
         if not found["failures"]:
@@ -107,7 +106,7 @@ def why(
             session.out.warn(warnings)
             _show_explanation(context, session.out, found)
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 def _show_explanation(context: typer.Context, out: Output, found: Explanation) -> None:

@@ -13,9 +13,8 @@ from awa.core.units.formatting import counted
 from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.suggestions import command
-from awa.toolkit.client import ClientBase
 
 OnlyKind = Annotated[
     str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
@@ -39,7 +38,7 @@ def list_causes(
     terms = {name: value for name, value in given.items() if value is not None}
     JobFilter.parse(terms)  # invalid options are reported without connecting
 
-    async def work(session: Session[ClientBase]) -> None:
+    async def work(session: Session) -> None:
         parts = await session.parts(fleet.failure_causes, queue=queue, kind=kind)
         for out, (causes, warnings) in parts:
             if out.as_json:
@@ -54,7 +53,7 @@ def list_causes(
                 out.say("No jobs are failing.")
             out.warn(warnings)
 
-    run(context, work, ClientBase, Scope.TOGETHER)
+    run(context, work)
 
 
 def _show(context: typer.Context, out: Output, cause: Row, terms: dict[str, Any]) -> None:

@@ -27,12 +27,11 @@ from awa.core.units.times import duration as typed_duration
 from awa.jobs.cli.job_files import CheckedJobs, chunks, jobs_of, one_job
 from awa.jobs.cli.stored_jobs import StoredJobs
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
-from awa.jobs.client import JobMethods
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, require_choice, run_in_turn
 from awa.toolkit.cli.values import checked_object, json_object, wrong
 
 
@@ -112,12 +111,13 @@ def enqueue(
     }
     defaults = cast("JobOptions", {**given, "unique_opts": unique})
     _check(defaults)
+    require_choice(context)
     if not file:
         job = _one(defaults, args)
         work = partial(_enqueue_one, job=job)
         if times > 1:
             work = partial(_enqueue_all, jobs=[job], count=1, times=times)
-        run(context, work, JobMethods, Scope.CHOSEN)
+        run_in_turn(context, work)
     elif args is not None:
         raise wrong(
             "--args", "--args can't be combined with --file", "set args in each line of the file"
@@ -131,7 +131,7 @@ def enqueue(
             work = partial(
                 _enqueue_all, jobs=jobs, count=jobs.count, times=times, empty=empty, read_s=read_s
             )
-            run(context, work, JobMethods, Scope.CHOSEN)
+            run_in_turn(context, work)
 
 
 def _read(
@@ -184,10 +184,10 @@ _IN_DOUBT: Final = "Interrupted. The jobs may have been enqueued; check with: aw
 _HELD: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
 
 
-async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
+async def _enqueue_one(session: Session, job: NewJob) -> None:
     session.if_interrupted = _INTERRUPTED
     queue = job.options["queue"]
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         warnings = await remarks.NewNames().about(conn, [job.options])
         session.if_interrupted = _IN_DOUBT
         try:
@@ -206,7 +206,7 @@ async def _enqueue_one(session: Session[JobMethods], job: NewJob) -> None:
 
 
 async def _enqueue_all(
-    session: Session[JobMethods],
+    session: Session,
     jobs: Iterable[NewJob],
     count: int,
     times: int,
@@ -222,7 +222,7 @@ async def _enqueue_all(
     states: Counter[str] = Counter()
     typos, warnings = remarks.NewNames(), list(empty)
     with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
-        async with session.client.connection() as conn, conn.transaction():
+        async with session.connection() as conn, conn.transaction():
             for chunk in chunks(chain.from_iterable(repeat(jobs, times))):
                 warnings += await typos.about(conn, [job.options for job in chunk])
                 done = await _insert(conn, chunk, states.total())

@@ -5,19 +5,17 @@ from typing import Annotated
 
 import typer
 
-from awa.core.fleet.gather import SOLE
 from awa.core.formats.files import STDIN, written
 from awa.core.formats.tables import CSV
 from awa.core.query import remarks
 from awa.core.units.formatting import quantity
-from awa.jobs.client import JobMethods
 from awa.jobs.export import Export, format_named
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, with_list
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.raw_output import safe_to_print
 from awa.toolkit.cli.search import SearchWords, read_search
-from awa.toolkit.cli.session import Scope, Session, run
+from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import wrong
 
 
@@ -51,8 +49,8 @@ def export(
     if unmatched is not None and not given.has_list:
         raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
 
-    async def work(session: Session[JobMethods]) -> None:
-        databases = session.databases or {SOLE: session.client.connection}
+    async def work(session: Session) -> None:
+        databases = session.databases
         jobs = await Export.begin(databases, given, form)
         if unmatched is not None:
             name = given.args_in["path"] if given.args_in else "job_id"
@@ -85,4 +83,4 @@ def export(
         elif warnings or not jobs.jobs:
             typer.echo("\n".join([f"{words}.", *warnings]), err=True)
 
-    run(context, work, JobMethods, Scope.TOGETHER)
+    run(context, work)

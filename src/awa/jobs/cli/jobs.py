@@ -30,14 +30,14 @@ from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, export, whereabouts
 from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
-from awa.jobs.client import JobMethods
+from awa.jobs.edit import edit_job_args
 from awa.jobs.step_results import without_hidden_steps
 from awa.toolkit.cli.flags import Limit, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
 from awa.toolkit.cli.search import SearchWords, read_search
-from awa.toolkit.cli.session import Scope, Session, in_session, require_choice, run
+from awa.toolkit.cli.session import Session, in_session, require_choice, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
 
 ARGS_SHOWN_LINES = 40
@@ -171,12 +171,12 @@ def list_jobs(
     if before_id is not None:
         require_choice(context, allow_all=False)
 
-    async def work(session: Session[JobMethods]) -> None:
+    async def work(session: Session) -> None:
         pages = await session.parts(fleet.jobs_for_reader, chosen, limit=limit, before_id=before_id)
         for out, listing in pages:
             _list(context, out, listing, limit)
 
-    run(context, work, JobMethods, Scope.TOGETHER)
+    run(context, work)
 
 
 def _list(context: typer.Context, out: Output, listing: fleet.Listing, limit: int) -> None:
@@ -202,9 +202,9 @@ app.command("export")(export.export)
 
 
 @app.command("show")
-@in_session(JobMethods)
+@in_session
 async def show(
-    session: Session[JobMethods],
+    session: Session,
     job_id: JobId,
     large_args: Annotated[
         bool, typer.Option("--large-args", help="Also read arguments above 256 KiB.")
@@ -215,7 +215,7 @@ async def show(
 ) -> None:
     """Show a job with all details."""
     async with (
-        session.client.connection() as conn,
+        session.connection() as conn,
         omitting_large(conn, None if large_args else 1),
     ):
         job = await engine.get_job(conn, job_id)
@@ -223,7 +223,7 @@ async def show(
         job = replace(job, result=result)
         key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
         rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         place = await whereabouts.read(conn, job_id, with_stack=stack)
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
@@ -264,30 +264,30 @@ def cancel(
     opts = unique_opts(unique_by)
     given = None if args is None else json_value(args, "--args")
 
-    async def by_id(session: Session[JobMethods]) -> None:
+    async def by_id(session: Session) -> None:
         assert job_id is not None
         warnings: list[str] = []
-        async with session.client.connection() as conn:
+        async with session.connection() as conn:
             job = await jobs_change.cancel_job(conn, job_id, warn=warnings.extend)
         result = remarks.added(job_document(job), warnings)
         session.out.result(result, f"Job {job.id} is {job.state}.")
 
-    async def by_key(session: Session[JobMethods]) -> None:
+    async def by_key(session: Session) -> None:
         key = jobs_change.key_of(given, {"kind": kind, "queue": queue, "unique_opts": opts})
         for out, job in await session.parts(fleet.cancel_by_unique_key, key):
             out.result(job_document(job), f"Job {job.id} is {job.state}.")
 
     if job_id is None:
         require_choice(context)
-    run(context, by_key if job_id is None else by_id, JobMethods, Scope.TOGETHER)
+    run(context, by_key if job_id is None else by_id)
 
 
 @app.command("retry")
-@in_session(JobMethods)
-async def retry(session: Session[JobMethods], job_id: JobId) -> None:
+@in_session
+async def retry(session: Session, job_id: JobId) -> None:
     """Run a failed, cancelled, scheduled or retryable job now."""
     warnings: list[str] = []
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         job = await jobs_change.retry_job(conn, job_id, warn=warnings.extend)
     session.out.result(
         remarks.added(job_document(job), warnings), f"Job {job_id} is {job.state} again."
@@ -295,15 +295,15 @@ async def retry(session: Session[JobMethods], job_id: JobId) -> None:
 
 
 @app.command("set-priority")
-@in_session(JobMethods)
+@in_session
 async def set_priority(
-    session: Session[JobMethods],
+    session: Session,
     job_id: JobId,
     priority: Annotated[int, typer.Argument(help="1 (first) to 4.")],
 ) -> None:
     """Change the priority of a waiting job."""
     warnings: list[str] = []
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         job = await jobs_change.set_job_priority(conn, job_id, priority, warn=warnings.extend)
     session.out.result(
         remarks.added(job_document(job), warnings), f"Job {job_id} has priority {priority}."
@@ -311,16 +311,16 @@ async def set_priority(
 
 
 @app.command("move")
-@in_session(JobMethods)
+@in_session
 async def move(
-    session: Session[JobMethods],
+    session: Session,
     job_id: JobId,
     queue: Annotated[str, typer.Argument(help="The queue to move it to.")],
     priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
 ) -> None:
     """Move a waiting job to another queue."""
     warnings: list[str] = []
-    async with session.client.connection() as conn:
+    async with session.connection() as conn:
         job = await jobs_change.move_job(conn, job_id, queue, priority, warn=warnings.extend)
     words = f"Job {job_id} is now in the queue {queue}."
     session.out.result(remarks.added(job_document(job), warnings), words)
@@ -335,16 +335,16 @@ def reschedule(
     """Change when a waiting job is due."""
     moment = future_time(run_at, "run_at", datetime.now(UTC))
 
-    async def work(session: Session[JobMethods]) -> None:
+    async def work(session: Session) -> None:
         warnings: list[str] = []
-        async with session.client.connection() as conn:
+        async with session.connection() as conn:
             job = await jobs_change.reschedule_job(conn, job_id, moment, warn=warnings.extend)
         due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if job.state != "available" else "now"
         session.out.result(
             remarks.added(job_document(job), warnings), f"Job {job_id} is due {due}."
         )
 
-    run(context, work, JobMethods)
+    run(context, work)
 
 
 @app.command("edit-args")
@@ -358,8 +358,9 @@ def edit_args(
     """Set, remove or rename arguments of a waiting, failed or cancelled job."""
     edits = edit.read_edits(set=set_, remove=remove, rename=rename)
 
-    async def work(session: Session[JobMethods]) -> None:
-        job = await session.client.edit_job_args(job_id, **edits)
+    async def work(session: Session) -> None:
+        async with session.connection() as conn:
+            job = await edit_job_args(conn, job_id, edits)
         session.out.result(job_document(job), f"Job {job_id} has the arguments {brief(job.args)}.")
 
-    run(context, work, JobMethods)
+    run(context, work)

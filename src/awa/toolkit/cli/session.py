@@ -1,8 +1,8 @@
 """Run the asynchronous part of a command, with a client for the right database.
 
 `run` finds the database or starts the embedded one, checks the schema, and cleans up, even after
-Ctrl-C. `if_interrupted` is then the message. In a fleet, it also selects the databases, so most
-commands are written for one database only.
+Ctrl-C. `if_interrupted` is then the message. The command runs once, also in a fleet, and
+calls services through `Session.call` or `Session.parts`.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from contextlib import (
     suppress,
 )
 from dataclasses import dataclass, field
-from enum import Enum
 from functools import partial, wraps
 from pathlib import Path
 from time import monotonic
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias
 
 import typer
 from psycopg.errors import InsufficientPrivilege
+from typing_extensions import TypeVar
 
 from awa.core.db import run as sql
 from awa.core.db.errors import mapped_errors
@@ -52,53 +52,62 @@ from awa.toolkit.cli.options import (
 )
 from awa.toolkit.cli.output import Output
 from awa.toolkit.client import ClientBase
-from awa.toolkit.fleet import Locate, Service, Target, repeating_in
+from awa.toolkit.fleet import Locate, Service, Target
+from awa.toolkit.merge import Listed
 
 P = ParamSpec("P")
 T = TypeVar("T")
-C = TypeVar("C", bound=ClientBase)
+C = TypeVar("C", bound=ClientBase, default=ClientBase)
 
 DATA_DIR_VARIABLE: Final = "AWA_DATA_DIR"
 RETRY_DATABASE_S: Final = 15.0
 
 
-class Scope(Enum):
-    """The way a command runs in a fleet, unless --database names one database."""
-
-    EACH = "runs in one database after the other"
-    CHOSEN = "runs in each database only with --database all"
-    TOGETHER = "runs once, and reaches the databases through `Session.target`"
-
-
 @dataclass(slots=True)
 class Session(Generic[C]):
-    """One run of a command, with the client methods that it needs."""
+    """One run of a command."""
 
-    client: C
+    client: C  # in a fleet, that of only one database
     out: Output
     if_interrupted: str = "Interrupted."
-    databases: Databases | None = None
-    """The fleet, for the scope TOGETHER."""
+    fleet: Databases | None = None  # all databases, unless --database names one
+    fleet_out: FleetOutput | None = None
     errors: dict[str, AwaError] = field(default_factory=dict)
     """The databases of the fleet in which the command has failed."""
-    fleet_out: FleetOutput | None = None
+
+    @property
+    def is_fleet(self) -> bool:
+        """Whether the command is about several databases at this moment."""
+        return self.fleet is not None and self.out.database is None
+
+    @property
+    def databases(self) -> Databases:
+        """The target for a service that takes several transactions."""
+        return self.fleet if self.fleet and self.is_fleet else self.client._databases
 
     def target(self) -> AbstractAsyncContextManager[Target]:
         """Yield the fleet, or a connection to the only database."""
-        return nullcontext(self.databases) if self.databases else self.client.connection()
+        return nullcontext(self.databases) if self.is_fleet else self.client.connection()
+
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        """Borrow a connection, for a command that `run` has placed in one database."""
+        assert not self.is_fleet, "a fleet has no single connection; call a service"
+        return self.client.connection()
 
     async def call(
         self,
-        function: Callable[Concatenate[Target, P], Awaitable[T]],
+        service: Callable[Concatenate[Target, P], Awaitable[T]],
         /,
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> T:
-        """Call a function with the target, and note the databases that it couldn't reach."""
+        """Call a service, and return its merged result. Databases that it leaves out are errors."""
         async with self.target() as target:
-            result = await function(target, *args, **kwargs)
+            result = await service(target, *args, **kwargs)
         if isinstance(result, dict) and "unreachable" in result:
             self.errors = {name: DatabaseError(why) for name, why in result["unreachable"].items()}
+        for name, why in result.unreachable.items() if isinstance(result, Listed) else ():
+            self.errors.setdefault(name, DatabaseError(why))
         return result
 
     async def parts(
@@ -108,50 +117,60 @@ class Session(Generic[C]):
 
         A fleet's errors are reported when the command ends. Later calls skip those databases.
         """
-        if self.databases is None or self.fleet_out is None:
+        if not self.is_fleet:
             return [(self.out, await self.call(service, *args, **kwargs))]
         usable = only(self.databases, self.databases.keys() - self.errors.keys())
         outcome = await service.parts(usable, *args, **kwargs)
         self.errors |= {name: unnamed(name, error) for name, error in outcome.errors.items()}
-        return [(PartOutput(self.fleet_out, name), part) for name, part in outcome.results.items()]
+        return [(self._out_of(name), part) for name, part in outcome.results.items()]
+
+    def _out_of(self, name: str) -> Output:
+        assert self.fleet_out is not None
+        return PartOutput(self.fleet_out, name)
+
+
+Work: TypeAlias = Callable[[Session[C]], Awaitable[object]]
 
 
 def run(
     context: typer.Context,
-    work: Callable[[Session[C]], Awaitable[object]],
-    methods: Callable[[str], C],
-    scope: Scope | Locate = Scope.EACH,
+    work: Work[Any],
+    client_type: Callable[[str], ClientBase] = ClientBase,
     *,
+    holder: Locate | None = None,
     must_fit: bool = True,
 ) -> None:
-    """Run a command with the databases of the global options.
+    """Run a command once, with the databases of the global options.
 
-    `methods` is the class of client methods that the command uses. Unless `must_fit` is false, the
-    schema must belong to this version. A command with a `job_id` runs in the database of that job.
+    A command with a `job_id` runs in the database of that job, and one with a `holder` in the
+    database that this returns. Unless `must_fit` is false, the schema must belong to this version.
     """
-    options = options_of(context)
-    urls = whole_fleet(options)
-    if urls is None:
-        with database(options) as url:
-            run_client(_client(methods, url), options, work, must_fit=must_fit)
-        return
-    given = {name for name, value in context.params.items() if value is not None}
-    paged = scope is Scope.EACH and given & {"cursor", "before_id"}
-    if "job_id" in given:
-        scope = partial(locate, job=context.params["job_id"])
-    elif paged or (scope is Scope.CHOSEN and options.database is None):
-        everywhere = "" if paged else f", or --database {ALL_DATABASES} to run it in each"
-        raise ValidationError(
-            "this command needs one database of the fleet",
-            hint=f"add --database NAME ({', '.join(urls)}){everywhere}",
-        )
-    clients = {name: _client(methods, url) for name, url in urls.items()}
-    session = Session(next(iter(clients.values())), Output(as_json=options.as_json))
-    try:
-        asyncio.run(_run_in_fleet(session, clients, work, scope))
-    except KeyboardInterrupt:
-        raise Interrupted(session.out.label + session.if_interrupted) from None
-    check_all_done(list(urls), session.errors)
+    if (job_id := context.params.get("job_id")) is not None:
+        holder = partial(locate, job=job_id)
+    in_fleet = _once if holder is None else partial(_in_holder, holder)
+    _run(context, work, client_type, in_fleet, must_fit=must_fit)
+
+
+def run_in_turn(
+    context: typer.Context, work: Work[C], client_type: Callable[[str], C] | None = None
+) -> None:
+    """Run a command in one database after the other, and go on after an error.
+
+    This is only for a command that asks a question or shows progress for each database. A limit
+    for the whole fleet must count in `Session.fleet`.
+    """
+    _run(context, work, client_type or ClientBase, _in_turn)
+
+
+def in_session(work: Callable[Concatenate[Session, ...], Awaitable[None]]) -> Callable[..., None]:
+    """Make a command of a coroutine function, if nothing must be checked before connecting."""
+
+    def command(context: typer.Context, **given: Any) -> None:
+        run(context, partial(work, **given))
+
+    context, _given = inspect.signature(command).parameters.values()
+    _session, *options = inspect.signature(work).parameters.values()
+    return with_parameters(wraps(work)(command), [context, *options])
 
 
 def require_choice(context: typer.Context, *, allow_all: bool = True) -> None:
@@ -170,57 +189,83 @@ def require_choice(context: typer.Context, *, allow_all: bool = True) -> None:
         )
 
 
-def in_session(
-    methods: Callable[[str], C], scope: Scope = Scope.EACH
-) -> Callable[[Callable[Concatenate[Session[C], ...], Awaitable[None]]], Callable[..., None]]:
-    """Make a command of a coroutine function, if nothing must be checked before connecting."""
+def _run(
+    context: typer.Context,
+    work: Work[Any],
+    client_type: Callable[[str], ClientBase],
+    in_fleet: Callable[[Session, Mapping[str, ClientBase], Work], Awaitable[None]],
+    *,
+    must_fit: bool = True,
+) -> None:
+    options = options_of(context)
+    urls = whole_fleet(options)
+    if urls is None:
+        with database(options) as url:
+            run_client(_client(client_type, url), options, work, must_fit=must_fit)
+        return
+    clients = {name: _client(client_type, url) for name, url in urls.items()}
+    session = Session(next(iter(clients.values())), Output(as_json=options.as_json))
+    session.fleet = {name: client.connection for name, client in clients.items()}
 
-    def decorate(work: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-        def command(context: typer.Context, **given: Any) -> None:
-            run(context, partial(work, **given), methods, scope)
+    async def main() -> None:
+        async with AsyncExitStack() as stack:
+            for client in clients.values():
+                stack.push_async_callback(client.close)
+            await in_fleet(session, clients, work)
 
-        own, of_work = (inspect.signature(one).parameters.values() for one in (command, work))
-        return with_parameters(wraps(work)(command), [next(iter(own)), *list(of_work)[1:]])
+    try:
+        asyncio.run(main())
+    except KeyboardInterrupt:
+        raise Interrupted(session.out.label + session.if_interrupted) from None
+    check_all_done(list(urls), session.errors)
 
-    return decorate
 
-
-def _client(methods: Callable[[str], C], url: str) -> C:
-    client = methods(url)
+def _client(client_type: Callable[[str], C], url: str) -> C:
+    client = client_type(url)
     client._connector.private = True
     return client
 
 
-async def _run_in_fleet(
-    session: Session[C],
-    clients: Mapping[str, C],
-    work: Callable[[Session[C]], Awaitable[object]],
-    scope: Scope | Locate,
-) -> None:
-    databases = {name: client.connection for name, client in clients.items()}
-    async with AsyncExitStack() as stack:
-        for client in clients.values():
-            stack.push_async_callback(client.close)
-        if not isinstance(scope, Scope):
-            session.out.database = await scope(databases)
-            session.client = clients[session.out.database]
-            async with session.client.connection() as conn:
-                stack.enter_context(_as_role(is_viewer=await _check_schema(conn)))
+async def _once(session: Session, _: Mapping[str, ClientBase], work: Work) -> None:
+    async with _checked(session) as usable:
+        if usable:
             await work(session)
-            return
-        checked = await gather(databases, lambda _, conn: _check_schema(conn))
-        session.errors = checked.errors
-        stack.enter_context(_as_role(is_viewer=any(checked.results.values())))
-        down = {n: retried_later(databases[n], why) for n, why in checked.reasons.items()}
-        session.fleet_out = FleetOutput(as_json=session.out.as_json)
-        stack.callback(session.fleet_out.finish)
-        if scope is Scope.TOGETHER:
-            session.databases = {**databases, **down}
-            if checked.results:
+
+
+async def _in_turn(session: Session, clients: Mapping[str, ClientBase], work: Work) -> None:
+    async with _checked(session) as usable:
+        for name in usable:
+            session.client, session.out = clients[name], session._out_of(name)
+            try:
                 await work(session)
-            return
-        with repeating_in({**databases, **down}):
-            await _run_in_each(session, clients, work)
+            except AwaError as error:
+                session.errors[name] = error
+
+
+async def _in_holder(
+    holder: Locate, session: Session, clients: Mapping[str, ClientBase], work: Work
+) -> None:
+    session.out.database = name = await holder(session.databases)
+    session.client = clients[name]
+    async with session.connection() as conn:
+        is_viewer = await _check_schema(conn)
+    with _as_role(is_viewer=is_viewer):
+        await work(session)
+
+
+@asynccontextmanager
+async def _checked(session: Session) -> AsyncIterator[list[str]]:
+    """Check a fleet's schemas, yield the usable databases, and write their lists at the end."""
+    databases = session.databases
+    checked = await gather(databases, lambda _, conn: _check_schema(conn))
+    down = {name: retried_later(databases[name], why) for name, why in checked.reasons.items()}
+    session.fleet, session.errors = {**databases, **down}, checked.errors
+    session.fleet_out = FleetOutput(as_json=session.out.as_json)
+    with _as_role(is_viewer=any(checked.results.values())):  # also while the lists are written
+        try:
+            yield list(checked.results)
+        finally:
+            session.fleet_out.finish()
 
 
 def retried_later(borrow: Borrow, problem: str) -> Borrow:
@@ -244,18 +289,6 @@ def retried_later(borrow: Borrow, problem: str) -> Borrow:
             yield conn
 
     return connected
-
-
-async def _run_in_each(
-    session: Session[C], clients: Mapping[str, C], work: Callable[[Session[C]], Awaitable[object]]
-) -> None:
-    for name in [name for name in clients if name not in session.errors]:
-        assert session.fleet_out is not None
-        session.client, session.out = clients[name], PartOutput(session.fleet_out, name)
-        try:
-            await work(session)
-        except AwaError as error:
-            session.errors[name] = error
 
 
 def run_client(
