@@ -9,7 +9,6 @@ from psycopg import sql
 from awa.batch.controlling import control as batch_control
 from awa.batch.previewing.preview import preview
 from awa.batch.records import read as batch
-from awa.batch.running.chunk import PLACES, ROWS
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
 from awa.core.db import run
@@ -115,13 +114,12 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
         " NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot, NULL::smallint "
         "AS attempt FROM chosen"
     )
-    recheck = run.statement((PLACES if predicate.asks_for_places_only else ROWS)[0])
     statement = run.statement("running/change").format(
         filter=predicate.sql,
-        renamed=sql.SQL(""),
+        kind_filter=sql.SQL("true"),
         skip_reason=sql.SQL("NULL::text"),
         apply=apply,
-        rows=recheck,
+        jobs=sql.SQL("job_places" if predicate.asks_for_places_only else "job_rows"),
         alike=run.statement("running/none_alike"),
     )
     submitted = await submit(conn, "set_priority", given, {"priority": 1}, allow_all=True)

@@ -48,7 +48,7 @@ def test_all_item_reasons_are_documented() -> None:
         (SOURCE / name).read_text()
         for name in (
             "core/schema/functions/lanes/430_explain_not_waiting.sql",
-            "batch/running/queries.sql",
+            "batch/running/chunk.sql",
         )
     )
     reasons = set(re.findall(r"THEN '(\w+)'|ELSE '(\w+)' END|id, '(\w+)', NULL", sources))

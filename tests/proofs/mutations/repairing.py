@@ -43,7 +43,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a chunk checks the kind again after a rename",
-        (Rewrite("running/recheck_renamed", "AND EXISTS (", "AND false AND EXISTS ("),),
+        (Rewrite("running/change", "TRUE AND EXISTS (", "TRUE AND false AND EXISTS ("),),
         proofs.test_operation_skips_a_job_that_was_renamed_since_the_listing,
     ),
     Mutation(

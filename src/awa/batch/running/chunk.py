@@ -6,6 +6,7 @@ so no item is counted twice. Items whose jobs are locked by others stay pending 
 which follows after a short wait.
 
 Both statements and the commit are sent together, so jobs aren't locked during a round trip.
+`chunk.sql` has their text.
 """
 
 from collections.abc import Sequence
@@ -33,8 +34,6 @@ PASS_WAIT_MAX_S: Final = 5.0
 CONSTANT_FIELDS: Final = ("created_at_gte", "created_at_lt", "workflow_id", "is_workflow")
 # These are only checked again if an operation has renamed jobs.
 KIND_FIELDS: Final = ("kind", "kinds", "kind_prefix")
-ROWS: Final = ("running/recheck_rows", "running/recheck_ended_rows")
-PLACES: Final = ("running/recheck_places", "running/recheck_ended_places")
 # Faster statements for chunks whose jobs all get the same result.
 ALIKE: Final = {"kinds/relocate": "kinds/relocate_alike"}
 
@@ -73,7 +72,7 @@ async def run_chunk(
 ) -> ChunkDone:
     """Change the next `rows` items of a locked operation, and run the statements `then`."""
     params = {"id": operation.id, "runner": guard.holder, "ended": parsed.spec.jobs.ended}
-    statements = [_pick(operation, rows, params), _change(parsed, params), *then]
+    statements = [_pick(operation, rows, params), change_statement(parsed, params), *then]
     _, (row,), *_ = await run.together(conn, statements)
     totals = [ItemTotal(ItemState(s["state"]), s["reason"], s["items"]) for s in row["sums"]]
     return ChunkDone(
@@ -114,39 +113,26 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
     }
 
 
-def _change(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
+def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
+    """Return the statement `change` of `chunk.sql`, with the filter and the kind filled in."""
     changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS + KIND_FIELDS))
     predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
+    of_kinds = {name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS}
+    kind_predicate = compile_filter(JobFilter.parse(of_kinds))
     change = Change(parsed.spec, parsed.filter)
     needs_rows = change.skips_jobs or not predicate.asks_for_places_only
-    renamed, renamed_params = _renamed(parsed)
-    statement = run.statement("running/change").format(
-        renamed=renamed,
+    apply = run.statement(parsed.spec.statement).format(  # most kinds use none of these
         filter=predicate.sql,
-        skip_reason=sql.SQL(change.skip_reason),
-        rows=_locked(parsed, ROWS if needs_rows else PLACES),
-        alike=run.statement(ALIKE.get(parsed.spec.statement, "running/none_alike")),
-        apply=run.statement(parsed.spec.statement).format(
-            filter=predicate.sql,
-            still_ended=run.statement("kinds/still_ended"),
-            lane_rows=run.statement("running/lane_rows"),
-        ),
+        still_ended=run.statement("kinds/still_ended"),
+        lane_rows=run.statement("running/lane_rows"),
     )
-    params = {"spread_s": None, **params, **renamed_params}
+    statement = run.statement("running/change").format(
+        filter=predicate.sql,
+        kind_filter=kind_predicate.sql,
+        skip_reason=sql.SQL(change.skip_reason),
+        jobs=sql.Identifier("job_rows" if needs_rows else "job_places"),
+        alike=run.statement(ALIKE.get(parsed.spec.statement, "running/none_alike")),
+        apply=apply,
+    )
+    params = {"spread_s": None, **params, **kind_predicate.params}
     return statement, params | parsed.spec.params() | predicate.params
-
-
-def _renamed(parsed: ParsedOperation) -> tuple[sql.Composable, dict[str, Any]]:
-    """Return the part of the statement that finds jobs which have lost the filter's kind."""
-    given = {name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS}
-    if not given:
-        return sql.SQL(""), {}
-    predicate = compile_filter(JobFilter.parse(given))
-    statement = run.statement("running/recheck_renamed")
-    return statement.format(rows=_locked(parsed, ROWS), filter=predicate.sql), predicate.params
-
-
-def _locked(parsed: ParsedOperation, statements: tuple[str, str]) -> sql.Composable:
-    """Return the locked jobs of a chunk, from the statements for waiting and for ended jobs."""
-    names = statements if parsed.spec.jobs.ended else statements[:1]
-    return sql.SQL(" UNION ALL ").join(run.statement(name) for name in names)

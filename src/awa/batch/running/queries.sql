@@ -32,132 +32,6 @@ SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
        set_config('enable_memoize', 'off', true), set_config('jit', 'off', true)
 
 
--- name: change
--- Changes the locked jobs of a chunk that still match, and records the result of every item.
--- moves: what the kind moves; items pending -> processed | skipped | errored
--- index: ready_entries (lane_id, lane_seq), deferred_jobs primary key
--- bound: the chunk that running/pick has stored
--- params: id, runner, ended (whether ended jobs were locked, too), spread_s (null: none), those of
---         the kind and the filter
--- A separate statement after the locks, so that the filter sees the current rows. The counters come
--- from the rows that this statement changes, so each item is counted once, however often a chunk is
--- repeated. Items store the old values and the new position, which an undo needs.
-WITH picked AS MATERIALIZED (
-    SELECT * FROM awa.picked_chunk()
-), outside AS MATERIALIZED (
-    SELECT awa.outside_lanes(ids, lanes) AS ids FROM picked
-), deferred AS NOT MATERIALIZED (  -- as they were before the change
-    SELECT k.* FROM awa.deferred_jobs k WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[])
-     ORDER BY k.job_id OFFSET 0
-), stays AS MATERIALIZED (
-    SELECT array_agg(d.job_id) AS ids,
-           array_agg(coalesce(d.first_deferred_at, d.deferred_at)) AS since FROM deferred d
-), drifted AS MATERIALIZED (  -- or skipped because of a tie
-    SELECT k.id, min(k.reason) AS reason
-      FROM (SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END AS reason
-              FROM ({rows}) j WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE {renamed}) k
-     GROUP BY k.id
-), whole AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and still match
-    SELECT * FROM picked WHERE ids = items AND NOT EXISTS (SELECT FROM drifted) OFFSET 0
-), alike AS MATERIALIZED (
-    {alike}
-), noted_alike AS (
-    UPDATE awa.pending_items i
-       SET state = 'processed', before = (SELECT before FROM alike),
-           processed_at = clock_timestamp(),
-           lane_id = (SELECT lane_id FROM alike), slot = (SELECT slot FROM alike),
-           lane_seq = (SELECT seqs FROM alike)[width_bucket(i.job_id, (SELECT items FROM picked))],
-           found_seq = i.job_id
-     WHERE i.ctid = ANY ((SELECT addresses FROM picked)::tid[]) AND EXISTS (SELECT FROM alike)
-    RETURNING i.job_id
-), chosen AS MATERIALIZED (
-    SELECT c.* FROM picked p,
-           awa.without_jobs(p.ids, p.lanes, p.seqs, p.slots, ARRAY(SELECT id FROM drifted)) c
-     WHERE NOT EXISTS (SELECT FROM alike)
-), progress AS MATERIALIZED (
-    SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
-), changed AS MATERIALIZED (
-    {apply}
-), noted AS (
-    UPDATE awa.pending_items i
-       SET state = CASE o.outcome WHEN 'moved' THEN 'processed'
-                        WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
-                        WHEN 'not_editable' THEN 'errored' ELSE 'skipped' END,
-           reason = CASE o.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
-                         ELSE o.outcome END,
-           error = o.detail, before = o.before, processed_at = clock_timestamp(),
-           lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt,
-           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM picked)
-                              [width_bucket(o.job_id, (SELECT items FROM picked))], 0),
-           found_deferred_at = CASE
-               WHEN o.before ->> 'state' NOT IN ('failed', 'cancelled')
-                    AND o.job_id = (SELECT ids FROM stays)
-                                   [width_bucket(o.job_id, (SELECT ids FROM stays))]
-               THEN (SELECT since FROM stays)[width_bucket(o.job_id, (SELECT ids FROM stays))] END
-      FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
-            UNION ALL
-            SELECT id, reason, NULL, NULL, NULL, NULL, NULL, NULL FROM drifted
-            UNION ALL
-            SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
-              FROM (SELECT array_agg(k.id) AS ids
-                      FROM (SELECT unnest(rest) FROM picked
-                            EXCEPT SELECT job_id FROM changed
-                                    WHERE (SELECT cardinality(rest) > 0 FROM picked)) k(id)
-                    HAVING count(*) > 0) u, awa.explain_not_waiting(u.ids) e
-             -- An ended job that could not be locked is being changed by others.
-             WHERE NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
-                                               WHERE f.job_id = e.job_id))) o
-     -- By row address, found by a binary search. The planner has no statistics about a new
-     -- operation, and may make a join by key quadratic.
-     WHERE i.ctid = (SELECT addresses FROM picked)[width_bucket(o.job_id,
-                                                                (SELECT items FROM picked))]
-       AND i.job_id IS NOT DISTINCT FROM o.job_id
-       -- An open transaction holds the job or its unique key, so the item waits for a later pass.
-       AND o.outcome <> 'locked'
-    RETURNING i.job_id, i.state, i.reason
-)
-SELECT (a.operation).*, a.locked_s, a.awaited_s, s.sums, p.taken
-  FROM (SELECT coalesce(jsonb_agg(k), '[]') AS sums
-          FROM (SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items,
-                       max(job_id) AS last_id
-                  FROM noted GROUP BY state, noted.reason
-                UNION ALL
-                SELECT 'processed', 'changed', count(*), max(job_id)
-                  FROM noted_alike HAVING count(*) > 0) k) s,
-       picked p, progress g,
-       awa.account_chunk(%(id)s, %(runner)s, s.sums, p.taken, p.cursor, p.pause_s, g.spread_from) a
-
-
--- name: error_item
--- Records an item whose change always failed.
--- moves: item pending -> errored
--- bound: one item
--- params: id, job_id, reason, error, cursor, runner
-WITH noted AS (
-    UPDATE awa.pending_items
-       SET state = 'errored', reason = %(reason)s, error = %(error)s,
-           processed_at = clock_timestamp()
-     WHERE operation_id = %(id)s AND job_id = %(job_id)s
-    RETURNING job_id
-), totals AS (
-    INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
-    SELECT %(id)s, 'errored', %(reason)s, 1 FROM noted
-    ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + 1
-)
-UPDATE awa.batch_operations b
-   SET errored = b.errored + 1,
-       last_error = format('job %%s: %%s', n.job_id, %(error)s::text),
-       cursor = %(cursor)s,
-       runner_instance = %(runner)s,
-       wait_until = NULL,
-       paced_until = transaction_timestamp()
-           + make_interval(secs => 1::float8 / b.max_rows_per_second),
-       updated_at = clock_timestamp()
-  FROM noted n
- WHERE b.id = %(id)s
-RETURNING b.*
-
-
 -- name: expire
 -- Deletes items of an operation, and the operation itself after the last one, unless it is being
 -- undone.
@@ -211,17 +85,6 @@ SELECT o.id
  ORDER BY o.retention_until, o.id
  LIMIT 1
    FOR UPDATE SKIP LOCKED
-
-
--- name: first_pending
--- Returns the first item of the next chunk.
--- bound: the items with a result that a later pass has to skip
--- params: id, after (job id)
-SELECT i.job_id
-  FROM awa.batch_operation_items i
- WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
- ORDER BY i.job_id
- LIMIT 1
 
 
 -- name: give_way
@@ -324,12 +187,6 @@ SELECT extract(epoch FROM min(greatest(w.until, w.now)) - min(w.now))::float8 AS
    AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)
 
 
--- name: none_alike
--- Takes the place of relocate_alike for kinds that return a row for each job.
-SELECT NULL::bigint[] AS seqs, NULL::int AS lane_id, NULL::smallint AS slot, NULL::jsonb AS before
- WHERE false
-
-
 -- name: pause
 -- Makes an operation wait, so that others run first.
 -- params: id, runner, pause_s
@@ -339,13 +196,6 @@ UPDATE awa.batch_operations
        updated_at = clock_timestamp()
  WHERE id = %(id)s AND state IN ('pending', 'scanning', 'running', 'cancelling')
 RETURNING id
-
-
--- name: pick
--- Locks the jobs of the next chunk: see awa.pick_chunk.
--- The commit doesn't wait for the disk: a crash undoes the whole chunk.
-SELECT set_config('synchronous_commit', 'off', true),
-       awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
 
 
 -- name: switch_shared
