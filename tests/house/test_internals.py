@@ -24,7 +24,7 @@ CHECKED = {
     "core/interpreter/frames.py": "_asyncio_future_blocking _callbacks get_referents",
     "core/interpreter/process.py": "_clear _fmt _run_exitfuncs",
     "core/interpreter/tasks.py": "_must_cancel getrefcount",
-    "monitoring/receivers.py": "dedup",
+    "monitoring/receivers.py": "_slot",
     "toolkit/http/errors.py": "original_router",
 }
 # These wrap a documented method, because the library has no hook for that moment.

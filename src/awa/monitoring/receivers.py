@@ -157,7 +157,10 @@ def _track_recipients(service: Any, salt: str, delivered: list[str]) -> None:
     """Make a service skip the recipients in `delivered`, and add those that accept the notice.
 
     Apprise only remembers them during one call. A recipient can be a token, so digests are kept.
+    The private `_slot` tells the parts of a long message apart. Without it, nobody is skipped.
     """
+    if not hasattr(service, "_slot"):
+        return
 
     def digest(key: object, per_message: bool) -> str:
         return sha256(f"{salt}{service._slot(key, per_message)}".encode()).hexdigest()[:16]
