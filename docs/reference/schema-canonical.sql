@@ -520,7 +520,8 @@ CREATE TABLE awa.workflow_chores (
     action text NOT NULL,
     children int8multirange,
     run_at timestamp with time zone,
-    is_undoable boolean
+    is_undoable boolean,
+    runtime_id uuid
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.rules (
@@ -1158,7 +1159,9 @@ CREATE TABLE awa.findings (
     began_at timestamp with time zone NOT NULL,
     seen_at timestamp with time zone NOT NULL,
     endings integer DEFAULT 0 NOT NULL,
-    announced jsonb DEFAULT '{}'::jsonb NOT NULL
+    announced jsonb DEFAULT '{}'::jsonb NOT NULL,
+    episode_at timestamp with time zone,
+    is_shared boolean DEFAULT false NOT NULL
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.fleet_members (
@@ -1541,7 +1544,8 @@ CREATE TABLE awa.notices (
     at timestamp with time zone NOT NULL,
     attempts integer DEFAULT 0 NOT NULL,
     retry_at timestamp with time zone DEFAULT now() NOT NULL,
-    error text
+    error text,
+    delivered text[] DEFAULT '{}'::text[] NOT NULL
 );
 ALTER TABLE awa.notices ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME awa.notices_id_seq
@@ -1623,6 +1627,12 @@ CREATE TABLE awa.plan_secret (
     CONSTRAINT plan_secret_secret_check CHECK ((octet_length(secret) >= 32)),
     CONSTRAINT plan_secret_single_check CHECK (single)
 );
+CREATE TABLE awa.queue_paces (
+    queue text NOT NULL,
+    ended_at timestamp with time zone NOT NULL,
+    run double precision[] NOT NULL
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.releases (
     release text NOT NULL,
     deployed_at timestamp with time zone,
@@ -2123,6 +2133,8 @@ ALTER TABLE ONLY awa.plan_secret
     ADD CONSTRAINT plan_secret_pkey PRIMARY KEY (single);
 ALTER TABLE ONLY awa.queue_meta
     ADD CONSTRAINT queue_meta_pkey PRIMARY KEY (queue);
+ALTER TABLE ONLY awa.queue_paces
+    ADD CONSTRAINT queue_paces_pkey PRIMARY KEY (queue);
 ALTER TABLE ONLY awa.ready_entries
     ADD CONSTRAINT ready_entries_pkey PRIMARY KEY (lane_id, lane_seq);
 ALTER TABLE ONLY awa.releases
@@ -2309,6 +2321,7 @@ CREATE TRIGGER note_approval AFTER UPDATE ON awa.batch_operations FOR EACH ROW W
 CREATE TRIGGER note_celery_cancelled AFTER INSERT ON awa.finished_jobs FOR EACH ROW WHEN (((new.state = 'cancelled'::text) AND (new.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
 CREATE TRIGGER note_celery_restored AFTER DELETE ON awa.finished_jobs FOR EACH ROW WHEN (((old.state = 'cancelled'::text) AND (old.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
 CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
+CREATE TRIGGER note_paces AFTER INSERT ON awa.activity REFERENCING NEW TABLE AS noted FOR EACH STATEMENT EXECUTE FUNCTION awa.note_paces();
 CREATE TRIGGER note_request AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) = 'requested'::text)) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
