@@ -15,7 +15,7 @@ SELECT r.*
   FROM chosen s
  CROSS JOIN LATERAL awa.cancel_many(s.ids, s.lanes, s.seqs, s.slots, %(cancel_reason)s) r
 UNION ALL
-SELECT r.job_id, 'moved', NULL, jsonb_build_object('state', 'running'), NULL, NULL, NULL, NULL, NULL
+SELECT m.*
   FROM (SELECT array_agg(j.id) AS ids
           FROM (SELECT a.job_id AS id, e.kind, l.queue, 'running'::text AS state, l.priority,
                        (e.attempt + 1)::smallint AS attempt, e.created_at,
@@ -30,3 +30,4 @@ SELECT r.job_id, 'moved', NULL, jsonb_build_object('state', 'running'), NULL, NU
                                      OFFSET 0) e) j
          WHERE {filter}) k
  CROSS JOIN LATERAL awa.cancel_running(k.ids, %(cancel_reason)s) r
+ CROSS JOIN LATERAL awa.moved(r.job_id, jsonb_build_object('state', 'running')) m

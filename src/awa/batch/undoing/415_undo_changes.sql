@@ -40,9 +40,7 @@ BEGIN
                 k.ids, k.lanes, k.seqs, k.slots, k.before ->> 'queue',
                 (k.before ->> 'priority')::int, k.before) r;
         ELSE
-            RETURN QUERY SELECT u.id, k.why, NULL::text, NULL::jsonb, NULL::bigint, NULL::int,
-                                NULL::bigint, NULL::smallint, NULL::smallint
-              FROM unnest(k.ids) u(id);
+            RETURN QUERY SELECT r.* FROM unnest(k.ids) u(id), awa.not_moved(u.id, k.why) r;
         END IF;
     END LOOP;
 END $$;

@@ -51,10 +51,7 @@ LANGUAGE sql IMMUTABLE
 CREATE OR REPLACE FUNCTION awa.key_conflicts(p_ids bigint[], p_holders bigint[])
 RETURNS SETOF awa.change_result
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT u.id, CASE WHEN u.holder IS NULL THEN 'locked' ELSE 'unique_conflict' END,
-           format('job %s holds its unique key', u.holder), NULL::jsonb, u.holder, NULL::int,
-           NULL::bigint, NULL::smallint, NULL::smallint
-      FROM unnest(p_ids, p_holders) u(id, holder);
+    SELECT r.* FROM unnest(p_ids, p_holders) u(id, holder), awa.key_conflict(u.id, u.holder) r;
 END;
 
 -- As awa.take_keys, with the results of awa.key_conflicts.
@@ -174,10 +171,9 @@ BEGIN
         UPDATE awa.dlq_entries q SET kind = e.kind
           FROM edits e WHERE e.state = 'failed' AND e.kind IS NOT NULL AND q.job_id = e.job_id
     )
-    SELECT e.job_id, 'moved', NULL::text, e.before, NULL::bigint, e.lane_id,
-           CASE WHEN NOT e.needs_place THEN e.lane_seq END,
-           CASE WHEN NOT e.needs_place THEN e.slot END, e.attempt
-      FROM edits e;
+    SELECT r.* FROM edits e, awa.moved(
+           e.job_id, e.before, e.lane_id, CASE WHEN NOT e.needs_place THEN e.lane_seq END,
+           CASE WHEN NOT e.needs_place THEN e.slot END, e.attempt) r;
 END $$;
 
 -- Updates the places of edited jobs whose concurrency key or limit may have changed.

@@ -71,10 +71,11 @@ CREATE OR REPLACE FUNCTION awa.rerun_results(
     p_refused bigint[], p_holders bigint[])
 RETURNS SETOF awa.change_result
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT u.original, 'moved', NULL::text, jsonb_build_object('copy_id', u.id), NULL::bigint,
-           u.lane_id, CASE WHEN u.lane_id IS NOT NULL THEN u.id END,
-           CASE WHEN u.lane_id IS NOT NULL THEN p_slot END, 0::smallint
-      FROM (SELECT unnest(p_originals), unnest(p_copies), unnest(p_lanes)) u(original, id, lane_id)
+    SELECT r.*
+      FROM (SELECT unnest(p_originals), unnest(p_copies), unnest(p_lanes)) u(original, id, lane_id),
+           awa.moved(u.original, jsonb_build_object('copy_id', u.id), u.lane_id,
+                     CASE WHEN u.lane_id IS NOT NULL THEN u.id END,
+                     CASE WHEN u.lane_id IS NOT NULL THEN p_slot END, 0::smallint) r
     UNION ALL
     SELECT * FROM awa.key_conflicts(p_refused, p_holders)
     UNION ALL

@@ -21,96 +21,87 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    moves record;
     refused record;
-    stamped record;
-    placed record;
+    moves awa.move_plan;
+    stamped awa.job_stamps;
+    placed awa.new_places;
 BEGIN
     PERFORM awa.require_read_committed();
     IF p_queue IS NOT NULL THEN
         SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO refused
           FROM awa.move_keys(p_ids, p_lanes, p_seqs, p_slots, p_queue) k;
         IF refused.ids IS NOT NULL THEN
-            RETURN QUERY
-            SELECT k.id, CASE WHEN k.holder IS NULL THEN 'locked' ELSE 'unique_conflict' END,
-                   format('job %s holds its unique key in queue %s', k.holder, p_queue),
-                   NULL::jsonb, k.holder,
-                   NULL::int, NULL::bigint, NULL::smallint, NULL::smallint
-              FROM unnest(refused.ids, refused.holders) k(id, holder);
+            RETURN QUERY SELECT r.* FROM unnest(refused.ids, refused.holders) k(id, holder),
+                                         awa.key_conflict(k.id, k.holder, p_queue) r;
             SELECT * INTO p_ids, p_lanes, p_seqs, p_slots
               FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, refused.ids);
         END IF;
     END IF;
-    RETURN QUERY SELECT d.job_id, d.outcome, NULL::text, d.before, NULL::bigint, d.lane_id,
-                        NULL::bigint, NULL::smallint, d.attempt
-      FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes), p_queue, p_priority, p_before) d
-     WHERE cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0;
-    SELECT * INTO moves FROM awa.plan_lane_moves(
+    IF cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0 THEN
+        RETURN QUERY SELECT * FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes),
+                                                         p_queue, p_priority, p_before);
+    END IF;
+    moves := awa.plan_lane_moves(
         CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END,
         p_queue, p_priority);
-    -- Read before the jobs move. If each position equals the job's id, no job was moved before, and
-    -- this costs one comparison.
-    SELECT k.ids, k.stamps INTO stamped FROM awa.stamps_of(p_ids, p_lanes, p_seqs, p_slots) k
-     WHERE p_seqs IS DISTINCT FROM p_ids;
-    SELECT * INTO placed FROM awa.relocate_ready(
-        own_txid, p_lanes, p_seqs, p_slots, moves.lanes, moves.widths, moves.firsts, moves.stamps,
-        moves.targets, p_before);
+    -- Read before the jobs move. If each position equals the job's id, no job was moved before.
+    IF p_seqs IS DISTINCT FROM p_ids THEN
+        stamped := awa.stamps_of(p_lanes, p_seqs, p_slots);
+    END IF;
+    placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, p_before);
     PERFORM awa.notify_if_idle(q.queue)
        FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (moves.targets)) q;
     IF stamped.ids IS NULL AND placed.routed IS NULL AND cardinality(moves.lanes) = 1 THEN
         -- Usually all moved jobs had the same values, and nothing has to be looked up per job.
         RETURN QUERY
-        SELECT unnest(placed.ids), 'moved', NULL::text, moves.befores[1], NULL::bigint,
-               unnest(placed.lanes), unnest(placed.seqs), placed.slot, NULL::smallint;
+        SELECT r.* FROM (SELECT unnest(placed.ids), unnest(placed.lanes), unnest(placed.seqs))
+                        n(id, lane_id, lane_seq),
+                        awa.moved(n.id, moves.befores[1], n.lane_id, n.lane_seq, placed.slot) r;
         RETURN QUERY
-        SELECT u.id, 'noop', NULL::text, NULL::jsonb, NULL::bigint, NULL::int, NULL::bigint,
-               NULL::smallint, NULL::smallint
-          FROM unnest(p_ids, p_lanes) u(id, lane_id)
+        SELECT r.* FROM unnest(p_ids, p_lanes) u(id, lane_id), awa.not_moved(u.id, 'noop') r
          WHERE cardinality(placed.ids) < cardinality(p_ids) AND u.lane_id <> moves.lanes[1];
-        RETURN;
+    ELSE
+        RETURN QUERY SELECT * FROM awa.relocated(p_ids, p_lanes, moves, stamped, placed);
     END IF;
-    RETURN QUERY
-    SELECT r.job_id, r.outcome, NULL::text, r.before, NULL::bigint, r.lane_id, r.lane_seq,
-           CASE WHEN r.lane_seq IS NOT NULL THEN placed.slot END, NULL::smallint
-      FROM awa.relocated(p_ids, p_lanes, moves.lanes, moves.befores, moves.shards, stamped.ids,
-                         stamped.stamps,
-                         placed.ids, placed.lanes, placed.seqs, placed.routed, placed.shards) r;
 END $$;
 
 -- Returns the results for jobs in lanes: noop, or moved with their old values and new positions.
 -- bound: the given rows
--- params: arrays by job: id and lane; by old lane: values and shard; by job with origin stamps: the
---         stamps; by moved job: its new place; by job with an ordering key: its new shard
+-- params: the jobs and their old lanes, and the results of the steps of awa.relocate
 -- Joined by hashing, because the planner doesn't know the lengths of the arrays.
 CREATE OR REPLACE FUNCTION awa.relocated(
-    p_ids bigint[], p_lanes int[], p_left int[], p_befores jsonb[], p_shards smallint[],
-    p_had bigint[], p_stamps jsonb[],
-    p_placed bigint[], p_now_lanes int[], p_now_seqs bigint[], p_routed bigint[],
-    p_now_shards smallint[])
-RETURNS TABLE (job_id bigint, outcome text, before jsonb, lane_id int, lane_seq bigint)
-LANGUAGE sql VOLATILE SET enable_nestloop = off AS $$
-    SELECT u.id, CASE WHEN m.lane_id IS NULL THEN 'noop' ELSE 'moved' END,
+    p_ids bigint[], p_lanes int[], p_moves awa.move_plan, p_stamped awa.job_stamps,
+    p_placed awa.new_places)
+RETURNS SETOF awa.change_result
+LANGUAGE plpgsql VOLATILE SET enable_nestloop = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT r.*
+      FROM unnest(p_ids, p_lanes) u(id, lane_id)
+      JOIN unnest(p_moves.lanes, p_moves.befores, p_moves.shards) m(lane_id, before, shard)
+        ON m.lane_id = u.lane_id
+      LEFT JOIN unnest(p_placed.ids, p_placed.lanes, p_placed.seqs) n(id, lane_id, lane_seq)
+        ON n.id = u.id
+      LEFT JOIN unnest(p_placed.routed, p_placed.shards) t(id, shard) ON t.id = u.id
+      LEFT JOIN unnest(p_stamped.ids, p_stamped.stamps) s(id, stamps) ON s.id = u.id
+     CROSS JOIN awa.moved(
+           u.id,
            CASE WHEN s.stamps IS NULL AND (t.shard = m.shard) IS NOT FALSE THEN m.before
                 ELSE awa.with_optional_values(m.before, s.stamps,
-                                   nullif(m.shard, coalesce(t.shard, m.shard))) END,
-           n.lane_id, n.lane_seq
-      FROM unnest(p_ids, p_lanes) u(id, lane_id)
-      LEFT JOIN unnest(p_left, p_befores, p_shards) m(lane_id, before, shard)
-        ON m.lane_id = u.lane_id
-      LEFT JOIN unnest(p_placed, p_now_lanes, p_now_seqs) n(id, lane_id, lane_seq) ON n.id = u.id
-      LEFT JOIN unnest(p_routed, p_now_shards) t(id, shard) ON t.id = u.id
-      LEFT JOIN unnest(p_had, p_stamps) s(id, stamps) ON s.id = u.id
-     WHERE u.lane_id IS NOT NULL;
-$$;
+                                              nullif(m.shard, coalesce(t.shard, m.shard))) END,
+           n.lane_id, n.lane_seq, CASE WHEN n.id IS NOT NULL THEN p_placed.slot END) r;
+    RETURN QUERY
+    SELECT r.* FROM unnest(p_ids, p_lanes) u(id, lane_id), awa.not_moved(u.id, 'noop') r
+     WHERE u.lane_id IS NOT NULL AND u.lane_id NOT IN (SELECT unnest(p_moves.lanes));
+END $$;
 
 -- Returns the existing origin stamps of these jobs: the metadata keys _awa_original_queue and
 -- _awa_original_priority.
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given rows
--- params: arrays of equal length: job, lane, position, slot (null positions: deferred, left out)
-CREATE OR REPLACE FUNCTION awa.stamps_of(
-    p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], OUT ids bigint[],
-    OUT stamps jsonb[])
+-- params: arrays of equal length: lane, position, slot (null positions: deferred, left out)
+CREATE OR REPLACE FUNCTION awa.stamps_of(p_lanes int[], p_seqs bigint[], p_slots smallint[])
+RETURNS awa.job_stamps
 LANGUAGE sql VOLATILE AS $$
     SELECT array_agg(r.job_id), array_agg(r.stamps)
       FROM awa.spans_of(p_lanes, p_seqs, p_slots) g
@@ -127,13 +118,9 @@ $$;
 -- the destination's lanes.
 -- index: lanes primary key
 -- bound: the lanes, times the shards of the destination
--- params: lanes, queue, priority. Returns the target lanes, and arrays with one entry per source
---   lane: the destination's shard count, the offset of its target lanes, the origin stamp, the old
---   values and the shard.
-CREATE OR REPLACE FUNCTION awa.plan_lane_moves(
-    p_lanes int[], p_queue text, p_priority int,
-    OUT lanes int[], OUT widths int[], OUT firsts int[], OUT stamps jsonb[], OUT befores jsonb[],
-    OUT shards smallint[], OUT targets int[])
+-- params: the lanes of the jobs, the new queue and priority (null: unchanged)
+CREATE OR REPLACE FUNCTION awa.plan_lane_moves(p_lanes int[], p_queue text, p_priority int)
+RETURNS awa.move_plan
 LANGUAGE sql VOLATILE AS $$
     WITH left_lanes AS MATERIALIZED (
         SELECT l.lane_id, l.queue, l.priority, l.enqueue_shard,
@@ -155,15 +142,15 @@ LANGUAGE sql VOLATILE AS $$
           FROM left_lanes l JOIN destinations d ON d.new_queue = l.new_queue
            AND d.new_priority = l.new_priority
     )
-    SELECT array_agg(w.lane_id ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(w.width ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(w.place ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(awa.with_origin(NULL, w.queue, w.priority, w.new_queue, w.new_priority)
-                     ORDER BY w.place) FILTER (WHERE w.shard = 0),
+    SELECT array_agg(w.lane_id ORDER BY w.place) FILTER (WHERE w.shard = 0) AS lanes,
+           array_agg(w.enqueue_shard ORDER BY w.place) FILTER (WHERE w.shard = 0) AS shards,
            array_agg(awa.changed_values(w.queue, w.priority, w.new_queue, w.new_priority)
-                     ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(w.enqueue_shard ORDER BY w.place) FILTER (WHERE w.shard = 0),
-           array_agg(w.target ORDER BY w.place)
+                     ORDER BY w.place) FILTER (WHERE w.shard = 0) AS befores,
+           array_agg(awa.with_origin(NULL, w.queue, w.priority, w.new_queue, w.new_priority)
+                     ORDER BY w.place) FILTER (WHERE w.shard = 0) AS stamps,
+           array_agg(w.width ORDER BY w.place) FILTER (WHERE w.shard = 0) AS widths,
+           array_agg(w.place ORDER BY w.place) FILTER (WHERE w.shard = 0) AS firsts,
+           array_agg(w.target ORDER BY w.place) AS targets
       FROM lane_moves w;
 $$;
 
@@ -174,7 +161,7 @@ $$;
 -- params: job ids, queue, priority, old values (as awa.relocate)
 CREATE OR REPLACE FUNCTION awa.relocate_deferred(p_ids bigint[], p_queue text, p_priority int,
                                                  p_before jsonb)
-RETURNS TABLE (job_id bigint, outcome text, before jsonb, lane_id int, attempt smallint)
+RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH old AS MATERIALIZED (
         SELECT d.ctid AS address, d.job_id, d.queue, d.priority, d.attempt,
@@ -205,13 +192,16 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                                ELSE coalesce(o.stamp || d.metadata, o.stamp) END
           FROM routed o WHERE d.ctid = o.address AND o.lane_id IS NOT NULL
     )
-    SELECT o.job_id, CASE WHEN o.waits THEN 'waiting_external' WHEN o.lane_id IS NULL THEN 'noop'
-           ELSE 'moved' END,
-           CASE WHEN o.stamps IS NULL AND o.route_shard IS NULL THEN o.before
-                ELSE awa.with_optional_values(o.before, o.stamps,
-                                              nullif(o.route_shard, o.new_shard)) END,
-           o.lane_id, CASE WHEN o.lane_id IS NOT NULL THEN o.attempt END
-      FROM routed o;
+    SELECT r.* FROM routed o, awa.moved(
+           o.job_id, CASE WHEN o.stamps IS NULL AND o.route_shard IS NULL THEN o.before
+                          ELSE awa.with_optional_values(o.before, o.stamps,
+                                                        nullif(o.route_shard, o.new_shard)) END,
+           p_lane => o.lane_id, p_attempt => o.attempt) r
+     WHERE o.lane_id IS NOT NULL
+    UNION ALL
+    SELECT r.* FROM routed o, awa.not_moved(
+           o.job_id, CASE WHEN o.waits THEN 'waiting_external' ELSE 'noop' END) r
+     WHERE o.lane_id IS NULL;
 $$;
 
 -- Adds the origin stamps to a job's metadata: each once, and only for what changes.

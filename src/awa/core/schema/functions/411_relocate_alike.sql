@@ -15,13 +15,13 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    moves record;
-    placed record;
+    moves awa.move_plan;
+    placed awa.new_places;
 BEGIN
     PERFORM awa.require_read_committed();
     -- A job's first position is its id, so these jobs have no origin stamps from an earlier move.
     IF (p_seqs = p_ids AND p_lanes[1] = ALL (p_lanes)) IS NOT TRUE THEN RETURN; END IF;
-    SELECT * INTO moves FROM awa.plan_lane_moves(p_lanes[1:1], p_queue, p_priority);
+    moves := awa.plan_lane_moves(p_lanes[1:1], p_queue, p_priority);
     IF (cardinality(moves.targets) = 1 AND moves.shards[1] = 0) IS NOT TRUE THEN RETURN; END IF;
     IF p_queue IS NOT NULL AND EXISTS (
         SELECT FROM awa.spans_of(p_lanes, p_seqs, p_slots) g
@@ -33,9 +33,7 @@ BEGIN
                               ORDER BY e.lane_seq OFFSET 0) r) THEN
         RETURN;
     END IF;
-    SELECT * INTO placed FROM awa.relocate_ready(
-        own_txid, p_lanes, p_seqs, p_slots, moves.lanes, moves.widths, moves.firsts, moves.stamps,
-        moves.targets, NULL);
+    placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, NULL);
     PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = moves.targets[1];
     RETURN QUERY
     SELECT CASE WHEN placed.ids = p_ids THEN placed.seqs

@@ -104,8 +104,8 @@ BEGIN
                 WHERE x.source = c.source AND x.slot = c.slot AND x.address = c.address
                OFFSET 0) r ON true
     )
-    SELECT c.job_id, 'moved', NULL::text, c.before, NULL::bigint, c.lane_id, c.lane_seq, open_slot,
-           c.attempt FROM placed c;
+    SELECT r.* FROM placed c,
+                    awa.moved(c.job_id, c.before, c.lane_id, c.lane_seq, open_slot, c.attempt) r;
     PERFORM awa.notify_if_idle(k.queue) FROM (SELECT DISTINCT unnest(wanted.queues)) k(queue);
 END $$;
 
@@ -147,8 +147,9 @@ BEGIN
                   FROM unnest(p_changes) c WHERE c.target = 'deferred' GROUP BY 1, 2) k
          ORDER BY 1, 2
     )
-    SELECT unnest(l.ids), 'moved', NULL::text, unnest(l.befores), NULL::bigint, l.lane_id,
-           NULL::bigint, NULL::smallint, unnest(l.attempts) FROM lanes l;
+    SELECT r.* FROM (SELECT unnest(l.ids), unnest(l.befores), l.lane_id, unnest(l.attempts)
+                       FROM lanes l) j(id, before, lane_id, attempt),
+                    awa.moved(j.id, j.before, j.lane_id, p_attempt => j.attempt) r;
 END $$;
 
 -- Writes the jobs whose target is awa.finished_jobs. Those that are there already stop being dead
@@ -178,8 +179,8 @@ BEGIN
            OFFSET 0) r ON true
      WHERE c.target = 'finished' AND (SELECT count(*) FROM renewed) >= 0;  -- deletes them first
     RETURN QUERY
-    SELECT c.job_id, 'moved', NULL::text, c.before, NULL::bigint, NULL::int, NULL::bigint,
-           NULL::smallint, c.attempt FROM unnest(p_changes) c WHERE c.target = 'finished';
+    SELECT r.* FROM unnest(p_changes) c, awa.moved(c.job_id, c.before, p_attempt => c.attempt) r
+     WHERE c.target = 'finished';
 END $$;
 
 -- Updates the unique keys and the places of the concurrency keys of changed jobs.

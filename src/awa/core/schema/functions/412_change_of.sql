@@ -102,8 +102,9 @@ CREATE OR REPLACE FUNCTION awa.left_alone(p_ids bigint[], p_outcomes text[],
                                           p_holders bigint[] DEFAULT NULL)
 RETURNS SETOF awa.change_result
 LANGUAGE sql IMMUTABLE BEGIN ATOMIC
-    SELECT unnest(p_ids), unnest(p_outcomes), NULL::text, NULL::jsonb, unnest(p_holders), NULL::int,
-           NULL::bigint, NULL::smallint, NULL::smallint;
+    SELECT r.*
+      FROM (SELECT unnest(p_ids), unnest(p_outcomes), unnest(p_holders)) u(id, why, holder),
+           awa.not_moved(u.id, u.why, p_holder => u.holder) r;
 END;
 
 -- Returns filter_drift for the jobs that aren't eligible any more.
@@ -111,8 +112,7 @@ END;
 CREATE OR REPLACE FUNCTION awa.drifted(p_ids bigint[], p_eligible bigint[])
 RETURNS SETOF awa.change_result
 LANGUAGE sql IMMUTABLE BEGIN ATOMIC
-    SELECT u.id, 'filter_drift', NULL::text, NULL::jsonb, NULL::bigint, NULL::int, NULL::bigint,
-           NULL::smallint, NULL::smallint
-      FROM (SELECT unnest(p_ids) EXCEPT SELECT unnest(p_eligible)) u(id)
+    SELECT r.* FROM (SELECT unnest(p_ids) EXCEPT SELECT unnest(p_eligible)) u(id),
+                    awa.not_moved(u.id, 'filter_drift') r
      WHERE cardinality(p_eligible) IS DISTINCT FROM cardinality(p_ids);
 END;

@@ -51,6 +51,6 @@ BEGIN
     END IF;
     PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'cancelled');
     RETURN QUERY
-    SELECT unnest(plain), 'moved', NULL::text, '{"state": "available", "error": null}'::jsonb,
-           NULL::bigint, NULL::int, NULL::bigint, NULL::smallint, 0::smallint;
+    SELECT r.* FROM (SELECT unnest(plain)) u(id), awa.moved(
+           u.id, '{"state": "available", "error": null}', p_attempt => 0::smallint) r;
 END $$;

@@ -26,21 +26,19 @@ $$;
 -- index: ready_entries primary key
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; arrays of equal length: lane,
---         position, slot; the result of awa.plan_lane_moves, by old lane; the old values if an undo
---         puts the jobs back. Returns arrays of the new places, and the shards of jobs with an
---         ordering key.
+--         position, slot; the plan; the old values if an undo puts the jobs back
 CREATE OR REPLACE FUNCTION awa.relocate_ready(
-    p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[],
-    p_left int[], p_widths int[], p_firsts int[], p_stamps jsonb[], p_targets int[], p_before jsonb,
-    OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slot smallint, OUT routed bigint[],
-    OUT shards smallint[])
+    p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[], p_moves awa.move_plan,
+    p_before jsonb)
+RETURNS awa.new_places
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     shard_before constant int := p_before ->> 'shard';
+    places awa.new_places;
 BEGIN
     -- Materialized, because a plan that reads the places twice would draw positions twice.
-    WITH places AS MATERIALIZED (
+    WITH moving AS MATERIALIZED (
         SELECT g.*, nextval('awa.job_positions') AS position
           FROM (SELECT u.lane_id, u.lane_seq, m.first, m.stamp, e.job_id, e.attempt, e.created_at,
                        e.ready_at, e.address,
@@ -48,8 +46,8 @@ BEGIN
                            THEN coalesce(shard_before, e.route_shard) % m.width
                             ELSE awa.shard_for(m.width, NULL) END AS shard
                   FROM unnest(p_lanes, p_seqs) u(lane_id, lane_seq)
-                  JOIN unnest(p_left, p_widths, p_firsts, p_stamps) m(lane_id, width, first, stamp)
-                    ON m.lane_id = u.lane_id
+                  JOIN unnest(p_moves.lanes, p_moves.widths, p_moves.firsts, p_moves.stamps)
+                       m(lane_id, width, first, stamp) ON m.lane_id = u.lane_id
                  CROSS JOIN LATERAL (SELECT x.job_id, x.route_shard, x.attempt, x.created_at,
                                             x.ready_at, x.ctid AS address FROM awa.ready_entries x
                                       WHERE x.lane_id = u.lane_id AND x.lane_seq = u.lane_seq
@@ -59,21 +57,22 @@ BEGIN
         INSERT INTO awa.past_places (job_id, lane_seq, lane_id, attempt, created_at, ready_at,
                                      reason)
         SELECT k.job_id, k.lane_seq, k.lane_id, k.attempt, k.created_at, k.ready_at, 'moved'
-          FROM places k
-    ), placed AS (
+          FROM moving k
+    ), updated AS (
         UPDATE awa.ready_entries r
-           SET lane_id = p_targets[k.first + k.shard], lane_seq = k.position, txid = p_txid,
+           SET lane_id = p_moves.targets[k.first + k.shard], lane_seq = k.position, txid = p_txid,
                ready_at = clock_timestamp(),
                route_shard = CASE WHEN r.route_shard IS NOT NULL THEN k.shard END,
                metadata = CASE WHEN p_before IS NOT NULL
                                THEN awa.restored_metadata(r.metadata, p_before)
                                WHEN r.metadata IS NULL THEN k.stamp ELSE k.stamp || r.metadata END
-          FROM places k
+          FROM moving k
          WHERE r.ctid = k.address
         RETURNING r.job_id, r.lane_id, r.lane_seq, r.slot, r.route_shard
     )
     SELECT array_agg(p.job_id), array_agg(p.lane_id), array_agg(p.lane_seq), max(p.slot),
            array_agg(p.job_id) FILTER (WHERE p.route_shard IS NOT NULL),
            array_agg(p.route_shard) FILTER (WHERE p.route_shard IS NOT NULL)
-      INTO ids, lanes, seqs, slot, routed, shards FROM placed p;
+      INTO places FROM updated p;
+    RETURN places;
 END $$;

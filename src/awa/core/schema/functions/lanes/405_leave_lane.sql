@@ -22,14 +22,11 @@ LANGUAGE sql IMMUTABLE
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; arrays of equal length: lane,
---         position, slot; the result of awa.plan_lane_moves, by old lane; the old values if an undo
---         puts the jobs back. Returns arrays of the new places, and the shards of jobs with an
---         ordering key.
+--         position, slot; the plan; the old values if an undo puts the jobs back
 CREATE OR REPLACE FUNCTION awa.relocate_ready(
-    p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[],
-    p_left int[], p_widths int[], p_firsts int[], p_stamps jsonb[], p_targets int[], p_before jsonb,
-    OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slot smallint, OUT routed bigint[],
-    OUT shards smallint[])
+    p_txid xid8, p_lanes int[], p_seqs bigint[], p_slots smallint[], p_moves awa.move_plan,
+    p_before jsonb)
+RETURNS awa.new_places
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
@@ -37,13 +34,14 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     open_slot constant smallint := (SELECT c.current_slot FROM awa.ring c);
     one_place constant boolean := p_lanes[1] = ALL (p_lanes) AND p_slots[1] = ALL (p_slots);
+    places awa.new_places;
 BEGIN
-    WITH placed AS (
+    WITH inserted AS (
         INSERT INTO awa.ready_entries
                (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
                 max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
         SELECT nextval('awa.job_positions'), k.job_id, p_txid, now_, k.created_at, k.run_at,
-               p_targets[m.first + CASE WHEN m.width = 1 THEN 0 ELSE coalesce(
+               p_moves.targets[m.first + CASE WHEN m.width = 1 THEN 0 ELSE coalesce(
                    awa.kept_shard(k.route_shard, shard_before, m.width),
                    awa.shard_for(m.width, NULL)) END],
                open_slot, k.attempt, k.max_attempts,
@@ -58,7 +56,7 @@ BEGIN
                         UNION ALL
                         SELECT *, NULL FROM awa.ranges_of(p_lanes, p_seqs, p_slots)
                          WHERE one_place IS NOT TRUE) g
-                  JOIN unnest(p_left, p_widths, p_firsts, p_stamps)
+                  JOIN unnest(p_moves.lanes, p_moves.widths, p_moves.firsts, p_moves.stamps)
                        w(lane_id, width, first, stamp) USING (lane_id)
                  ORDER BY first_seq OFFSET 0) m
          CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
@@ -71,12 +69,13 @@ BEGIN
     SELECT array_agg(p.job_id), array_agg(p.lane_id), array_agg(p.lane_seq), open_slot,
            array_agg(p.job_id) FILTER (WHERE p.route_shard IS NOT NULL),
            array_agg(p.route_shard) FILTER (WHERE p.route_shard IS NOT NULL)
-      INTO ids, lanes, seqs, slot, routed, shards FROM placed p;
-    IF cardinality(ids) IS DISTINCT FROM cardinality(p_lanes) THEN
+      INTO places FROM inserted p;
+    IF cardinality(places.ids) IS DISTINCT FROM cardinality(p_lanes) THEN
         SELECT array_agg(u.lane_id), array_agg(u.lane_seq), array_agg(u.slot)
           INTO p_lanes, p_seqs, p_slots
           FROM unnest(p_lanes, p_seqs, p_slots) u(lane_id, lane_seq, slot)
-         WHERE u.lane_id = ANY (p_left);
+         WHERE u.lane_id = ANY (p_moves.lanes);
     END IF;
     PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'moved');
+    RETURN places;
 END $$;
