@@ -28,7 +28,7 @@ CallbackId = Annotated[
     str, Path(examples=[_ID], json_schema_extra={"format": "uuid"}, max_length=100)
 ]
 ActionName = Annotated[
-    str, Path(examples=["complete"], json_schema_extra={"enum": [str(one) for one in Action]})
+    str, Path(examples=["complete"], json_schema_extra={"enum": [str(choice) for choice in Action]})
 ]
 _FIELDS = {
     Action.COMPLETE: {"payload"},
@@ -113,8 +113,8 @@ async def show(request: Request, callback_id: CallbackId) -> Response:
     """Return a callback. Secrets in its payload are hidden."""
     await _select(request, callback_id)
     async with reading(request) as conn:
-        found = await service.get(conn, callback_id)
-    return with_etag(request, found)
+        callback = await service.get(conn, callback_id)
+    return with_etag(request, callback)
 
 
 @response_router.post(

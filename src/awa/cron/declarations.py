@@ -45,7 +45,7 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
     async with conn.transaction():
         now = await run.value(conn, "db/now")
         # Sorted, so that programs that start at the same time can't deadlock.
-        for schedule in sorted(schedules, key=lambda one: one.name):
+        for schedule in sorted(schedules, key=lambda declared: declared.name):
             params = _declaration(schedule, app, now)
             name = await run.value(conn, "awa.declare_schedule", params)
             if name is None:

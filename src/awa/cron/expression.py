@@ -188,10 +188,10 @@ def _checked_fields(text: str) -> str:
 
 def _unwrapped(field: Field, term: str) -> str:
     """Convert a range that wraps around, such as SAT-SUN or 22-2, to a list."""
-    found = _RANGE.fullmatch(term)
-    if found is None:
+    parsed = _RANGE.fullmatch(term)
+    if parsed is None:
         return term
-    start, end, step = field.number(found[1]), field.number(found[2]), int(found[3] or 1)
+    start, end, step = field.number(parsed[1]), field.number(parsed[2]), int(parsed[3] or 1)
     if start is None or end is None or start <= end or not step:
         return term
     offsets = range(start - field.first, end - field.first + field.size + 1, step)

@@ -137,7 +137,7 @@ async def _expected(schedule: CronJob, before: datetime, limit: int) -> list[dat
 
 async def _missed(conn: Connection, schedule: CronJob, ticks: list[datetime]) -> list[datetime]:
     known = await recorded(conn, schedule["name"], ticks[-1], ticks[0]) if ticks else {}
-    return [one for one in ticks if one not in known and not _is_due(schedule, one)]
+    return [tick for tick in ticks if tick not in known and not _is_due(schedule, tick)]
 
 
 async def _start_of_gap(conn: Connection, schedule: CronJob, missed: datetime) -> datetime | None:

@@ -68,10 +68,11 @@ async def preview_backfill(
         try:
             plan = await backfill.preview(conn, name, since, until or None) if since else None
         except ValidationError as error:
-            if not {one.field for one in error.fields} <= {"since", "until"}:
+            if not {problem.field for problem in error.fields} <= {"since", "until"}:
                 raise
             problems = {
-                one.field: f"{one.message}; {error.hint or 'correct it'}." for one in error.fields
+                problem.field: f"{problem.message}; {error.hint or 'correct it'}."
+                for problem in error.fields
             }
     return render(
         request,

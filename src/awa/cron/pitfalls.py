@@ -23,7 +23,7 @@ def pitfalls(expression: str) -> Iterator[str]:
     day, weekday = parts[-3], parts[-1]
     if not {day, weekday} & {"*", "*/1"} and not weekday.startswith("+"):
         yield from _about_days(day, weekday)
-        fields = [one for one in fields if one[0].unit not in ("day", "weekday")]
+        fields = [pair for pair in fields if pair[0].unit not in ("day", "weekday")]
     for field, part in fields:
         for term in part.split(","):
             if (step := _STEP.fullmatch(term)) and (sentence := _about_step(field, step)):

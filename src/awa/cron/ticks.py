@@ -50,17 +50,17 @@ def last_ticks(
 
     Ticks can only be computed forwards, so it goes back in ranges that hold at most `limit` each.
     """
-    found: list[datetime] = []
+    newest: list[datetime] = []
     end, span = before.astimezone(UTC), SECOND
-    while len(found) < limit and end > since:
+    while len(newest) < limit and end > since:
         start = max(since, end - span).astimezone(UTC)
         ticks = ticks_between(cron_expr, timezone, start, end - INSTANT, limit + 1)
         if len(ticks) > limit:
             span /= 4
         else:
-            found += reversed(ticks)
+            newest += reversed(ticks)
             end, span = start, span * 2
-    return found[:limit]
+    return newest[:limit]
 
 
 def latest_tick(cron_expr: str, timezone: str, until: datetime) -> datetime | None:

@@ -20,8 +20,8 @@ def past_time(value: object, field: str, schedule: Mapping[str, Any]) -> datetim
     Without an offset, it is in the zone of the schedule.
     """
     zone = _zone(schedule["timezone"])
-    if isinstance(value, str) and (found := _LOCAL_ISO.fullmatch(value)):
-        value = " ".join(found.groups())
+    if isinstance(value, str) and (local := _LOCAL_ISO.fullmatch(value)):
+        value = " ".join(local.groups())
     try:
         moment = typed_time(value, schedule["now"], zone, past=True)
         if isinstance(value, str) and ":" in value and moment.tzinfo is zone:

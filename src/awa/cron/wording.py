@@ -53,7 +53,9 @@ def tick_note(tick: Tick) -> str:
 def preview_words(plan: Backfill) -> str:
     """Describe the range of a backfill as it was read, and what it contains."""
     count, others = len(plan["ticks"]), plan["recorded"]
-    since, until = (local_time(one, plan["timezone"]) for one in (plan["since"], plan["until"]))
+    since, until = (
+        local_time(moment, plan["timezone"]) for moment in (plan["since"], plan["until"])
+    )
     if not count + others:
         return f"From {since} to {until}, the schedule {plan['name']} has no known ticks."
     missed = f"{count:,}" if count else "none"

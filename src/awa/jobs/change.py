@@ -50,13 +50,13 @@ async def enqueue(
     """
     drafts: list[Draft[Any]] = []
     problems: list[FieldProblem] = []
-    for index, one in enumerate(given):
-        options = cast("JobOptions", {name: one[name] for name in one if name != "args"})
+    for index, job in enumerate(given):
+        options = cast("JobOptions", {name: job[name] for name in job if name != "args"})
         try:
             if options.get("kind") is None:
                 raise invalid_field("kind", "is missing")
             check_options(options)
-            drafts.append(Draft(with_long_integers(one.get("args", {})), **options))
+            drafts.append(Draft(with_long_integers(job.get("args", {})), **options))
         except ValidationError as problem:
             prefix = f"jobs[{index}]." if several else ""
             problems += [FieldProblem(prefix + p.field, p.message) for p in problem.fields]

@@ -108,12 +108,18 @@ class Export:
                 await run.value(conn, "awa.json_predicate", {"text": given.args_match})
             return int(await run.value(conn, "jobs/export_last"))
 
-        found = await gather(databases, last_id)
-        found.check_all("nothing was exported; try again, or export each database by itself")
+        last_ids = await gather(databases, last_id)
+        last_ids.check_all("nothing was exported; try again, or export each database by itself")
         settled = await near_matches.for_export(databases, given)
         mask = mask or hidden_in_output.get()
         return cls(
-            databases, settled.filter, found.results, form, mask, settled.remarks, settled.missing
+            databases,
+            settled.filter,
+            last_ids.results,
+            form,
+            mask,
+            settled.remarks,
+            settled.missing,
         )
 
     async def blocks(self) -> AsyncIterator[bytes]:
@@ -192,8 +198,8 @@ class Export:
             return self.form.rows(masked, columns)
         # Jobs without secrets stay as they are stored, with all digits of their numbers.
         return b"".join(
-            (text if one == job else orjson.dumps(with_long_integers(one))) + b"\n"
-            for text, job, one in zip(texts, jobs, masked, strict=True)
+            (text if shown == job else orjson.dumps(with_long_integers(shown))) + b"\n"
+            for text, job, shown in zip(texts, jobs, masked, strict=True)
         )
 
 

@@ -57,19 +57,19 @@ def applying(
     the matches that it would change: "30 of 538 matches".
     """
     states = {*listed, *(state for state, count in counts.items() if count.jobs)}
-    found = {}
+    words = {}
     for name in _COMMON:
         eligible = states & batch.KINDS[name].eligible
         # Running jobs are only cancelled on request.
         changed = eligible - {"running"} or eligible
         some = total(count for state, count in counts.items() if state in changed)
         if changed == states:
-            found[name] = matches(matching)
+            words[name] = matches(matching)
         elif changed and matching and matching.exact and some.jobs:
-            found[name] = f"{some.jobs:,} of {matching.jobs:,} matches"
+            words[name] = f"{some.jobs:,} of {matching.jobs:,} matches"
         elif changed:
-            found[name] = "all eligible matches"
-    return found
+            words[name] = "all eligible matches"
+    return words
 
 
 def tabs(

@@ -57,7 +57,7 @@ def describe(origin: Origin) -> list[str]:
     if release := origin["release"]:
         sentences.append(f"Its last attempt ran on the release {release}.")
     if parents := origin["parents"]:
-        chain = (f"job {one['id']} ({one['kind'] or 'not found here'})" for one in parents)
+        chain = (f"job {parent['id']} ({parent['kind'] or 'not found here'})" for parent in parents)
         sentences.append(f"It was enqueued by {', and that by '.join(chain)}.")
     if until := origin["kept_until"]:
         sentences.append(f"It is kept at least until {until.astimezone():%Y-%m-%d %H:%M}.")

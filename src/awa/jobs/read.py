@@ -113,7 +113,7 @@ async def detail(
     repeats_step = result != job["result"]
     job, masked = mask.row(job | {"result": result})
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
-    was_edited = any(one["change"].startswith("edited") for one in changes)
+    was_edited = any(change["change"].startswith("edited") for change in changes)
     whole = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,
@@ -172,8 +172,8 @@ async def page(
     The search has a time limit, so a page may be short or empty and still have a cursor. Raises
     ValidationError and TooSlow.
     """
-    found = await list_jobs(conn, given, limit=limit, cursor=cursor, mask=mask)
-    return found.rows, found.next_cursor
+    page = await list_jobs(conn, given, limit=limit, cursor=cursor, mask=mask)
+    return page.rows, page.next_cursor
 
 
 async def list_jobs(

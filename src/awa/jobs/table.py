@@ -68,14 +68,14 @@ async def sorted_page(
     )
     params = {**Split.of(given).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):
-        found = await run.rows_of(conn, statement, {**predicate.params, **params})
-    rows, following = BY_JOB.page(found, limit, lambda _: skipped + limit)
+        fetched = await run.rows_of(conn, statement, {**predicate.params, **params})
+    rows, following = BY_JOB.page(fetched, limit, lambda _: skipped + limit)
     return Page([mask.row(row)[0] for row in rows], following)
 
 
 async def add_workers(conn: Connection, jobs: list[Row]) -> None:
     """Add the runtime of each job as `worker`."""
-    found = await run.rows(conn, "jobs/runtimes", {"ids": [job["runtime_id"] for job in jobs]})
-    by_id = {row["id"]: row for row in found}
+    runtimes = await run.rows(conn, "jobs/runtimes", {"ids": [job["runtime_id"] for job in jobs]})
+    by_id = {row["id"]: row for row in runtimes}
     for job in jobs:
         job["worker"] = by_id.get(job["runtime_id"], job.get("worker"))

@@ -135,18 +135,18 @@ class Waiters:
         params = {"lock": list(wanted - self._locked), "unlock": list(self._locked - wanted)}
         try:
             async with asyncio.timeout(self._client.settings.pool_timeout_s):
-                (found,) = await listener.execute("jobs/lock_buckets", params)
+                (row,) = await listener.execute("jobs/lock_buckets", params)
         except (AwaError, psycopg.Error, TimeoutError) as problem:
             log.warning("the listener for ended jobs failed, polling instead: %r", problem)
             listener.lost.set()
             return
         if not listener.connected:
             return
-        self._locked = (self._locked & wanted) | set(found["locked"])
+        self._locked = (self._locked & wanted) | set(row["locked"])
         for job_id, watch in polled.items():
             if {ANY_BUCKET, job_id % BUCKETS} <= self._locked:
-                watch.marked_by = watch.marked_by or found["txid"]
-                if found["oldest_txid"] >= watch.marked_by:
+                watch.marked_by = watch.marked_by or row["txid"]
+                if row["oldest_txid"] >= watch.marked_by:
                     watch.announced, watch.due_s = True, 0.0
 
     async def _read_due(self) -> None:

@@ -61,8 +61,10 @@ class MonitoringMethods(ClientBase):
                 if pending := ", ".join(seen["pending_migrations"]):
                     seen["problems"] = [f"The schema lacks {pending}. Run: awa migrate"]
                 else:
-                    counts, found = await diagnosis.missing_roles(conn, self.settings.stale_after_s)
-                    seen["problems"] = [finding.title for finding in found]
+                    counts, findings = await diagnosis.missing_roles(
+                        conn, self.settings.stale_after_s
+                    )
+                    seen["problems"] = [finding.title for finding in findings]
                     seen["workers"] = counts["workers"]
                     seen["maintenance"] = counts["maintenance"]
         except AwaError as problem:

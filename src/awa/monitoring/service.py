@@ -79,12 +79,12 @@ class Overview(TypedDict):
 async def overview(conn: Connection, *, stale_after_s: float = runtimes.STALE_AFTER_S) -> Overview:
     """Return the overview. Raises TooSlow."""
     async with bounded(conn, "the overview", "try again in a moment"):
-        found = await run_queries(conn, {**diagnosis.queries(stale_after_s), **_queries()})
-        waiting = await queues.whole_backlog(conn, None, found["lanes"])
-        found["tags"] = await queue_findings.dominating_tags(conn, found, waiting)
-        counts = merged(found[place] for place in ("deferred", "running", "finished", "noted"))
-        found["counts"] = await Counting(JobFilter()).estimated(conn, counts)
-    return _seen(found, waiting)
+        results = await run_queries(conn, {**diagnosis.queries(stale_after_s), **_queries()})
+        waiting = await queues.whole_backlog(conn, None, results["lanes"])
+        results["tags"] = await queue_findings.dominating_tags(conn, results, waiting)
+        counts = merged(results[place] for place in ("deferred", "running", "finished", "noted"))
+        results["counts"] = await Counting(JobFilter()).estimated(conn, counts)
+    return _seen(results, waiting)
 
 
 def _queries() -> dict[str, Query[Any]]:
@@ -101,32 +101,35 @@ def _queries() -> dict[str, Query[Any]]:
     }
 
 
-def _seen(found: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
-    now, fresh = found["now"], found["statistics"]
-    counts = {"available": total(one.total for one in waiting.values()), **found["counts"]}
-    backlog = _backlog(waiting, found)
-    ring = found["ring"]
-    runtime_counts = {name: n for name, n in found["runtimes"].items() if name != "served"}
+def _seen(results: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
+    now, fresh = results["now"], results["statistics"]
+    counts = {
+        "available": total(backlog.total for backlog in waiting.values()),
+        **results["counts"],
+    }
+    backlog = _backlog(waiting, results)
+    ring = results["ring"]
+    runtime_counts = {name: n for name, n in results["runtimes"].items() if name != "served"}
     return {
         "at": now,
-        "throughput": _throughput(found["done"].get("", {}), fresh),
+        "throughput": _throughput(results["done"].get("", {}), fresh),
         "statistics_age_s": fresh.age_s,
-        "series": statistics.series(found["notes"], now),
+        "series": statistics.series(results["notes"], now),
         "backlog": backlog[:BACKLOG_MAX_ROWS],
         "outlook": _outlook(backlog),
         "totals": {str(state): counts[str(state)] for state in STATES},
         "oldest_waiting": _oldest(waiting, now),
-        "pickup": _pickup(found["waits"]),
-        "operations": mask_filters(found["operations"]),
-        "operations_held": found["hold"],
+        "pickup": _pickup(results["waits"]),
+        "operations": mask_filters(results["operations"]),
+        "operations_held": results["hold"],
         "runtimes": runtime_counts,
-        "leader": found["leader"],
+        "leader": results["leader"],
         "ring": {
             **ring,
-            "oldest_transaction": found["transaction"],
+            "oldest_transaction": results["transaction"],
             "bytes": sum(ring["slot_bytes"]),
         },
-        "diagnosis": report(diagnosis.findings(found, waiting)),
+        "diagnosis": report(diagnosis.findings(results, waiting)),
     }
 
 
@@ -134,23 +137,25 @@ def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[st
     return {f"{name}_per_s": fresh.rate(done.get(column, 0)) for name, column in THROUGHPUT.items()}
 
 
-def _backlog(waiting: Mapping[str, queues.Backlog], found: Mapping[str, Any]) -> list[QueueBacklog]:
+def _backlog(
+    waiting: Mapping[str, queues.Backlog], results: Mapping[str, Any]
+) -> list[QueueBacklog]:
     fullest = sorted(waiting.items(), key=lambda item: (-item[1].total.jobs, item[0]))
     return [
         {
             "queue": name,
-            "available": one.total,
-            "oldest_age_s": one.age_s(found["now"]),
-            "paused": name in found["paused"],
+            "available": backlog.total,
+            "oldest_age_s": backlog.age_s(results["now"]),
+            "paused": name in results["paused"],
             **queues.flow(
-                one.total.jobs - one.held.jobs,
-                found["rates"].get(name),
-                found["statistics"],
-                found["limits"].get(name),
+                backlog.total.jobs - backlog.held.jobs,
+                results["rates"].get(name),
+                results["statistics"],
+                results["limits"].get(name),
             ),
         }
-        for name, one in fullest
-        if one.total.jobs
+        for name, backlog in fullest
+        if backlog.total.jobs
     ]
 
 
@@ -168,16 +173,18 @@ def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
 
 
 def _oldest(waiting: Mapping[str, queues.Backlog], now: datetime) -> dict[str, Any] | None:
-    found = [(one.oldest, name) for name, one in waiting.items() if one.oldest is not None]
-    if not found:
+    candidates = [
+        (backlog.oldest, name) for name, backlog in waiting.items() if backlog.oldest is not None
+    ]
+    if not candidates:
         return None
-    at, name = min(found)
+    at, name = min(candidates)
     return {"queue": name, "age_s": waiting[name].age_s(now), "at": at}
 
 
-def _pickup(found: Sequence[Row]) -> dict[str, Any] | None:
-    if not found or not sum(found[0]["pickup"]):
+def _pickup(rows: Sequence[Row]) -> dict[str, Any] | None:
+    if not rows or not sum(rows[0]["pickup"]):
         return None
-    waits = found[0]["pickup"]
+    waits = rows[0]["pickup"]
     shares = {f"p{n}_ms": statistics.percentile_ms(waits, n / 100) for n in (50, 95, 99)}
     return {**shares, "jobs": sum(waits)}

@@ -88,10 +88,10 @@ async def page(
     """
     check_page(limit)
     async with bounded(conn, "listing queues", "use a smaller limit"):
-        found = await _names(
+        names = await _names(
             conn, limit + 1, after=BY_NAME.decode(cursor), search=search, bytewise=bytewise
         )
-        shown, following = BY_NAME.page(found, limit, lambda row: row["queue"])
+        shown, following = BY_NAME.page(names, limit, lambda row: row["queue"])
         return await _filled(conn, shown), following
 
 
@@ -99,7 +99,7 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
     """Return a queue. Raises NotFound."""
     check_queue(queue)
     async with bounded(conn, f"reading queue {queue!r}", "try again in a moment"):
-        found = await service.existing(conn, queue, await _names(conn, 1, names=[queue]))
+        named = await service.existing(conn, queue, await _names(conn, 1, names=[queue]))
         looked = {"looked_max": OPERATIONS_SCAN_MAX_ROWS, "max_rows": OPERATIONS_MAX_ROWS}
         queries: dict[str, Query[Any]] = {
             "operations": Query("queues/queue_operations", {"queue": queue, **looked}, list),
@@ -107,16 +107,16 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
             "unknown_kinds": duties.unknown_kinds_query(),
             "now": clock_query(),
         }
-        (row,) = await _filled(conn, found)
+        (row,) = await _filled(conn, named)
         held_by = await service.held_by(conn, row)
         seen = await run_queries(conn, queries)
         serving, _ = await runtimes.page(conn, limit=RUNTIMES_MAX_ROWS, queue=queue)
     series = statistics.series(seen["noted"], seen["now"])
-    unknown = [one for one in seen["unknown_kinds"] if one.pop("queue") == queue]
+    unknown = [entry for entry in seen["unknown_kinds"] if entry.pop("queue") == queue]
     return {
         **row,
         "held_by": held_by,
-        "runtimes": [{**one, "slots": one["queues"].get(queue)} for one in serving],
+        "runtimes": [{**runtime, "slots": runtime["queues"].get(queue)} for runtime in serving],
         "operations": mask_filters(seen["operations"]),
         "unknown_kinds": unknown,
         "series": series,
@@ -152,14 +152,14 @@ async def whole_backlog(
     looked = lanes[0]["looked"] if lanes else 0
     counted = count.up_to(count.AT_MOST_JOBS, looked, "backlog", {"available": looked})
     rest = await count.sample_rest(conn, [counted], sample.in_queues(queues))
-    found: dict[str, Backlog] = {}
+    backlogs: dict[str, Backlog] = {}
     for row in rest.groups or lanes:
-        found.setdefault(row["queue"], Backlog()).add(row)
-    if holding := [name for name, one in found.items() if one.held.jobs]:
+        backlogs.setdefault(row["queue"], Backlog()).add(row)
+    if holding := [name for name, backlog in backlogs.items() if backlog.held.jobs]:
         params = {"queues": holding, "looked_max": count.AT_MOST_JOBS}
         for row in await run.rows(conn, "queues/awaiting_turns", params):
-            found[row["queue"]].add_turns(row)
-    return found
+            backlogs[row["queue"]].add_turns(row)
+    return backlogs
 
 
 @dataclass(slots=True)
@@ -321,7 +321,7 @@ def _activity(names: list[str]) -> dict[str, Query[Any]]:
     return {
         "rates": statistics.sums("queue", names, statistics.NOW_S),
         "fresh": statistics.freshness(),
-        "servers": Query("queues/servers", {}, lambda found: {row["queue"]: row for row in found}),
+        "servers": Query("queues/servers", {}, lambda rows: {row["queue"]: row for row in rows}),
     }
 
 

@@ -11,10 +11,10 @@ from awa.toolkit import merge
 COUNTS: Final = ("affected", "held", "unevaluated", "conflicts")
 
 
-def merged(found: Gathered[list[Row]]) -> list[StoredRule]:
+def merged(gathered: Gathered[list[Row]]) -> list[StoredRule]:
     """Return each rule once, newest first. In a fleet, add up the parts."""
-    parts = merge.parts_by("id", found.results)
-    rules = [cast("StoredRule", _whole(one, found.unreachable)) for one in parts.values()]
+    parts = merge.parts_by("id", gathered.results)
+    rules = [cast("StoredRule", _whole(same, gathered.unreachable)) for same in parts.values()]
     return sorted(rules, key=lambda row: (row["created_at"], row["id"]), reverse=True)
 
 

@@ -109,12 +109,12 @@ async def preview(
     )
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
-    found = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
+    counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
     row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
     row |= {name: value for name, value in seen.items() if name in _PREVIEWED} | {
         "description": describe(row),
         "noop": seen["noop"] if has_noops else 0,
-        "running": sum(rows[0]["jobs"] for rows in found.results.values()),
+        "running": sum(rows[0]["jobs"] for rows in counted.results.values()),
         "requires_allow_all": rule.filter.is_empty(),
         "warnings": _for_rule(rule, seen["warnings"]) + await _warnings(databases, rule),
     }
@@ -174,7 +174,7 @@ async def create(
     )
     # A name is unknown only if no database knows it.
     texts = list(unknown.results.values())
-    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in one for one in texts)])
+    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in own for own in texts)])
     row["warnings"] += await _warnings(only(databases, stored.results), rule, params["id"])
     return row
 
@@ -183,16 +183,16 @@ async def get(databases: Databases, rule_id: UUID | str) -> StoredRule:
     """Return a rule with the numbers of its jobs, its `values` and `events`. Raises NotFound."""
     wanted = await _resolve(databases, rule_id)
 
-    async def one(conn: Connection) -> list[Row]:
+    async def with_values(conn: Connection) -> list[Row]:
         return [
             row | await values.of_rule(conn, wanted)
             for row in await read.rules(conn, rule_id=wanted)
         ]
 
-    found = await _each(databases, one)
-    for row in merged(found):
-        return values.of_fleet(row, found.results)
-    found.check_all()
+    gathered = await _each(databases, with_values)
+    for row in merged(gathered):
+        return values.of_fleet(row, gathered.results)
+    gathered.check_all()
     raise _no_rule(rule_id)
 
 
@@ -207,10 +207,11 @@ async def page(
     or still spread their jobs.
     """
     before, rows = BY_TIME.decode(cursor), check_page(limit) + 1
-    found = await _each(
+    gathered = await _each(
         databases, lambda conn: read.rules(conn, ended=ended, before=before, limit=rows)
     )
-    return merge.listed(BY_TIME.page(merged(found), limit, itemgetter("created_at", "id")), found)
+    page = BY_TIME.page(merged(gathered), limit, itemgetter("created_at", "id"))
+    return merge.listed(page, gathered)
 
 
 async def jobs_page(
@@ -223,12 +224,12 @@ async def jobs_page(
     """Return the jobs that a rule has affected or couldn't evaluate, by id. Raises NotFound."""
     after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
     params = {"id": await _resolve(databases, rule_id), "after": after, "limit": rows}
-    found = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
-    jobs = cast("list[RuleJob]", merge.labelled(found.results))
+    gathered = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
+    jobs = cast("list[RuleJob]", merge.labelled(gathered.results))
     if not jobs:
         await get(databases, rule_id)
     by_id = itemgetter("job_id")
-    return merge.listed(BY_JOB.page(sorted(jobs, key=by_id), limit, by_id), found)
+    return merge.listed(BY_JOB.page(sorted(jobs, key=by_id), limit, by_id), gathered)
 
 
 async def change(
@@ -313,10 +314,10 @@ async def end(
 
 async def _resolve(databases: Databases, rule_id: UUID | str) -> UUID:
     """Return the whole id for its first characters. Raises NotFound and ValidationError."""
-    found = await batch.complete_id(databases, rule_id, "rules/in_range", "rule")
-    if found is None:
+    complete = await batch.complete_id(databases, rule_id, "rules/in_range", "rule")
+    if complete is None:
         raise _no_rule(rule_id)
-    return found
+    return complete
 
 
 def _no_rule(rule_id: object) -> NotFound:
@@ -334,11 +335,11 @@ def _spread_s(given: float | timedelta | None) -> float | None:
 async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int]) -> StoredRule:
     """Wait for the workers of the databases that have stored a rule, and return it."""
     reached = only(databases, stored.results)
-    found = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
-    unconfirmed = [one for part in found.results.values() for one in part]
+    confirmed = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
+    unconfirmed = [worker for part in confirmed.results.values() for worker in part]
     gaps = [
         f"The rule isn't up to date in {name}: {why}. Later, run: awa rule change {rule_id}"
-        for name, why in (stored.reasons | found.reasons).items()
+        for name, why in (stored.reasons | confirmed.reasons).items()
     ]
     row: StoredRule = {**await get(reached, rule_id), **_gaps(stored), "unconfirmed": unconfirmed}
     return row | {"warnings": gaps + unconfirmed_warning(unconfirmed)}
@@ -357,8 +358,8 @@ async def _complete(databases: Databases, rule: StoredRule) -> None:
 
 async def _warnings(databases: Databases, rule: Rule, own: UUID | None = None) -> list[str]:
     params = {"action": rule.spec.name, "filter": Jsonb(rule.filter.to_json()), "id": own}
-    found = await _each(databases, lambda conn: run.rows(conn, "rules/surroundings", params))
-    rows = [part[0] for part in found.results.values()]
+    gathered = await _each(databases, lambda conn: run.rows(conn, "rules/surroundings", params))
+    rows = [part[0] for part in gathered.results.values()]
     warnings = rule.warnings(rows[0]["now"]) + [
         f"The rule {twin} has the same action and filter, and stays in force until it is ended too."
         for twin in sorted({twin for row in rows for twin in row["twins"]})
@@ -372,9 +373,10 @@ async def _each(
     databases: Databases, work: Callable[[Connection], Awaitable[T]], *, any_: bool = False
 ) -> Gathered[T]:
     """Do the work in each database. With `any_`, an error is raised only if all have failed."""
-    found = await gather(databases, lambda _, conn: work(conn))
-    return found if any_ and found.results else found.check()
+    gathered = await gather(databases, lambda _, conn: work(conn))
+    return gathered if any_ and gathered.results else gathered.check()
 
 
-def _gaps(found: Gathered[Any]) -> Result:
-    return {"unreachable": {n: e.message for n, e in found.errors.items()}} if found.errors else {}
+def _gaps(gathered: Gathered[Any]) -> Result:
+    messages = {name: error.message for name, error in gathered.errors.items()}
+    return {"unreachable": messages} if messages else {}

@@ -73,8 +73,8 @@ async def show_workflow(
     """
     async with reading(request) as conn:
         mask = mask_of(request)
-        found = await read.get(conn, job_number(id), limit=limit, cursor=cursor, mask=mask)
-    return with_etag(request, found)
+        workflow = await read.get(conn, job_number(id), limit=limit, cursor=cursor, mask=mask)
+    return with_etag(request, workflow)
 
 
 @router.post(

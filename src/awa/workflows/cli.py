@@ -38,35 +38,38 @@ def show(
     async def work(session: Session) -> None:
         mask = Mask.of(session.client.settings.masked_keys)
         async with session.connection() as conn, snapshot(conn), omitting_large(conn):
-            found = await read.get(conn, job_id, limit=limit, cursor=cursor, mask=mask)
+            workflow = await read.get(conn, job_id, limit=limit, cursor=cursor, mask=mask)
         if session.out.as_json:
-            session.out.json(found)
+            session.out.json(workflow)
         else:
-            _show(session.out, found)
+            _show(session.out, workflow)
 
     run(context, work)
 
 
-def _show(out: Output, found: read.WorkflowDetail) -> None:
-    steps = quantity(found["total_steps"], "step")
-    out.say(f"Workflow {found['id']} ({found['kind']}): {found['state']}, {steps}.", style="bold")
-    if wait := found["waits_for"]:
+def _show(out: Output, workflow: read.WorkflowDetail) -> None:
+    steps = quantity(workflow["total_steps"], "step")
+    out.say(
+        f"Workflow {workflow['id']} ({workflow['kind']}): {workflow['state']}, {steps}.",
+        style="bold",
+    )
+    if wait := workflow["waits_for"]:
         timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
         out.say(f"{wait['description']}{timer}.")
-    for blocker in found["blocked_by"]:
+    for blocker in workflow["blocked_by"]:
         out.say(f"{blocker['description']}.")
-    if found["continued"]:
-        times = "once" if found["continued"] == 1 else quantity(found["continued"], "time")
+    if workflow["continued"]:
+        times = "once" if workflow["continued"] == 1 else quantity(workflow["continued"], "time")
         out.say(f"It has continued as new {times}.")
-    if found["steps"]:
+    if workflow["steps"]:
         out.say("")
-        out.page(list(_lines(found["steps"])), _COLUMNS, empty="", more=found["next_cursor"])
-    for one in found["unreceived_signals"]:
-        sentence = f"The signal {one['name']} from {one['sent_by']} hasn't been received."
-        if one["was_skipped"]:
-            command = f"awa workflow remove-signal {found['id']} {one['id']}"
+        out.page(list(_lines(workflow["steps"])), _COLUMNS, empty="", more=workflow["next_cursor"])
+    for sent in workflow["unreceived_signals"]:
+        sentence = f"The signal {sent['name']} from {sent['sent_by']} hasn't been received."
+        if sent["was_skipped"]:
+            command = f"awa workflow remove-signal {workflow['id']} {sent['id']}"
             sentence += f" The code can't read it. To remove it: {command}"
-        elif found["state"] in ("completed", "failed", "cancelled"):
+        elif workflow["state"] in ("completed", "failed", "cancelled"):
             sentence += " The workflow has ended without asking for it."
         out.warn([sentence])
 

@@ -76,7 +76,9 @@ def stub() -> str:
 
 def _lines(method: Callable[..., Any]) -> list[str]:
     """Return the declaration of a method, or those of its overloads."""
-    overloads = [line for one in get_overloads(method) for line in ("@overload", _signature(one))]
+    overloads = [
+        line for overload in get_overloads(method) for line in ("@overload", _signature(overload))
+    ]
     return overloads or [_signature(method)]
 
 
@@ -106,7 +108,11 @@ def _origins(modules: set[str]) -> dict[str, str]:
 def _statements(module: str) -> list[ast.stmt]:
     """Return the statements at the top level of a module, as a type checker sees them."""
     body = ast.parse(inspect.getsource(sys.modules[module])).body
-    return [one for node in body for one in (node.body if isinstance(node, ast.If) else [node])]
+    return [
+        statement
+        for node in body
+        for statement in (node.body if isinstance(node, ast.If) else [node])
+    ]
 
 
 def _ruff(*command: str, text: str) -> str:

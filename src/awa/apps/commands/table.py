@@ -52,14 +52,14 @@ _SOURCES: Final = {name: row[0] for rows in PANELS.values() for name, row in row
 
 @cache
 def _load(name: str) -> Any:
-    found = lazy.load(*f"awa.{_SOURCES[name]}".split(":"))
+    source = lazy.load(*f"awa.{_SOURCES[name]}".split(":"))
     if gc.get_freeze_count():  # `__main__` has done this for the modules that it imported
         gc.freeze()
     holder = typer.Typer()
-    if isinstance(found, typer.Typer):
-        holder.add_typer(found, name=name)
+    if isinstance(source, typer.Typer):
+        holder.add_typer(source, name=name)
     else:
-        holder.command(name)(found)
+        holder.command(name)(source)
     command = typer.main.get_group(holder).commands[name]
     lazy.load("awa.apps.commands.older", "hide")(command, name)
     return command

@@ -88,15 +88,19 @@ async def _check(session: Session[Any], strict: bool) -> None:
 
 
 def _list(out: Output, findings: list[dict[str, Any]]) -> None:
-    for one in findings:
-        subject = f"{one['kind']}: {one['step']}" if one["step"] else one["kind"]
-        ids = ", ".join(map(str, one["ids"])) + (", …" * (one["workflows"] > len(one["ids"])))
-        count = f"  {quantity(one['workflows'], 'workflow')}: {ids}"
-        title = f" {subject} {_TITLES[one['type']]}"
-        out.show(Text.assemble(_MARKS[one["severity"]], (title, "bold"), (count, "dim")))
-        for words in filter(None, (one["detail"], one["hint"] and f"Hint: {one['hint']}")):
+    for finding in findings:
+        subject = f"{finding['kind']}: {finding['step']}" if finding["step"] else finding["kind"]
+        ids = ", ".join(map(str, finding["ids"])) + (
+            ", …" * (finding["workflows"] > len(finding["ids"]))
+        )
+        count = f"  {quantity(finding['workflows'], 'workflow')}: {ids}"
+        title = f" {subject} {_TITLES[finding['type']]}"
+        out.show(Text.assemble(_MARKS[finding["severity"]], (title, "bold"), (count, "dim")))
+        for words in filter(
+            None, (finding["detail"], finding["hint"] and f"Hint: {finding['hint']}")
+        ):
             out.show(Padding(Text(words), (0, 0, 0, 2), expand=False))
-    if any(one["type"] == "not_reached" for one in findings):
+    if any(finding["type"] == "not_reached" for finding in findings):
         out.say(f"\n{_NOT_REACHED}")
     if findings:
         out.say("")

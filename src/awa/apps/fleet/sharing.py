@@ -62,8 +62,9 @@ class MemberWorker(Worker):
             super().report_held()
         for name, queue in self._shared.queues.items():
             loops = tuple(queue.loops)
-            each = [loop.status(self.settings.cancel_grace_s) for loop in loops]
-            busy, lost = sum(one.busy for one in each), sum(one.lost for one in each)
+            statuses = [loop.status(self.settings.cancel_grace_s) for loop in loops]
+            busy = sum(status.busy for status in statuses)
+            lost = sum(status.lost for status in statuses)
             metrics.holding(name, sum(loop.slots.held for loop in loops))
             metrics.set_slots(name, queue.slots.limit, busy, lost)
 
@@ -73,8 +74,12 @@ class MemberWorker(Worker):
         self.suspects.probation = shared.probation
         if shared.databases == 1:
             return super()._make_queues(queues)
-        shared.queues = shared.queues or {one.queue: SharedQueue(one, shared) for one in queues}
-        return {one.queue: MemberLoop(self, one, shared.queues[one.queue]) for one in queues}
+        shared.queues = shared.queues or {
+            config.queue: SharedQueue(config, shared) for config in queues
+        }
+        return {
+            config.queue: MemberLoop(self, config, shared.queues[config.queue]) for config in queues
+        }
 
     async def _stop_executors(self) -> None:
         """Leave the threads and processes running. Other workers may still use them."""

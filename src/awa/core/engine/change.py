@@ -57,7 +57,7 @@ class Retried(NamedTuple):
 async def lock_waiting(conn: Connection, ids: Sequence[int]) -> list[Waiting]:
     """Lock the waiting jobs of a set. Jobs locked by other transactions are left out."""
     params = {"ids": list(ids), "lanes": None, "seqs": None, "slots": None}
-    return [Waiting(*found) for found in await run.tuples(conn, "awa.lock_waiting", params)]
+    return [Waiting(*row) for row in await run.tuples(conn, "awa.lock_waiting", params)]
 
 
 async def relocate(
@@ -69,15 +69,15 @@ async def relocate(
 ) -> list[Relocated]:
     """Give locked jobs another queue, another priority, or both."""
     params = _positions(locked) | {"queue": queue, "priority": priority, "before": None}
-    return [Relocated(*found[:5]) for found in await run.tuples(conn, "awa.relocate", params)]
+    return [Relocated(*row[:5]) for row in await run.tuples(conn, "awa.relocate", params)]
 
 
 async def reschedule(
     conn: Connection, locked: Sequence[Waiting], run_at: datetime
 ) -> list[Relocated]:
     """Give locked jobs another due time."""
-    found = await run.tuples(conn, "engine/reschedule", _positions(locked) | {"run_at": run_at})
-    return [Relocated(*row) for row in found]
+    rows = await run.tuples(conn, "engine/reschedule", _positions(locked) | {"run_at": run_at})
+    return [Relocated(*row) for row in rows]
 
 
 async def cancel_waiting(
@@ -85,7 +85,7 @@ async def cancel_waiting(
 ) -> list[int]:
     """Cancel locked jobs. Returns their ids."""
     params = _positions(locked) | {"reason": reason}
-    return [found[0] for found in await run.tuples(conn, "awa.cancel_waiting", params)]
+    return [row[0] for row in await run.tuples(conn, "awa.cancel_waiting", params)]
 
 
 async def cancel_running(
@@ -93,7 +93,7 @@ async def cancel_running(
 ) -> list[int]:
     """Cancel running jobs and notify their workers. Returns the cancelled ids."""
     params = {"ids": list(ids), "reason": reason}
-    return [found[0] for found in await run.tuples(conn, "awa.cancel_running", params)]
+    return [row[0] for row in await run.tuples(conn, "awa.cancel_running", params)]
 
 
 async def retry_jobs(conn: Connection, ids: Sequence[int]) -> list[Retried]:
@@ -101,21 +101,21 @@ async def retry_jobs(conn: Connection, ids: Sequence[int]) -> list[Retried]:
 
     Jobs in other states are left out of the result.
     """
-    found = await run.tuples(conn, "awa.retry_jobs", {"ids": list(ids)})
-    return [Retried(*row) for row in found]
+    rows = await run.tuples(conn, "awa.retry_jobs", {"ids": list(ids)})
+    return [Retried(*row) for row in rows]
 
 
 def moved(retried: Sequence[Retried]) -> list[int]:
     """Return the ids of the jobs that were moved."""
-    return [one.job_id for one in retried if one.outcome == "moved"]
+    return [job.job_id for job in retried if job.outcome == "moved"]
 
 
 async def explain_not_waiting(conn: Connection, ids: Sequence[int]) -> dict[int, str]:
     """Return why jobs aren't waiting: claimed, finished, cancelled, locked (try again) or
     not_found.
     """
-    found = await run.tuples(conn, "awa.explain_not_waiting", {"ids": list(ids)})
-    return dict(found)
+    reasons = await run.tuples(conn, "awa.explain_not_waiting", {"ids": list(ids)})
+    return dict(reasons)
 
 
 def _positions(locked: Sequence[Waiting]) -> dict[str, Any]:
@@ -167,21 +167,21 @@ def check_retried(job_id: int, retried: Sequence[Retried]) -> None:
     """Raise UniqueConflict if another job holds the key, or Conflict if that isn't known yet or the
     job's workflow forbids the retry.
     """
-    for one in retried:
-        if one.outcome in _OF_WORKFLOW and (one.outcome, one.holder) != ("locked", None):
-            why, hint = _OF_WORKFLOW[one.outcome]
+    for job in retried:
+        if job.outcome in _OF_WORKFLOW and (job.outcome, job.holder) != ("locked", None):
+            why, hint = _OF_WORKFLOW[job.outcome]
             raise Conflict(
-                f"job {job_id} can't be retried: {why.format(one.holder)}",
+                f"job {job_id} can't be retried: {why.format(job.holder)}",
                 hint=hint,
-                details={"reason": one.outcome, "workflow_id": one.holder},
+                details={"reason": job.outcome, "workflow_id": job.holder},
             )
-        if one.outcome == "unique_conflict":
+        if job.outcome == "unique_conflict":
             raise UniqueConflict(
-                f"job {job_id} can't be retried: job {one.holder} holds its unique key",
+                f"job {job_id} can't be retried: job {job.holder} holds its unique key",
                 hint="retry after that job has ended, or cancel that job",
-                job_id=one.holder,
+                job_id=job.holder,
             )
-        if one.outcome == "locked":
+        if job.outcome == "locked":
             raise Conflict(
                 f"job {job_id} can't be retried now: an open transaction holds its unique key",
                 hint="try again after that transaction has ended",

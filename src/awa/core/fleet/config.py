@@ -113,13 +113,13 @@ def context_file() -> Path | None:
         return Path(named)
     here = Path.cwd()
     places = [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
-    found = next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
-    if found and _is_planted(found.parent):
+    nearest = next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
+    if nearest and _is_planted(nearest.parent):
         raise ValidationError(
-            f"{found.parent} belongs to another user, in a folder that everyone can write to",
-            hint=f"if you trust it, set {CONTEXT_VARIABLE}={found}",
+            f"{nearest.parent} belongs to another user, in a folder that everyone can write to",
+            hint=f"if you trust it, set {CONTEXT_VARIABLE}={nearest}",
         )
-    return found
+    return nearest
 
 
 def _is_planted(folder: Path) -> bool:

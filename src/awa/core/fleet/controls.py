@@ -39,35 +39,38 @@ async def read(conn: Connection) -> Standing:
     return Standing({(row["kind"], row["key"]): row for row in rows}, **membership)
 
 
-def lacking(found: Standings, name: str) -> list[Row]:
+def lacking(standings: Standings, name: str) -> list[Row]:
     """Return the controls that a database needs before it joins.
 
     These are whatever all members agree on, and holds and limits that were made for all of them.
     Before any database has joined, those that are in use count as the members.
     """
-    members = {n: one for n, one in found.items() if one.is_member} or {
-        n: one for n, one in found.items() if one.is_used or one.controls
+    members = {n: standing for n, standing in standings.items() if standing.is_member} or {
+        n: standing for n, standing in standings.items() if standing.is_used or standing.controls
     }
     if name in members:
         return []
     wanted = {
         key: control
-        for one in members.values()
-        for key, control in one.controls.items()
-        if one.has(key) and not found[name].has(key)
+        for standing in members.values()
+        for key, control in standing.controls.items()
+        if standing.has(key) and not standings[name].has(key)
         if control["is_for_all"] or _all_have(members, key, control["value"])
     }
     return sorted(wanted.values(), key=lambda control: control["kind"] == "policy")
 
 
-def _all_have(found: Standings, key: tuple[str, str], value: object) -> bool:
-    return all(one.has(key) and one.controls[key]["value"] == value for one in found.values())
+def _all_have(standings: Standings, key: tuple[str, str], value: object) -> bool:
+    return all(
+        standing.has(key) and standing.controls[key]["value"] == value
+        for standing in standings.values()
+    )
 
 
 async def hand_over(databases: Databases) -> dict[str, list[str]]:
     """Copy the fleet's controls to each database that is about to join. Returns their labels."""
-    found = (await gather(databases, lambda _, conn: read(conn))).check_all().results
-    needed = {name: lacking(found, name) for name in databases}
+    standings = (await gather(databases, lambda _, conn: read(conn))).check_all().results
+    needed = {name: lacking(standings, name) for name in databases}
     for name in filter(needed.get, needed):
         with named_errors(name):
             async with responsive(databases[name]) as conn, conn.transaction():
@@ -87,15 +90,19 @@ async def _copy(conn: Connection, control: Row, names: list[str]) -> None:
         ) from error
 
 
-def differences(found: Standings) -> Iterator[str]:
+def differences(standings: Standings) -> Iterator[str]:
     """Describe each control on which the databases differ, without a full stop."""
-    for key in dict.fromkeys(key for one in found.values() for key in one.controls):
-        having = {name: one.controls[key] for name, one in found.items() if one.has(key)}
+    for key in dict.fromkeys(key for standing in standings.values() for key in standing.controls):
+        having = {
+            name: standing.controls[key]
+            for name, standing in standings.items()
+            if standing.has(key)
+        }
         # A schedule may be declared for only one database.
         without = [
             name
-            for name, one in found.items()
-            if name not in having and (key[0] != "schedule" or key in one.controls)
+            for name, standing in standings.items()
+            if name not in having and (key[0] != "schedule" or key in standing.controls)
         ]
         if not having:
             continue
@@ -107,7 +114,7 @@ def differences(found: Standings) -> Iterator[str]:
             yield f"{label} differs between {', '.join(having)}"
 
 
-def dropped(found: Standings, listed: Container[str]) -> list[str]:
+def dropped(standings: Standings, listed: Container[str]) -> list[str]:
     """Return the members that are no longer listed, although nobody has removed them."""
-    recorded = dict.fromkeys(name for one in found.values() for name in one.members)
+    recorded = dict.fromkeys(name for standing in standings.values() for name in standing.members)
     return [name for name in recorded if name not in listed]

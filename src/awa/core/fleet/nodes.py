@@ -91,9 +91,12 @@ async def migrate_all(
         raise conflict
     received = await controls.hand_over(databases)
     await _join(databases, numbers)
-    found = await gather(databases, lambda _, conn: controls.read(conn))
+    standings = await gather(databases, lambda _, conn: controls.read(conn))
     # Only if needed, because roles that don't own the schema may call this on a ready fleet.
-    if any(set(databases) - set(one.members) for one in found.check_all().results.values()):
+    if any(
+        set(databases) - set(standing.members)
+        for standing in standings.check_all().results.values()
+    ):
         await _mark(databases, list(databases), removed=False)
     return {
         name: {"applied": applied[name], "node": numbers[name]}
@@ -142,8 +145,8 @@ async def _join(databases: Databases, numbers: dict[str, int | None]) -> None:
     """Fill in the missing `numbers`, and record all of them in every database."""
     recorded = (await gather(databases, lambda _, conn: members(conn))).check_all().results
     used = {node: name for own in recorded.values() for node, name in own.items()}
-    found = await gather(databases, lambda _, conn: run.value(conn, "fleet/is_unused"))
-    is_unused = found.check_all().results
+    unused = await gather(databases, lambda _, conn: run.value(conn, "fleet/is_unused"))
+    is_unused = unused.check_all().results
     # The lowest number gets the unique jobs without a key, so a database with jobs comes first.
     # The order is fixed, so that programs that migrate at the same time choose the same numbers.
     for _, name in sorted((is_unused[name], name) for name in numbers if numbers[name] is None):
@@ -208,16 +211,16 @@ def duplicate(numbers: Numbers) -> Conflict | None:
 
 def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
     """Describe why jobs may get the wrong database or id. `names` are those of the whole fleet."""
-    numbers = {name: one["node"] for name, one in identities.items()}
-    found = [
+    numbers = {name: identity["node"] for name, identity in identities.items()}
+    problems = [
         f"The database {name} hasn't joined the fleet, so its job ids aren't unique. "
         "Run: awa migrate"
         for name, number in numbers.items()
         if number is None and len(numbers) > 1
     ]
-    errors = [misnamed(name, one["joined_as"], names) for name, one in identities.items()]
+    errors = [misnamed(name, identity["joined_as"], names) for name, identity in identities.items()]
     texts = map(str, filter(None, [error] if (error := duplicate(numbers)) else errors))
-    return [*found, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
+    return [*problems, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
 
 async def locate(
@@ -238,8 +241,8 @@ async def locate(
             return False
         return not isinstance(job, Job) or stored.created_at == job.created_at
 
-    found = (await gather(databases, has_it)).check()
-    names = [name for name, has in found.results.items() if has]
+    answers = (await gather(databases, has_it)).check()
+    names = [name for name, has in answers.results.items() if has]
     if len(names) > 1:
         raise Conflict(
             f"the databases {', '.join(names)} each have a job {job_id}",
@@ -247,7 +250,7 @@ async def locate(
             details={"databases": names},
         )
     if not names or (node_of(job_id) is None and not isinstance(job, Job)):
-        found.check_all(f"job {job_id} may be there; try again later, or {hint}")
+        answers.check_all(f"job {job_id} may be there; try again later, or {hint}")
     if not names:
         raise NotFound(f"there is no job {job_id} in any database")
     return names[0]

@@ -109,8 +109,8 @@ async def citus_nodes_outside(databases: Databases) -> list[str]:
     nodes = {name: databases[name] for name, group in groups.results.items() if group is not None}
     if groups.errors or not nodes:
         return []
-    found = await gather(nodes, lambda _, conn: run.rows(conn, "fleet/citus_nodes"))
-    rows = [row for own in found.results.values() for row in own]
+    listed = await gather(nodes, lambda _, conn: run.rows(conn, "fleet/citus_nodes"))
+    rows = [row for own in listed.results.values() for row in own]
     return sorted({row["address"] for row in rows if row["groupid"] not in groups.results.values()})
 
 
@@ -287,16 +287,16 @@ class Placement:
         names = [name for name in known_first if self._groups.get(name, 0) is not None]
         has_none = []
         for name in names:
-            found = await gather(
+            answers = await gather(
                 {name: self._databases[name]},
                 lambda _, conn: run.rows(conn, "fleet/citus_shards", params),
             )
-            if found.results.get(name):
-                return found.results[name]
-            if (error := found.errors.get(name)) and is_unstorable(error):
+            if answers.results.get(name):
+                return answers.results[name]
+            if (error := answers.errors.get(name)) and is_unstorable(error):
                 raise invalid_field("key", error.message, hint=None if self._table else _NAME_TABLE)
-            errors |= found.errors
-            has_none += list(found.results)
+            errors |= answers.errors
+            has_none += list(answers.results)
             if name in self._groups:
                 self._groups[name] = self._groups.pop(name)  # ask it last from now on
         if errors:

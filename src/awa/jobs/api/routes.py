@@ -96,12 +96,12 @@ async def list_jobs(
             if page.rows or cursor
             else await remarks.about(target, wanted, without=unreachable(request))
         )
-        found: dict[str, Any] = {"items": page.rows, "next_cursor": page.next_cursor}
+        listing: dict[str, Any] = {"items": page.rows, "next_cursor": page.next_cursor}
         if not (page.rows or cursor or page.next_cursor):
-            found |= history.field(
+            listing |= history.field(
                 await history.hints(target, wanted, without=unreachable(request))
             )
-    return with_etag(request, with_gaps(request, remarks.added(found, warnings)))
+    return with_etag(request, with_gaps(request, remarks.added(listing, warnings)))
 
 
 @router.get(
@@ -123,10 +123,10 @@ async def count_jobs(request: Request) -> Response:
         counts = await fleet.counts_by_state(target, wanted)
         warnings = (
             []
-            if any(one.jobs for one in counts.values())
+            if any(count.jobs for count in counts.values())
             else await remarks.about(target, wanted, without=unreachable(request))
         )
-    bounds = {state: Count(one.jobs, "at_least") for state, one in counts.items()}
+    bounds = {state: Count(count.jobs, "at_least") for state, count in counts.items()}
     response = with_etag(request, with_gaps(request, bounds) if unreachable(request) else counts)
     if warnings:  # not in the body, where programs expect only states
         response.headers["Awa-Warnings"] = json.dumps(warnings[:HEADER_MAX_WARNINGS])
@@ -149,8 +149,8 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     reject.
     """
     given = [
-        one.model_dump(exclude={"jobs", "args"}, exclude_none=True) | {"args": one.args}
-        for one in body.jobs or [body]
+        job.model_dump(exclude={"jobs", "args"}, exclude_none=True) | {"args": job.args}
+        for job in body.jobs or [body]
     ]
     async with changing(request) as conn:
         inserted, warnings = await jobs_change.enqueue(
@@ -171,8 +171,8 @@ async def get_job(request: Request, id: JobId, reveal: Reveal = False) -> Respon
     mask = mask_unless(request, reveal, "see")
     async with reading(request) as conn:
         logs_url = served(request).settings.logs_url
-        found = await jobs.detail(conn, job_number(id), mask=mask, logs_url=logs_url)
-    return _versioned(request, found["job"] | {k: v for k, v in found.items() if k != "job"})
+        detail = await jobs.detail(conn, job_number(id), mask=mask, logs_url=logs_url)
+    return _versioned(request, detail["job"] | {k: v for k, v in detail.items() if k != "job"})
 
 
 @router.post(

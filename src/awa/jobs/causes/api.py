@@ -95,10 +95,10 @@ async def count_jobs_by(
     """
     async with target_of(request, Use.SEARCH) as target:
         wanted, mask = await from_query(request, target), mask_of(request)
-        found = await groups.count_by(target, wanted, by, mask=mask, limit=limit, exact=exact)
+        counted = await groups.count_by(target, wanted, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
-        warnings = await hints.about_groups(target, wanted, found, mask=mask, without=gaps)
-    return with_etag(request, with_gaps(request, dict(remarks.added(found, warnings))))
+        warnings = await hints.about_groups(target, wanted, counted, mask=mask, without=gaps)
+    return with_etag(request, with_gaps(request, dict(remarks.added(counted, warnings))))
 
 
 @router.get(
@@ -122,8 +122,8 @@ async def explain_failures(
     start = why.read_since(since)
     async with target_of(request, Use.SEARCH) as target:
         wanted = await from_query(request, target)
-        found = await why.explain(target, wanted, mask=mask_of(request), since=start)
+        explanation = await why.explain(target, wanted, mask=mask_of(request), since=start)
         warnings = wanted.warnings()
-        if not found["failures"]:
+        if not explanation["failures"]:
             warnings = await remarks.about(target, wanted, without=unreachable(request))
-    return with_etag(request, with_gaps(request, dict(remarks.added(found, warnings))))
+    return with_etag(request, with_gaps(request, dict(remarks.added(explanation, warnings))))

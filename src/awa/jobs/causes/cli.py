@@ -40,41 +40,43 @@ def count(
     groups.check_by(by, mask)
 
     async def work(session: Session) -> None:
-        found = await session.call(groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact)
+        counts = await session.call(
+            groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact
+        )
         warnings = await session.call(
-            hints.about_groups, wanted, found, mask=mask, without=session.errors
+            hints.about_groups, wanted, counts, mask=mask, without=session.errors
         )
         if session.out.as_json:
-            session.out.json(remarks.added(found, warnings))
+            session.out.json(remarks.added(counts, warnings))
         else:
-            _show_groups(session.out, found)
+            _show_groups(session.out, counts)
             session.out.warn(warnings)
 
     run(context, work)
 
 
-def _show_groups(out: Output, found: Groups) -> None:
+def _show_groups(out: Output, counts: Groups) -> None:
     lines = [
         {
             "value": groups.label(group["value"]),
-            "jobs": counted(groups.count_of(found, group)),
-            "share": share(group["jobs"], found["jobs"]),
+            "jobs": counted(groups.count_of(counts, group)),
+            "share": share(group["jobs"], counts["jobs"]),
             "error": one_line(group.get("error") or " "),
         }
-        for group in found["items"]
+        for group in counts["items"]
     ]
     columns = [
-        Column("value", found["by"].upper(), elastic=True),
+        Column("value", counts["by"].upper(), elastic=True),
         Column("jobs", "JOBS", right=True),
         Column("share", "SHARE", right=True),
-        *([Column("error", "ERROR", elastic=True)] if found["by"] == "cause" else []),
+        *([Column("error", "ERROR", elastic=True)] if counts["by"] == "cause" else []),
     ]
     if lines:
         out.listing(lines, columns, empty="")
-    out.say(f"Total: {counted(groups.count_of(found), 'job')}.")
-    if more := found["values"] - len(lines):
+    out.say(f"Total: {counted(groups.count_of(counts), 'job')}.")
+    if more := counts["values"] - len(lines):
         out.say(f"To see {quantity(more, 'more value')}, raise --limit.", style="dim")
-    if note := groups.estimate_note(found):
+    if note := groups.estimate_note(counts):
         out.warn([f"{note} To count all, add --exact."])
 
 
@@ -96,33 +98,33 @@ def why(
     start = read_since(since, None)
 
     async def work(session: Session) -> None:
-        found = await session.call(explain, wanted, mask=mask, since=start)
+        explanation = await session.call(explain, wanted, mask=mask, since=start)
         warnings = wanted.warnings()
-        if not found["failures"]:
+        if not explanation["failures"]:
             warnings = await session.call(remarks.about, wanted, without=session.errors)
         if session.out.as_json:
-            session.out.json(remarks.added(found, warnings))
+            session.out.json(remarks.added(explanation, warnings))
         else:
             session.out.warn(warnings)
-            _show_explanation(context, session.out, found)
+            _show_explanation(context, session.out, explanation)
 
     run(context, work)
 
 
-def _show_explanation(context: typer.Context, out: Output, found: Explanation) -> None:
+def _show_explanation(context: typer.Context, out: Output, explanation: Explanation) -> None:
     def offer(remedy: Remedy) -> None:
         for title, words in _steps(remedy):
             out.say(f"  {title}")
             out.literally(f"    {command(context, *words)}", style="cyan")
 
-    out.say(found["summary"])
-    if found["verdict"]:
+    out.say(explanation["summary"])
+    if explanation["verdict"]:
         out.say("")
-        out.say(found["verdict"], style="bold")
+        out.say(explanation["verdict"], style="bold")
         if context.params["since"] is None:
             out.say("  To include earlier attempts, add --since 6h.")
-        offer(found)
-    for finding in found["findings"]:
+        offer(explanation)
+    for finding in explanation["findings"]:
         out.say("")
         out.say(finding["sentence"], style="bold")
         if finding["caveat"]:

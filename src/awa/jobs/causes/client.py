@@ -49,12 +49,12 @@ class CauseMethods(ClientBase):
             check_whole_number(limit, "limit", 1, JOB_ID_MAX)
         given, mask = JobFilter.parse(filter), Mask.of(self.settings.masked_keys)
         count = partial(groups.count_by, self._databases, given, by, mask=mask, limit=limit)
-        found = await count(exact=exact)
+        counted = await count(exact=exact)
         # An empty list can't say that it comes from a sample.
-        if not found["items"] and found["is_sample"]:
-            found = await count(exact=True)
-        items = found["items"]
-        return merge.Listed(items, found["unreachable"]) if "unreachable" in found else items
+        if not counted["items"] and counted["is_sample"]:
+            counted = await count(exact=True)
+        items = counted["items"]
+        return merge.Listed(items, counted["unreachable"]) if "unreachable" in counted else items
 
     async def explain_failures(
         self,

@@ -66,7 +66,7 @@ def of_the_input(conflict: UniqueConflict, before: int | None = None) -> UniqueC
     conflicts = (conflict.details or {})["conflicts"]
     message, hint = conflict.message, conflict.hint
     if before is not None:
-        conflicts = [{**one, "place": before + one["place"]} for one in conflicts]
+        conflicts = [{**conflict, "place": before + conflict["place"]} for conflict in conflicts]
         holder = "an earlier job" if conflict.job_id is None else f"job {conflict.job_id}"
         message = (
             f"job number {conflicts[0]['place'] + 1} of the input: {holder} holds its unique key"

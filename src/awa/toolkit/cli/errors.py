@@ -38,7 +38,7 @@ BROKEN_PIPE: Final = 141
 
 # The first match decides, so subclasses come before their parents.
 # `typer.TyperException`, which older versions of typer have as click's exception.
-_USAGE_ERROR: Final = [one for one in typer.BadParameter.mro() if hasattr(one, "exit_code")][-1]
+_USAGE_ERROR: Final = [base for base in typer.BadParameter.mro() if hasattr(base, "exit_code")][-1]
 _BY_ERROR: Final[tuple[tuple[type[errors.AwaError], int], ...]] = (
     (errors.ValidationError, WRONG_INPUT),
     (errors.UnknownJobKind, WRONG_INPUT),

@@ -20,9 +20,9 @@ def with_flags(command: Callable[..., None]) -> Callable[..., None]:
     """Replace each parameter of a command that is a dataclass with an option for each field."""
     own = inspect.signature(command).parameters
     groups = {
-        name: inspect.signature(one.annotation).parameters
-        for name, one in own.items()
-        if isinstance(one.annotation, type) and is_dataclass(one.annotation)
+        name: inspect.signature(parameter.annotation).parameters
+        for name, parameter in own.items()
+        if isinstance(parameter.annotation, type) and is_dataclass(parameter.annotation)
     }
 
     @wraps(command)
@@ -31,7 +31,9 @@ def with_flags(command: Callable[..., None]) -> Callable[..., None]:
             given[name] = own[name].annotation(**{field: given.pop(field) for field in fields})
         command(*args, **given)
 
-    parameters = [one for name in own for one in groups.get(name, {name: own[name]}).values()]
+    parameters = [
+        parameter for name in own for parameter in groups.get(name, {name: own[name]}).values()
+    ]
     return with_parameters(spread, parameters)
 
 
@@ -40,5 +42,5 @@ def with_parameters(
 ) -> Callable[..., None]:
     """Set the parameters from which typer derives the options of a command."""
     vars(command)["__signature__"] = inspect.Signature(parameters)
-    command.__annotations__ = {one.name: one.annotation for one in parameters}
+    command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return command

@@ -110,13 +110,13 @@ def with_list(
         return given
     file, path = source
     choices = (flags.column, flags.sheet, flags.totals, given.near_matches)
-    found = ListReader(file, path, *choices).read()
-    context.meta[_READ] = found.sentence
+    listed = ListReader(file, path, *choices).read()
+    context.meta[_READ] = listed.sentence
     if is_preview:
-        Output(as_json=options_of(context).as_json).say(found.sentence)
+        Output(as_json=options_of(context).as_json).say(listed.sentence)
     elif not options_of(context).as_json:
-        typer.echo(found.sentence, err=True)
-    return JobFilter.parse(given.given() | found.filter(path))
+        typer.echo(listed.sentence, err=True)
+    return JobFilter.parse(given.given() | listed.filter(path))
 
 
 def list_read(context: typer.Context) -> dict[str, str]:

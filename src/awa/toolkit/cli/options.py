@@ -57,7 +57,7 @@ class Options:
 
 def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
     """Return the global options, and the command line without them. `--` ends the search."""
-    found: dict[str, str] = {}
+    given: dict[str, str] = {}
     rest: list[str] = []
     words = iter(arguments)
     for word in words:
@@ -65,21 +65,21 @@ def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
         if word == "--":
             rest += [word, *words]
         elif word in _FLAGS:
-            found[word] = ""
+            given[word] = ""
         elif name in _WITH_VALUE:
             value = value if equals else next(words, "")
             # No database has such a name, so a repeated option is refused instead of ignored.
-            repeated = name == "--database" and found.get(name, value) != value
-            found[name] = f"{found[name]} {value}" if repeated else value
+            repeated = name == "--database" and given.get(name, value) != value
+            given[name] = f"{given[name]} {value}" if repeated else value
         else:  # with a space, the parser doesn't take a search for the option -t
             rest.append(f" {word}" if word.startswith(("-tag:", "-is:")) else word)
-    as_json = "--json" in found or _JSON_LOGS in " ".join(rest).replace("=", " ")
+    as_json = "--json" in given or _JSON_LOGS in " ".join(rest).replace("=", " ")
     return Options(
-        database_url=found.get("--database-url"),
-        database=found.get("--database"),
-        embedded="--embedded" in found,
+        database_url=given.get("--database-url"),
+        database=given.get("--database"),
+        embedded="--embedded" in given,
         as_json=as_json,
-        debug="--debug" in found or bool(os.environ.get(DEBUG_VARIABLE)),
+        debug="--debug" in given or bool(os.environ.get(DEBUG_VARIABLE)),
     ), rest
 
 

@@ -48,11 +48,15 @@ def complete_search(incomplete: str) -> list[str]:
     # Outside quotes, bash splits `kind:se` into three words, and replaces only the last.
     split = re.search(r"(\w+)\n:(?:\n(.*))?$", "\n".join(_typed_words()))
     if split:
-        return [_Replacement(one) for one in _values(split[1]) if one.startswith(split[2] or "")]
+        return [
+            _Replacement(value) for value in _values(split[1]) if value.startswith(split[2] or "")
+        ]
     earlier, space, term = incomplete.rpartition(" ")
     name, colon, _ = term.partition(":")
-    terms = [f"{name}:{one}" for one in _values(name)] if colon else [f"{w.name}:" for w in WORDS]
-    return [earlier + space + one for one in terms if one.startswith(term)]
+    terms = (
+        [f"{name}:{value}" for value in _values(name)] if colon else [f"{w.name}:" for w in WORDS]
+    )
+    return [earlier + space + candidate for candidate in terms if candidate.startswith(term)]
 
 
 def _values(term: str) -> list[str]:

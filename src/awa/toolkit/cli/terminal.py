@@ -14,4 +14,4 @@ def printable(text: str) -> str:
 
 def escaped_json(text: str) -> str:
     """Escape the control characters that JSON allows. The values stay the same."""
-    return _VALID_IN_JSON.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _VALID_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

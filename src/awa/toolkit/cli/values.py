@@ -133,10 +133,10 @@ def _dated_time(text: str, option: str, *, dates: bool) -> datetime:
 
 def memory_bytes(text: str, option: str) -> int:
     """Return the bytes of a size such as 500MB or 2GiB. A number without a unit is megabytes."""
-    found = re.fullmatch(r"(\d{1,12}(?:\.\d+)?) ?(?:([kmg])(i?)b?)?", text.strip().lower())
-    if found is None or not float(found[1]):
+    parsed = re.fullmatch(r"(\d{1,12}(?:\.\d+)?) ?(?:([kmg])(i?)b?)?", text.strip().lower())
+    if parsed is None or not float(parsed[1]):
         raise wrong(option, f"{text!r} is not a size", "write it like 500MB or 2GiB")
-    return int(float(found[1]) * (1024 if found[3] else 1000) ** " kmg".index(found[2] or "m"))
+    return int(float(parsed[1]) * (1024 if parsed[3] else 1000) ** " kmg".index(parsed[2] or "m"))
 
 
 def queue_spec(text: str) -> dict[str, Any]:

@@ -68,11 +68,11 @@ def area(
     """Draw lines with filled areas over time, a scale from zero, and the values of each column on
     hover. `marks` are events of the timeline.
     """
-    known = [value for one in series for value in one.values if value is not None]
+    known = [value for line in series for value in line.values if value is not None]
     top = axis_top(max(known, default=0))
     lines = Markup("").join(
-        Markup('<g class="{}">{}</g>').format(one.colour, _shape(one.values, top, HEIGHT))
-        for one in series
+        Markup('<g class="{}">{}</g>').format(line.colour, _shape(line.values, top, HEIGHT))
+        for line in series
     )
     body = _GRID + lines + _columns(instants, series, format_value) + _marks(instants, marks)
     scale = [format_value(value) for value in (top, top / 2, 0)]
@@ -131,10 +131,10 @@ def _marks(instants: Sequence[datetime], events: Sequence[Row]) -> Markup:
 
 def _tooltip(at: datetime, index: int, series: Sequence[Series], format_value: FormatValue) -> str:
     figures = [
-        f"{one.name}: {format_value(one.values[index])}"
-        if one.name
-        else format_value(one.values[index])
-        for one in series
+        f"{line.name}: {format_value(line.values[index])}"
+        if line.name
+        else format_value(line.values[index])
+        for line in series
     ]
     return "\n".join([f"{at.astimezone(UTC):%H:%M} UTC", *figures])
 

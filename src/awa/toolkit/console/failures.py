@@ -43,8 +43,8 @@ async def example_error(
     """Return a message to show instead of the filter's fingerprint, if it has one."""
     if given is None or given.error_fingerprint is None:
         return None
-    found = await each(target, lambda conn: example(conn, given, job_ids))
-    return next(filter(None, found.values()), None)
+    examples = await each(target, lambda conn: example(conn, given, job_ids))
+    return next(filter(None, examples.values()), None)
 
 
 def failed_attempts(rates: charts.Row) -> float | None:

@@ -274,5 +274,5 @@ def _digest(data: bytes) -> str:
 def _matches_etag(request: Request, tag: str) -> bool:
     given = request.headers.get("if-none-match", "")
     return given.strip() == "*" or tag.removeprefix("W/") in (
-        one.strip().removeprefix("W/") for one in given.split(",")
+        tag.strip().removeprefix("W/") for tag in given.split(",")
     )

@@ -43,11 +43,11 @@ def all_routes(app: FastAPI) -> list[Route]:
 
 def methods_at(app: FastAPI, scope: Scope) -> list[str]:
     """Return the methods that are allowed at a request's path."""
-    found: set[str] = set()
+    methods: set[str] = set()
     for route in all_routes(app):
         if route.matches(scope)[0] is not Match.NONE:
-            found |= route.methods or set()
-    return sorted(found | {"HEAD"} if "GET" in found else found)
+            methods |= route.methods or set()
+    return sorted(methods | {"HEAD"} if "GET" in methods else methods)
 
 
 def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
@@ -129,7 +129,8 @@ def problem(
     """Build an error response."""
     short = partial(shortened, max_chars=TEXT_MAX_CHARS)  # they may repeat what the client has sent
     shown = [
-        {"field": short(one.field), "message": short(one.message)} for one in fields[:FIELDS_MAX]
+        {"field": short(problem.field), "message": short(problem.message)}
+        for problem in fields[:FIELDS_MAX]
     ]
     error: dict[str, Any] = {"code": code, "message": short(message), "fields": shown}
     if hint:
@@ -197,7 +198,9 @@ def _of_http_error(request: Request, error: HTTPException) -> Response:
 def _of_invalid_request(error: RequestValidationError) -> Response:
     # The first part of a location is "body", "query" or "path", which isn't part of the field's
     # name.
-    errors = [{**one, "loc": one["loc"][1:] or one["loc"]} for one in error.errors()]
+    errors = [
+        {**problem, "loc": problem["loc"][1:] or problem["loc"]} for problem in error.errors()
+    ]
     return of_awa_error(invalid_fields("request", field_problems(errors, show_values=False)))
 
 

@@ -168,13 +168,16 @@ def _parse_parts(boundary: str, body: bytes) -> Form:
     pairs, files = [], {}
     for part in parts:
         head, _, content = part.partition(b"\r\n\r\n")
-        if (found := _PART.search(head)) is None:
+        if (disposition := _PART.search(head)) is None:
             raise invalid_field("form", "has a part without a name")
         try:
-            if found[2] is None:
-                pairs.append((found[1].decode(), content.decode()))
-            elif found[2]:  # the name is empty if no file was chosen
-                files[found[1].decode()] = found[2][:200].decode(errors="replace"), content
+            if disposition[2] is None:
+                pairs.append((disposition[1].decode(), content.decode()))
+            elif disposition[2]:  # the name is empty if no file was chosen
+                files[disposition[1].decode()] = (
+                    disposition[2][:200].decode(errors="replace"),
+                    content,
+                )
         except UnicodeDecodeError:
             raise invalid_field("form", "is not UTF-8 text") from None
     form = _checked(pairs)

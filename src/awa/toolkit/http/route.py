@@ -125,8 +125,8 @@ def _parse(body: bytes, model: type[BaseModel] | None) -> Any:
     try:
         return model.model_validate(value)  # FastAPI doesn't validate an instance again
     except PydanticError as problem:
-        found = field_problems(problem.errors(), show_values=False)
-        problems = [FieldProblem(one.field or "body", one.message) for one in found]
+        reported = field_problems(problem.errors(), show_values=False)
+        problems = [FieldProblem(cause.field or "body", cause.message) for cause in reported]
         raise invalid_fields("request", problems) from None
 
 

@@ -110,7 +110,7 @@ async def _find_stored(context: ServerContext, digest: bytes) -> Row | None:
 
     async def find(conn: Connection) -> list[Row | None]:
         wanted = digest, _logout_marker(digest)
-        return [await run.row(conn, "http/find_session", {"digest": one}) for one in wanted]
+        return [await run.row(conn, "http/find_session", {"digest": digest}) for digest in wanted]
 
     databases = databases_of(context, lambda member: member.reading(Use.SESSION), {})
     sessions, markers = zip(*(await each(databases, find)).values(), strict=True)

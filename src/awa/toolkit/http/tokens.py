@@ -86,17 +86,17 @@ class TokenTable:
     def find(self, presented: str) -> Token:
         """Return the entry for a token, or raise Unauthorized."""
         digest = hash_token(presented.strip()[: TOKEN_MAX_CHARS + 1])
-        found: Token | None = None
+        matching: Token | None = None
         for token in self.tokens:
             if hmac.compare_digest(token.digest, digest):
-                found = token
+                matching = token
         # A listed hash may be that of a short token, or of an unset variable.
-        if found is None or len(presented.strip()) < TOKEN_MIN_CHARS:
+        if matching is None or len(presented.strip()) < TOKEN_MIN_CHARS:
             raise Unauthorized(
                 "the API token is unknown",
                 hint="ask the administrator of this server for a token",
             )
-        return found
+        return matching
 
 
 def hash_token(token: str) -> bytes:
