@@ -37,7 +37,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import runtimes
 from awa.core.errors import Conflict, DatabaseError, NotFound
-from awa.core.fleet.gather import SOLE, Databases, as_databases, gather, is_fleet, only, sole
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only, sole
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
 from awa.core.query import near_matches
 from awa.core.query.secrets import mask_filters
@@ -73,7 +73,7 @@ def _for_each_part(
         refusals: dict[str, Conflict] = {}
 
         async def apply(name: str, conn: Connection) -> Row | None:
-            if name == SOLE:
+            if not is_member(name):
                 return dict(await action(conn, wanted, *args, **options))
             try:
                 await action(conn, wanted, *args, **options)
@@ -145,14 +145,12 @@ async def operations_page(
 
     All parts of an operation have the same `submitted_at`, so one cursor fits all databases.
     """
-    databases = as_databases(target)
-    listed = await gather(
-        databases,
-        lambda _, conn: read.operations_page(conn, state=state, limit=limit, cursor=cursor),
-    )
+    page_of = partial(read.operations_page, state=state, limit=limit, cursor=cursor)
+    if not is_fleet(databases := as_databases(target)):
+        async with sole(databases) as conn:
+            return await page_of(conn)
+    listed = await gather(databases, lambda _, conn: page_of(conn))
     pages = listed.check().results
-    if SOLE in pages:
-        return pages[SOLE]
     keys = {(row["submitted_at"], row["id"]) for rows, _ in pages.values() for row in rows}
     shown = sorted(keys, reverse=True)[:limit]
     by_id: dict[UUID, dict[str, Row]] = {operation_id: {} for _, operation_id in shown}
@@ -185,8 +183,9 @@ async def items_page(
 ) -> tuple[list[Item], str | None]:
     """Return the items by job id. In a fleet, each has its `database`, and so has the cursor."""
     items_of = partial(read.items_page, operation_id=operation_id, outcome=outcome, reason=reason)
-    if SOLE in databases:
-        return (await each(databases, partial(items_of, limit=limit, cursor=cursor)))[SOLE]
+    if not is_fleet(databases):
+        async with sole(databases) as conn:
+            return await items_of(conn, limit=limit, cursor=cursor)
     last_id, last_name = _BY_JOB_AND_DATABASE.decode(cursor) or (0, "")
 
     async def page(name: str, conn: Connection) -> tuple[list[Item], str | None]:
@@ -245,20 +244,20 @@ async def unmatched(databases: Databases, operation_id: UUID) -> Unmatched:
 async def present_hold(target: Target) -> Hold:
     """Return the hold of the first database that has one."""
     gathered = (await gather(target, lambda _, conn: control.present_hold(conn))).check()
-    if SOLE in gathered.results:
-        return gathered.results[SOLE]
     held = {name: row for name, row in gathered.results.items() if row["held"]}
-    return next(iter(held.values()), control.RELEASED) | {
+    of_fleet = next(iter(held.values()), control.RELEASED) | {
         "only_in": list(held) if len(held) < len(as_databases(target)) else [],
         "unreachable": gathered.unreachable,
     }
+    return gathered.merged(lambda _: of_fleet)
 
 
 async def _switch(action: Callable[..., Awaitable[Hold]], target: Target, **who: Any) -> Hold:
+    if not is_fleet(target):
+        async with sole(target) as conn:
+            return await action(conn, **who)
     # A Conflict means that a database has the requested state already.
     gathered = (await gather(target, lambda _, conn: action(conn, **who))).check(Conflict)
-    if SOLE in gathered.results:
-        return gathered.results[SOLE]
     return {**await present_hold(target), "unreachable": gathered.unreachable}
 
 
@@ -336,7 +335,7 @@ async def submit_missing(
 
 
 def _fleet(target: Target) -> Databases:
-    if SOLE in (databases := as_databases(target)):
+    if not is_fleet(databases := as_databases(target)):
         raise Conflict(
             "missing parts can only be submitted through the whole fleet",
             hint="leave out --database, or /db/NAME in the path",

@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Final, cast
 
 from awa.core.db.run import Row
-from awa.core.fleet.gather import SOLE, Gathered
+from awa.core.fleet.gather import Gathered, is_fleet
 from awa.rules.read import StoredRule
 from awa.toolkit import merge
 
@@ -20,8 +20,9 @@ def merged(gathered: Gathered[list[Row]]) -> list[StoredRule]:
 
 def _whole(parts: dict[str, Row], unreachable: dict[str, str]) -> Row:
     expected = {name: True for part in parts.values() for name in part.pop("in_databases") or ()}
-    if SOLE in parts:
-        return parts[SOLE]
+    if not is_fleet(parts):
+        (rule,) = parts.values()
+        return rule
     # A rule is active as long as one part is.
     first = min(parts.values(), key=lambda part: part["state"] != "active")
     swept = [part["swept_at"] for part in parts.values()]

@@ -20,7 +20,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
 from awa.core.errors import Conflict, NotFound, invalid_field
-from awa.core.fleet.gather import SOLE, Databases, Gathered, gather, only
+from awa.core.fleet.gather import Databases, Gathered, as_only, gather, is_fleet, only
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query import remarks
 from awa.core.query.secrets import refuse_hidden_fields
@@ -156,8 +156,8 @@ async def create(
         "filter": Jsonb(rule.filter.to_json()),
         "actor": None if actor is None else check_actor(actor),
         "reason": check_reason(reason),
-        "created_at": None if SOLE in databases else datetime.now(UTC),
-        "databases": None if SOLE in databases else list(databases),
+        "created_at": datetime.now(UTC) if is_fleet(databases) else None,
+        "databases": list(databases) if is_fleet(databases) else None,
     }
 
     async def store(conn: Connection) -> int:
@@ -247,7 +247,7 @@ async def change(
     Conflict if the rule has ended.
     """
     rule = await get(databases, rule_id)
-    parts = rule.get("databases", {SOLE: rule}).values()
+    parts = rule.get("databases", as_only(rule)).values()
     if any(part["state"] != "active" for part in parts):
         raise Conflict(f"rule {rule['id']} has ended", hint="create a new one")
     if spec is not None and not is_adjustable(rule["action"]):

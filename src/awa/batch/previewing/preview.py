@@ -37,13 +37,14 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError
 from awa.core.fleet import controls
 from awa.core.fleet.gather import (
-    SOLE,
     Databases,
     Gathered,
     as_databases,
+    as_only,
     borrowed,
     gather,
     is_fleet,
+    is_member,
     named_errors,
     only,
 )
@@ -170,7 +171,7 @@ async def _preview_part(
     family = await relatives.warnings(conn, operation.spec.relatives, count)
     findings = [text for text in part.findings if text not in warnings]
     part = replace(part, findings=findings + family)
-    if database != SOLE and operation.spec.fleet_warning:
+    if is_member(database) and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
     if report is not None:
         part = part.having(unmatched=report)
@@ -186,9 +187,10 @@ async def _preview_part(
 def added_up(gathered: Gathered[Part]) -> Preview:
     """Return the preview of all databases, in the form that `parts.py` describes."""
     parts = gathered.check().results
-    previews = {name: _in_words(part.seen, {SOLE: part}) for name, part in parts.items()}
-    if SOLE in parts:
-        return previews[SOLE]
+    previews = {name: _in_words(part.seen, as_only(part)) for name, part in parts.items()}
+    if not is_fleet(parts):
+        (whole,) = previews.values()
+        return whole
     seen = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
     for name, own in seen["databases"].items():
         own |= {field: previews[name][field] for field in ("consequences", "warnings")}

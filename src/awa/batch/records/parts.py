@@ -18,7 +18,7 @@ from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
-from awa.core.fleet.gather import SOLE, Databases, Gathered, gather
+from awa.core.fleet.gather import Databases, Gathered, as_only, gather, is_fleet, is_member
 from awa.core.fleet.nodes import node_of
 from awa.core.query.filter import JobFilter
 from awa.toolkit.merge import values
@@ -43,7 +43,7 @@ async def get(databases: Databases, operation_id: UUID) -> Operation:
 
 async def read_part(operation_id: UUID, name: str, conn: Connection) -> Row | None:
     """Return a database's part of an operation. A member of a fleet may have none."""
-    if name == SOLE:
+    if not is_member(name):
         return dict(await read.get(conn, operation_id))
     noted = await run.row(conn, "records/parts", {"ids": [operation_id]})
     return noted and {**await read.get(conn, operation_id), "fleet": noted["fleet"]}
@@ -70,8 +70,9 @@ def operation_of(
 
     `names` are the databases of the fleet. An operation doesn't wait for one that was removed.
     """
-    if SOLE in parts:
-        return cast("Operation", parts[SOLE])
+    if not is_fleet(parts):
+        (row,) = parts.values()
+        return cast("Operation", row)
     notes = [note for part in parts.values() if (note := part.pop("fleet"))]
     absent = (_in_all(notes, "databases") & names) - parts.keys()
     # These databases may be running their parts.
@@ -112,7 +113,7 @@ def operation_of(
 
 def parts_of(operation: Operation) -> Mapping[str, Operation]:
     """Return the parts by database. Outside a fleet, the operation is its own only part."""
-    return operation.get("databases", {SOLE: operation})
+    return operation.get("databases", as_only(operation))
 
 
 def _approval(parts: list[Row]) -> Row | None:

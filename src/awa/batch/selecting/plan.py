@@ -25,7 +25,7 @@ from awa.batch.operation import BatchOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, DatabaseError, FieldProblem, ValidationError, invalid_field
-from awa.core.fleet.gather import SOLE, Databases
+from awa.core.fleet.gather import Databases, as_only, is_fleet
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
 
@@ -322,8 +322,8 @@ def _fleet_text(packed: bytes) -> str:
 
 def tokens_in(token: str, databases: Databases) -> dict[str, str]:
     """Return the token of each previewed database, which checks its signature itself."""
-    if SOLE in databases:
-        return {SOLE: token}
+    if not is_fleet(databases):
+        return as_only(token)
     with suppress(ValueError, zlib.error, RecursionError):
         text, reader = str(token).strip(), zlib.decompressobj()
         packed = base64.urlsafe_b64decode(text.removeprefix(FLEET_PREFIX) + "==")

@@ -1,6 +1,7 @@
 """Ask several databases at once. One that is down holds up no other.
 
-A single database is a set of one with the name `SOLE`, and its errors are raised as they are.
+A single database is a set of one with the name `SOLE`, and its errors are raised as they are. Other
+modules tell it from a fleet with `is_fleet` and `is_member`.
 `Gathered.check` is the one rule for partial results.
 """
 
@@ -71,7 +72,7 @@ class Gathered(Generic[T]):
     @property
     def is_fleet(self) -> bool:
         """False for the outcome of a single database."""
-        return SOLE not in self.results
+        return is_fleet(self.results)
 
     def merged(self, merge: Callable[[Gathered[T]], Any]) -> T:
         """Return the result of a single database as it is, and `merge` those of a fleet."""
@@ -116,14 +117,19 @@ def as_databases(target: Target) -> Databases:
     return target if isinstance(target, Mapping) else as_only(lambda: nullcontext(target))
 
 
-def as_only(borrow: Borrow) -> Databases:
-    """Return the set of one for a database that isn't part of a fleet."""
-    return {SOLE: borrow}
+def as_only(value: T) -> dict[str, T]:
+    """Return a mapping by database for a database that isn't part of a fleet."""
+    return {SOLE: value}
 
 
 def is_fleet(target: Target | Mapping[str, object]) -> bool:
     """Return whether a target, or a mapping with a value for each database, is that of a fleet."""
     return isinstance(target, Mapping) and SOLE not in target
+
+
+def is_member(name: str) -> bool:
+    """Return whether the database with this name is part of a fleet."""
+    return name != SOLE
 
 
 def sole(target: Target) -> AbstractAsyncContextManager[Connection]:
@@ -140,7 +146,7 @@ def only(databases: Databases, names: Collection[str]) -> Databases:
 async def borrowed(target: Target) -> AsyncIterator[Databases]:
     """Yield the databases for several steps. A single database lends one connection for all."""
     databases = as_databases(target)
-    async with databases[SOLE]() if SOLE in databases else nullcontext(databases) as held:
+    async with nullcontext(databases) if is_fleet(databases) else sole(databases) as held:
         yield as_databases(held)
 
 
@@ -154,7 +160,7 @@ async def gather(
     databases = as_databases(target)
 
     async def connected(name: str) -> T:
-        async with databases[name]() if name == SOLE else responsive(databases[name]) as conn:
+        async with responsive(databases[name]) if is_member(name) else databases[name]() as conn:
             return await work(name, conn)
 
     return await for_each(databases, connected, others_wait_s=others_wait_s)
@@ -197,7 +203,7 @@ async def for_each(
 
 def with_name(name: str, error: AwaError) -> AwaError:
     """Add the name of the database to an error. Invalid input is invalid in all of them."""
-    if name != SOLE and "database" not in (error.details or {}):
+    if is_member(name) and "database" not in (error.details or {}):
         error.details = {**(error.details or {}), "database": name}
         if not isinstance(error, ValidationError):
             _reworded(error, f"database {name}: {error.message}")
