@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, ValidationError, invalid_field
-from awa.core.fleet.gather import SOLE, gather
+from awa.core.fleet.gather import gather
 from awa.core.query.count import AT_MOST_JOBS
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
@@ -98,7 +98,7 @@ async def count_by(
     outcome = (await gather(target, read)).check()
     parts = list(outcome.results.values())
     found = _merged(parts, by, limit, mask, is_whole=not outcome.unreachable)
-    if SOLE not in outcome.results:
+    if outcome.is_fleet:
         found["unreachable"] = outcome.unreachable
     return found
 

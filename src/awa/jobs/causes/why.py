@@ -10,7 +10,7 @@ from typing_extensions import TypedDict
 from awa.core.db.reading import clock
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
-from awa.core.fleet.gather import SOLE, Gathered, as_databases, gather
+from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
 from awa.core.query.narrowing import narrowed
@@ -104,7 +104,7 @@ async def explain(
 
     sample, found = await asyncio.to_thread(compare)
     explanation = _explanation(given, period, drawn, sample, found, mask=mask)
-    if SOLE not in drawn:
+    if is_fleet(drawn):
         explanation["unreachable"] = failed.unreachable | succeeded.unreachable
     return explanation
 
@@ -184,7 +184,7 @@ def _summary(period: Period, failures: int, successes: int, jobs: Count) -> str:
 
 def _remarks(drawn: Mapping[str, Drawn], sample: Sequence[Attempt]) -> Iterator[str]:
     counts = [f"{counted(one.jobs)} in {name}" for name, one in drawn.items() if one.rows]
-    if counts and SOLE not in drawn:
+    if counts and is_fleet(drawn):
         yield f"Failures by database: {', '.join(counts)}."
     # Failed jobs are kept longer than completed ones.
     first_s = min((one.at_s for one in sample if not one.has_failed), default=0.0)
