@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
+from uuid import UUID
 
 from fastapi import Request, Response
 
@@ -232,9 +233,9 @@ def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Comm
     return _commands(request, _cli(subject, options), "", subject | options, python)
 
 
-def undo_commands(request: Request, operation: Mapping[str, Any]) -> list[Command]:
+def undo_commands(request: Request, operation_id: UUID) -> list[Command]:
     """Return the commands that undo an operation."""
-    wanted = str(operation["id"])
+    wanted = str(operation_id)
     python = f"undo = await {_client(request)}.undo_batch_operation({wanted!r})"
     return _commands(request, f"bulk undo {wanted}", f"/{wanted}/undo", {}, python)
 

@@ -218,16 +218,14 @@ async def _since(target: Target, operation: Operation) -> dict[str, Any]:
         return {"since": None, "since_slow": error}
 
 
-def _commands(request: Request, operation: dict[str, Any]) -> list[Command]:
+def _commands(request: Request, operation: Operation) -> list[Command]:
     """Return the equivalent commands."""
     if operation["undo_of"] is None:
         return submit_commands(request, operation | {"filter": with_named_ids(operation["filter"])})
-    return undo_commands(request, {"id": operation["undo_of"]})
+    return undo_commands(request, operation["undo_of"])
 
 
-async def _description(
-    request: Request, operation: dict[str, Any], items: list[Item]
-) -> dict[str, Any]:
+async def _description(request: Request, operation: Operation, items: list[Item]) -> dict[str, Any]:
     """Return the filter and spec in words, or unchanged if this version can't parse them."""
     shown = with_named_ids(operation["filter"])
     try:

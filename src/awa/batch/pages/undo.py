@@ -89,5 +89,5 @@ async def _page(
         title=wording.headline(as_known(operation)),
         refused=refused,
         **form_context(request, form, refusal, check),
-        commands=undo_commands(request, operation),
+        commands=undo_commands(request, operation["id"]),
     )
