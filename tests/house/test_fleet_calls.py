@@ -5,6 +5,8 @@ import re
 
 import pytest
 
+from awa.apps.commands.table import PANELS
+from awa.toolkit.hints import PER_DATABASE
 from tests.house.walk import SOURCE
 
 INTERFACE = re.compile(r"(^|/)(\w+_)?(client|cli|api|pages|panels)(\.py$|/)|^apps/commands/")
@@ -21,6 +23,9 @@ IN_TURN = {
     "jobs/cli/enqueue.py": "shows the progress of each database",
     "queues/cli.py": "asks before it drains the queue of each database",
 }
+# Hints suggest these without --database.
+OF_A_PROCESS = {"bench", "celery", "demo", "dev", "maintenance", "serve", "worker"}
+OF_THE_FLEET = {"doctor", "enqueue", "migrate", "release", "status", "why"}
 
 
 def interfaces() -> dict[str, str]:
@@ -52,6 +57,11 @@ def test_no_interface_loops_over_databases() -> None:
 
 def test_only_listed_commands_run_in_turn() -> None:
     assert {name for name, text in interfaces().items() if "run_in_turn(" in text} == set(IN_TURN)
+
+
+def test_every_command_is_suggested_for_one_database_or_listed() -> None:
+    commands = {name for panel in PANELS.values() for name in panel}
+    assert commands - set(PER_DATABASE) == OF_A_PROCESS | OF_THE_FLEET, "see toolkit/hints.py"
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from awa.core.units.formatting import quantity
 from awa.monitoring.offers import Offer
-from awa.toolkit.fleet import for_database
+from awa.toolkit.hints import for_database
 
 NAMES_MAX: Final = 3
 # A report lists this many findings with the same code, and sums up the others.

@@ -6,14 +6,12 @@ A service takes a `Target` and returns the merged result. Write it for one conne
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
 from functools import update_wrapper, wraps
 from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
-    Final,
     Generic,
     ParamSpec,
     Protocol,
@@ -41,14 +39,6 @@ F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
 
 Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 """Returns the name of the database that holds an object."""
-
-# A search in quotes is left as it is. The id of a rule is the same in the whole fleet.
-_COMMAND: Final = re.compile(
-    r"((?<!\w)'[^'\n]*')|\bawa "
-    r"(?=(?:batch-ops|bulk|callback|cron|dlq|events|job|queue|storage|workflow) "
-    r"|rule (?!end|change))"
-)
-
 
 log = Log("awa.fleet")
 
@@ -148,12 +138,3 @@ def holder_of(read: Callable[[Connection], Awaitable[object]]) -> Locate:
         return next(iter(outcome.results or outcome.check(NotFound).results))
 
     return locate
-
-
-def for_database(text: str, name: str | None) -> str:
-    """Limit the command that a text suggests to one database, because the default is all."""
-    if name is None:
-        return text
-    variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
-    text = text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
-    return _COMMAND.sub(lambda match: match[1] or f"awa --database {name} ", text)

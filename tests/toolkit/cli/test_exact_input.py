@@ -13,7 +13,7 @@ from awa.batch.pages.form import read_operation
 from awa.core.errors import ValidationError
 from awa.core.units.times import typed_seconds
 from awa.toolkit.cli.raw_output import safe_to_print
-from awa.toolkit.fleet import for_database
+from awa.toolkit.hints import for_database
 from tests.fixtures.commands import Awa
 
 
@@ -109,6 +109,9 @@ def test_a_fleet_database_is_added_to_each_command_but_not_to_a_search() -> None
     assert for_database(text, "eu") == (
         "Don't wait: awa --database eu bulk retry 'error:\"awa job x\"', "
         "or awa --database eu dlq list"
+    )
+    assert for_database("awa rule show 1, awa rule end 1, awa migrate now", "eu") == (
+        "awa --database eu rule show 1, awa rule end 1, awa migrate now"
     )
 
 

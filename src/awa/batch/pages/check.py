@@ -35,7 +35,8 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.pages import go, go_to
-from awa.toolkit.fleet import Target, for_database
+from awa.toolkit.fleet import Target
+from awa.toolkit.hints import for_database
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form

@@ -9,7 +9,7 @@ from awa.core.errors import AwaError, NotFound
 from awa.core.fleet.gather import Gathered, without_name
 from awa.toolkit.cli.errors import ErrorReport, ReportedError, describe
 from awa.toolkit.cli.output import Column, Output
-from awa.toolkit.fleet import for_database
+from awa.toolkit.hints import for_database
 
 DATABASE_COLUMN: Final = Column("database", "DATABASE", plain=True)
 

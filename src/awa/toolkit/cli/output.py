@@ -26,7 +26,7 @@ from awa.core.query.shown import shown as without_secrets
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.fleet import for_database
+from awa.toolkit.hints import for_database
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
