@@ -7,9 +7,9 @@ from tests.proofs import (
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
-READ_TOMBSTONES = "taken := taken - awa.tombstones_within(p_lane, taken);"
+READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
 
-TRY_LANE = "IF NOT awa.take_lock(4712, p_lane) THEN RETURN; END IF;"
+TRY_LANE = "IF NOT awa.take_lock(4712, p_lane) THEN RETURN NULL; END IF;"
 
 READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
@@ -17,7 +17,7 @@ AFTER_SNAPSHOT = "IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot')
 
 READ_HEAD = "g.last_txid, g.current_slot, pg_current_snapshot()\n"
 
-HEAD_INTO = "ids_until, open_slot, snap\n      FROM awa.ring g\n"
+HEAD_INTO = "ids_until, head.open_slot, head.snap\n      FROM awa.ring g\n"
 
 MUTATIONS = (
     Mutation(
@@ -27,7 +27,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim writes a row for each slot of its pending jobs",
-        (Rewrite("200_claim_lane", "o_jobs = 0 AND found.plain", "found.plain"),),
+        (Rewrite("200_claim_lane", "IF o_jobs = 0 THEN o_slot", "IF true THEN o_slot"),),
         test_claim_heads.test_claim_returns_a_pending_job_and_a_new_one_of_another_slot,
     ),
     Mutation(
@@ -36,8 +36,8 @@ MUTATIONS = (
             Rewrite(
                 "200_claim_lane",
                 READ_TOMBSTONES,
-                "taken := taken - awa.tombstones_within(p_lane, taken)"
-                " * int8multirange(int8range(NULL, head_cursor));",
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * int8multirange(int8range(NULL, head.cursor));",
             ),
         ),
         test_claim_and_move.test_move_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -48,8 +48,8 @@ MUTATIONS = (
             Rewrite(
                 "200_claim_lane",
                 READ_TOMBSTONES,
-                "taken := taken - awa.tombstones_within(p_lane, taken)"
-                " * (int8multirange(int8range(NULL, NULL)) - head_owed);",
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * (int8multirange(int8range(NULL, NULL)) - head.owed);",
             ),
         ),
         test_claim_and_move.test_move_of_a_pending_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -60,8 +60,8 @@ MUTATIONS = (
             Rewrite(
                 "200_claim_lane",
                 READ_TOMBSTONES,
-                "taken := taken - awa.tombstones_within(p_lane, taken)"
-                " * (head_owed + int8multirange(int8range(head_cursor, NULL)));",
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * (head.owed + int8multirange(int8range(head.cursor, NULL)));",
             ),
         ),
         test_claim_and_move.test_move_of_a_late_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -71,8 +71,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "LIMIT p_limit - o_jobs FOR UPDATE SKIP LOCKED",
-                "LIMIT p_limit - o_jobs",
+                "LIMIT p_limit FOR UPDATE SKIP LOCKED",
+                "LIMIT p_limit",
             ),
         ),
         test_claim_and_move.test_job_locked_by_a_move_is_not_claimed,
@@ -93,8 +93,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "LIMIT p_limit - o_jobs FOR UPDATE SKIP LOCKED",
-                "LIMIT p_limit - o_jobs",
+                "LIMIT p_limit FOR UPDATE SKIP LOCKED",
+                "LIMIT p_limit",
             ),
         ),
         test_claim_and_move.test_claimed_job_is_not_moved,
@@ -125,10 +125,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "owed := owed + awa.passed_over(p_lane, cursor_, window_end, found.seqs, found.n, "
-                "snap, trusted);",
-                "IF o_jobs > 0 THEN owed := owed + awa.passed_over("
-                "p_lane, cursor_, window_end, found.seqs, found.n, snap, trusted); END IF;",
+                "owed := owed + fresh.passed;",
+                "IF o_jobs > 0 THEN owed := owed + fresh.passed; END IF;",
             ),
         ),
         test_claim_and_move.test_locked_job_stays_pending_when_the_head_of_an_idle_lane_is_renewed,
@@ -150,18 +148,19 @@ MUTATIONS = (
         (
             Rewrite("200_claim_lane", TRY_LANE, ""),
             Rewrite("200_claim_lane", READ_HIGH, ""),
+            Rewrite("200_claim_lane", "alone boolean;", "alone boolean; is_free boolean;"),
             Rewrite("200_claim_lane", READ_HEAD, READ_HEAD.replace("\n", ", free.lane\n")),
             Rewrite(
                 "200_claim_lane",
                 HEAD_INTO,
-                "ids_until, open_slot, snap, at_limit\n      FROM awa.ring g CROSS JOIN (SELECT"
+                "ids_until, head.open_slot, head.snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
                 " length(awa.pause_point('claim.before_snapshot')::text),"
                 " awa.take_lock(4712, p_lane) AS lane OFFSET 0) free\n",
             ),
             Rewrite(
                 "200_claim_lane",
                 AFTER_SNAPSHOT,
-                "IF NOT at_limit THEN RETURN; END IF; at_limit := false;",
+                "IF NOT is_free THEN RETURN NULL; END IF;",
             ),
         ),
         test_claim_heads.test_head_is_read_in_a_later_statement_than_the_lanes_lock,

@@ -80,7 +80,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "IF p_ruled OR pg_snapshot_xmax(head_seen) > pg_snapshot_xmax(snap) THEN",
+                "IF p_ruled OR pg_snapshot_xmax(seen) > pg_snapshot_xmax(head.snap) THEN",
                 "IF p_ruled THEN",
             ),
         ),

@@ -6,7 +6,7 @@ from tests.proofs import (
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
-SHOWN_BY_SNAPSHOT = "(r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))"
+SHOWN_BY_SNAPSHOT = "(r.lane_seq < p_head.trusted OR pg_visible_in_snapshot(r.txid, p_head.snap))"
 
 BEFORE_TOMBSTONES = "PERFORM awa.pause_point('claim.before_tombstones');"
 
@@ -15,7 +15,7 @@ PAUSE_POINT = "CREATE OR REPLACE FUNCTION awa.pause_point(place text)"
 MUTATIONS = (
     Mutation(
         "a claim is alone only if all older transactions have ended",
-        (Rewrite("200_claim_lane", "= pg_snapshot_xmin(snap)", "= pg_snapshot_xmax(snap)"),),
+        (Rewrite("200_claim_lane", "xmin(head.snap)", "xmax(head.snap)"),),
         test_open_transactions.test_job_of_a_transaction_listed_as_running_is_late,
     ),
     Mutation(
@@ -29,7 +29,7 @@ MUTATIONS = (
             Rewrite(
                 "200_claim_lane",
                 BEFORE_TOMBSTONES,
-                BEFORE_TOMBSTONES + " snap := pg_current_snapshot();",
+                BEFORE_TOMBSTONES + " head.snap := pg_current_snapshot();",
             ),
         ),
         test_open_transactions.test_job_committed_while_a_claim_holds_its_locks_is_late,
@@ -50,13 +50,13 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "head_seen, snap, trusted);",
-                "head_seen, pg_current_snapshot(), trusted);",
+                "seen, head.snap, head.trusted);",
+                "seen, pg_current_snapshot(), head.trusted);",
             ),
             Rewrite(
                 "200_claim_lane",
-                "p_limit, snap, trusted);",
-                "p_limit, pg_current_snapshot(), trusted);",
+                "p_limit, head.snap, head.trusted);",
+                "p_limit, pg_current_snapshot(), head.trusted);",
             ),
         ),
         test_open_transactions.test_late_job_committed_after_the_claims_snapshot_is_claimed_once,
@@ -88,10 +88,10 @@ MUTATIONS = (
         (
             Rewrite(
                 "200_claim_lane",
-                "awa.late_positions(p_lane, head_cursor,",
+                "awa.late_positions(p_lane, head.cursor,",
                 "awa.late_positions(p_lane, 9223372036854775807,",
             ),
-            Rewrite("200_claim_lane", "ELSIF head_alone", "ELSIF false"),
+            Rewrite("200_claim_lane", "ELSIF alone IS NOT TRUE", "ELSIF true"),
         ),
         test_open_transactions.test_new_jobs_beyond_the_cursor_are_claimed_once_in_several_claims,
     ),
