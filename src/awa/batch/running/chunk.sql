@@ -21,8 +21,8 @@ SELECT set_config('synchronous_commit', 'off', true),
 --   kind_filter  true: the conditions on the kind
 --   skip_reason  null, unless batch/consequences skips jobs that have a tie
 --   jobs         job_places; job_rows if the filter reads more than queue, priority and state
---   alike        kinds/relocate_alike; for other kinds, none_alike
---   apply        kinds/relocate: the statement of the kind
+--   alike        the statement relocate_alike of kinds/relocate.sql; for other kinds, none_alike
+--   apply        the kind's own statement: relocate, in the same file
 WITH picked AS MATERIALIZED (
     SELECT * FROM awa.picked_chunk()
 ), outside AS MATERIALIZED (
