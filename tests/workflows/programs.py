@@ -180,7 +180,8 @@ class World:
         """Let something happen to a replay that is kept from suspending, if it has come to rest."""
         replay = self.replay
         due_s = replay.events.next_due_s
-        if len(replay.running) == 1 and not replay.steps and (due_s is None or due_s > self.now_s):
+        is_busy = len(replay.running) != 1 or replay.steps or replay.up_to_losers
+        if not is_busy and (due_s is None or due_s > self.now_s):
             self.happen()
         return self.loaded()
 

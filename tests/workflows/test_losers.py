@@ -94,6 +94,40 @@ async def test_refund_waits_for_the_handler_of_a_child(client, way):
     assert effects == ["charge", "refund"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["step", "child"])
+async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(client, way):
+    bank, is_done = Bank(client, "task"), asyncio.Event()
+
+    @client.task(queue="bank")
+    async def refund() -> None:
+        bank.effects.append("refund")
+
+    async def pay_or_refund():
+        await awa.first(bank.charge.run(), awa.receive("stop"))
+        await (refund.run() if way == "child" else awa.step(bank.effects.append, "refund"))
+        is_done.set()
+
+    async def report() -> None:
+        await is_done.wait()
+
+    @client.workflow(queue="bank")
+    async def beside():
+        await awa.gather(pay_or_refund(), awa.step(report))
+
+    job = await beside.enqueue()
+    try:
+        await client.start([("bank", 3)])
+        await eventually(lambda: bank.charges)
+        await client.signal(job, "stop")
+        await eventually(bank.running.is_cancelled)
+        assert bank.effects == []
+    finally:
+        bank.may_end.set()
+    await client.result(job, timeout=60)
+    assert bank.effects == ["charge", "refund"]
+
+
 class Bank:
     """A workflow that refunds if its charge fails. The charge runs until `may_end` is set."""
 
@@ -102,13 +136,14 @@ class Bank:
         self.may_end = threading.Event()
 
         def pay() -> None:
-            self.charges.append(awa.current_job().id)
+            self.running = awa.current_job()
+            self.charges.append(self.running.id)
             if self.charges[1:]:
                 raise awa.TerminalError("a charge is under way")
             self.may_end.wait(60)
             self.effects.append("charge")
 
-        charge = client.task(queue="bank", max_attempts=1)(pay)
+        charge = self.charge = client.task(queue="bank", max_attempts=1)(pay)
 
         @client.workflow(queue="bank")
         async def payment():
@@ -131,6 +166,9 @@ class Bank:
         await eventually(lambda: self.charges)
         return job
 
+    async def is_in(self, job_id, *states):
+        return (await self.client.get_job(job_id)).state in states
+
     async def has_refunded(self, now=None):
         await drain(self.client, "flows", now=now)
         return "refund" in self.effects
@@ -141,17 +179,14 @@ class Bank:
 async def test_refund_waits_for_a_handler_whose_job_has_ended(client, way):
     bank = Bank(client, way)
 
-    async def is_in(job_id, *states):
-        return (await client.get_job(job_id)).state in states
-
     try:
         job = await bank.charging(**{"deadline_seconds": 2} if way == "deadline" else {})
         if way != "deadline":
             await client.cancel(bank.charges[0])
-        await eventually(partial(is_in, bank.charges[0], "cancelled", "failed"))
+        await eventually(partial(bank.is_in, bank.charges[0], "cancelled", "failed"))
         if way == "own step":
             await client.retry(job.id)
-            await eventually(partial(is_in, job.id, "scheduled", "completed"))
+            await eventually(partial(bank.is_in, job.id, "scheduled", "completed"))
         assert not await bank.has_refunded()
     finally:
         bank.may_end.set()

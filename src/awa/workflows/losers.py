@@ -1,15 +1,21 @@
-"""Stop a replay before it goes on without children that have lost a race or timed out.
+"""Hold a replay before it goes on without children that have lost a race or timed out.
 
-The next replay only begins when their handlers have ended, so no refund comes before its charge.
+It only continues when their handlers have ended, so no refund comes before its charge. It usually
+stops, which frees its slot. While a step of another branch runs, it waits in place.
 """
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+import asyncio
+from typing import Any, Final, TypeAlias
 
+from awa.core.support.waiting import Backoff
 from awa.workflows.journal import Entry
 
 Replay: TypeAlias = Any  # which is built on this module
+
+LOOK_FIRST_S: Final = 0.05
+LOOK_MAX_S: Final = 1.0
 
 
 def new_losers(replay: Replay, *, is_call: bool) -> list[Entry]:
@@ -32,9 +38,25 @@ def stop_for_losers(replay: Replay, losers: list[Entry]) -> None:
         return
     # A replay can't stop before its steps end, and one that races this branch may never do so.
     if any(not (step.done() or step.cancelling()) for step in replay.running):
+        if not replay.host.verifies and not replay.unreached.entries:
+            for entry in losers:
+                replay.add(entry)
+            replay.add_round()
+            replay.up_to_losers = list(replay.new)
         return
     for entry in losers:
         replay.add(entry)
     if replay.unreached.entries:  # new children may repeat these, and no probe has checked that
         replay.new = {key: new for key, new in replay.new.items() if new.is_kept or not new.jobs}
     replay.stop(None)
+
+
+async def wait_for_losers(replay: Replay) -> None:
+    """Record the entries that cancel children but no later ones, and wait for these children."""
+    keys = replay.up_to_losers
+    await replay.record_entries(replay.host, [replay.new[key] for key in keys if key in replay.new])
+    pause = Backoff(LOOK_FIRST_S, LOOK_MAX_S)
+    while (await replay.host.load()).stopping_steps:  # noqa: ASYNC110 -- only the database knows
+        await asyncio.sleep(pause.advance())
+    if replay.up_to_losers is keys:  # otherwise, more children have lost meanwhile
+        replay.up_to_losers = []

@@ -35,7 +35,7 @@ from awa.workflows.errors import (
 from awa.workflows.events import Events
 from awa.workflows.journal import OUTCOME, Entry, Journal, Signal
 from awa.workflows.listening import Listening
-from awa.workflows.losers import new_losers, stop_for_losers
+from awa.workflows.losers import new_losers, stop_for_losers, wait_for_losers
 from awa.workflows.unreached import Unavailable, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
@@ -124,6 +124,7 @@ class Replay:
         self.unawaited: dict[str, ref[Any]] = {}  # calls that were made, but haven't started
         # Entries that cancel children. They count once the workflow goes on without them.
         self.given_up: list[Entry] = []
+        self.up_to_losers: list[str] = []  # new entries, after which it has to wait; see `losers`
         self.unreached = Unreached(journal.entries.values(), workflow.removed)
         self.has_added = self.has_on_cancel = self.has_enqueued = self.has_losers = False
         self.awaited_steps: dict[str, None] = {}
@@ -154,16 +155,22 @@ class Replay:
 
     async def record(self, host: Host) -> None:
         """Record all new entries. Effects that depend on them can begin afterwards."""
+        while self.up_to_losers:
+            await wait_for_losers(self)
         self.add_round()
         if self.has_on_cancel and (entry := host.announce_steps()) is not None:
             self.new[entry.key] = entry
-        if entries := list(self.new.values()):
-            self.listening.given_up.clear()
-            for entry in entries:
-                entry.is_kept = True
-            await host.record(entries)
-            for entry in entries:
-                del self.new[entry.key]
+        if self.new:
+            await self.record_entries(host, list(self.new.values()))
+
+    async def record_entries(self, host: Host, entries: list[Entry]) -> None:
+        """Record some of the new entries."""
+        self.listening.given_up.clear()
+        for entry in entries:
+            entry.is_kept = True
+        await host.record(entries)
+        for entry in entries:
+            del self.new[entry.key]
 
     def add_round(self) -> None:
         """Add the events that have led to the new entries."""

@@ -23,6 +23,7 @@ from awa.workflows.deadlines import EXPIRED
 from awa.workflows.errors import Continuing, Stopped, Suspended, WaitFailed, WorkflowChanged
 from awa.workflows.inline import Step
 from awa.workflows.journal import FIRST, OUTCOME, Entry
+from awa.workflows.losers import wait_for_losers
 from awa.workflows.probe import probe
 from awa.workflows.replay import UNHANDLED, Host, Replay
 
@@ -154,6 +155,8 @@ class _Runner:
                     replay.note_stop(replay.branches.refusal)
                 if replay.outcome or replay.branches.root.has_ended or not await self._advance():
                     break
+        if replay.up_to_losers and replay.outcome is None:
+            await replay.branches.guarded(wait_for_losers(replay))
         # What has begun is recorded, so that it doesn't run again.
         while replay.running:
             await replay.branches.guarded(self._outlast_steps())
