@@ -22,6 +22,7 @@ from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.actions import ACTIONS
 from awa.testing import drain
 from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, undone, value
+from tests.fixtures.waiting import eventually
 from tests.rules import kit as rules
 
 WORK = {"kind": "work"}
@@ -129,6 +130,14 @@ async def test_edit_warns_about_jobs_that_a_limit_has_parked(world):
     assert len(await rules.take(world)) == 1
     seen = await preview(world.conn, "remove_tags", WORK, {"tags": ["acme"]})
     assert said(seen) == [("held", 2, None)]
+
+
+async def test_move_warns_about_later_jobs_that_leave_a_limit(world):
+    await add_scheduled(world.conn, 2, queue="a")
+    await rules.create(world, "limit", {"max_running": 1}, queue="a")
+    (warning,) = (await preview(world.conn, "move_queue", WORK, {"queue": "b"}))["consequences"]
+    assert (warning["jobs"], "limit" in warning["text"], warning["without"]) == (2, True, None)
+    assert said(await preview(world.conn, "set_priority", WORK, {"priority": 1})) == []
 
 
 async def test_move_into_a_cancel_rule_is_announced(world):
@@ -262,3 +271,20 @@ async def test_edit_of_a_debounced_call_and_retry_after_errbacks_are_announced(d
     edit = await preview(conn, "edit_args", {"kind": "index"}, {"set": {"n": 8}})
     assert said(edit) == [("debounced", 1, None)]
     assert said(await preview(conn, "retry", WORK, {})) == [("chained", 1, None)]
+
+
+async def test_retry_after_on_failed_is_announced(database_url, conn):
+    async with awa.AsyncClient(database_url) as client:
+
+        async def decline(job):
+            raise awa.TerminalError("declined")
+
+        client.task(dict, kind="work", on_failed=lambda job: None)(decline)
+        client.task(dict, kind="plain")(decline)
+        for kind in ("work", "plain"):
+            await client.insert({}, kind=kind)
+        await client.start([("default", 1)])
+        failed = "SELECT count(*) = 2 FROM awa.jobs WHERE state = 'failed'"
+        await eventually(lambda: value(conn, failed))
+    assert said(await preview(conn, "retry", WORK, {})) == [("compensation", 1, None)]
+    assert said(await preview(conn, "retry", {"kind": "plain"}, {})) == []

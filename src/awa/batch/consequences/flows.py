@@ -59,6 +59,18 @@ _COMPENSATION_ENDS: Final = Case(
     "done will not be compensated.",
     needs_consent=True,
 )
+# Celery's tasks all have this hook, which only reports the failure.
+_HAS_ON_FAILED: Final = (
+    "j.state = 'failed' AND j.kind IN (SELECT unnest(r.on_failed) FROM awa.runtimes r)"
+    " AND NOT j.metadata ? 'celery'"
+)
+_FAILURE_HANDLED: Final = Case(
+    "The `on_failed` hook of {jobs} may have reacted to the failure already, for example with a "
+    "refund.",
+    _HAS_ON_FAILED,
+    hint=_HAS_ON_FAILED,
+    has_search=False,
+)
 
 FLOWS: Final[dict[str, Row]] = {
     "chained": {
@@ -102,7 +114,7 @@ FLOWS: Final[dict[str, Row]] = {
     "child": {
         STOPS: (
             Case(
-                _CHILDREN + "A cancelled child fails its step at once.",
+                _CHILDREN + "A cancelled child fails its step at once, or when its handler ends.",
                 "$tie AND awa.workflow_undo_s() = 0",
             ),
             Case(
@@ -204,6 +216,7 @@ FLOWS: Final[dict[str, Row]] = {
         ),
         MERGES: (irreplaceable("jobs of awa.on_cancel"),),
         DELETES: (replace(_COMPENSATION_ENDS, when="$tie AND j.state <> 'completed'"),),
-        RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+        RERUNS: (_FAILURE_HANDLED,),
+        RESTORES | EDITS | MOVES | TIMES: CARRIES,
     },
 }

@@ -25,15 +25,18 @@ _RULES_BEFORE: Final = f"awa.rules_of_job({columns_of('j')})"
 _RULES_AFTER: Final = f"awa.rules_of_job({columns_of('n')})"
 
 
-def _escapes(holding: str, *, in_rules: bool) -> Case:
+_RELEASES: Final = "This releases {jobs} that a rule holds"
+
+
+def _escapes(holding: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
     still_applies = "a.rule_id = b.rule_id AND a.value IS NOT DISTINCT FROM b.value"
     return Case(
-        "This releases {jobs} that a rule holds: awa rule show {detail}",
+        text + ": awa rule show {detail}",
         WILL_WAIT,
         detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE {holding} AND NOT EXISTS"
         f" (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold' OR {still_applies}))",
         in_rules=in_rules,
-        has_search=not in_rules,
+        has_search=not in_rules and text == _RELEASES,
     )
 
 
@@ -49,6 +52,11 @@ def _meets(action: str) -> Case:
 
 _RULED: Final[Cell] = (
     _escapes("b.holds", in_rules=False),
+    _escapes(
+        "b.action = 'limit' AND NOT b.holds",
+        in_rules=False,
+        text="This takes {jobs} out of a limit that would have applied when they start",
+    ),
     # A hold comes before a rule that changes jobs.
     _escapes("b.holds AND b.action <> 'hold'", in_rules=True),
     _meets("cancel"),
