@@ -262,3 +262,26 @@ async def test_lost_connection_costs_neither_a_step_nor_an_attempt(client, conn)
     done = "SELECT max(attempt) FROM awa.finished_jobs WHERE state = 'completed'"
     assert await eventually(lambda: value_of(conn, done), invariant=True) == 1, job
     assert calls == ["cut", "next"]
+
+
+async def test_short_lock_timeout_does_not_fail_the_record_of_a_step(client, conn):
+    has_waited = (
+        "SELECT count(*) FROM pg_locks WHERE relation = 'awa.workflow_steps'::regclass"
+        " AND pid <> pg_backend_pid() AND waitstart < clock_timestamp() - interval '50 ms'"
+    )
+
+    async def book(tx: awa.Transaction) -> None:
+        await tx.execute("SET LOCAL lock_timeout = '1ms'")
+        await conn.execute("BEGIN; LOCK awa.workflow_steps IN SHARE MODE")
+
+    @client.workflow(max_attempts=1)
+    async def booking():
+        await awa.step(book)
+
+    await booking.enqueue()
+    draining = asyncio.create_task(drain(client))
+    try:
+        await eventually(lambda: draining.done() or value_of(conn, has_waited))
+    finally:
+        await conn.execute("ROLLBACK")
+    assert [ran.outcome for ran in await draining] == ["completed"]

@@ -7,13 +7,14 @@
 --         objects, in which `attempt` is a subscript of these arrays, and their values; then the
 --         children as for awa.add_children, with the number of their entry instead of its id
 -- A call can be repeated. An entry that comes with its `id` and `children` must be new.
+-- It ignores the lock_timeout of the role, because the worker itself often has the lock of the claim.
 CREATE OR REPLACE FUNCTION awa.record_steps(
     p_runtime uuid, p_ids bigint[], p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
     p_entries jsonb, p_values json[],
     p_entry_nos int[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS int[]
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET jit = off SET lock_timeout = 0 AS $$
 DECLARE
     lost int[];
     step_ids bigint[];  -- 0 for entries that aren't added

@@ -13,7 +13,7 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.errors import NotFound
-from awa.core.fleet.gather import SOLE, gather
+from awa.core.fleet.gather import gather
 from awa.core.paging import BY_JOB
 from awa.core.query.masking import MASKED, NO_MASK, Mask
 from awa.core.states import JobState
@@ -328,7 +328,7 @@ async def add_waits(target: Target, jobs: Sequence[Row]) -> None:
     scheduled = [job for job in jobs if job["state"] == "scheduled"]
 
     async def add(database: str, conn: Connection) -> None:
-        own = {job["id"]: job for job in scheduled if job.get("database", SOLE) == database}
+        own = {job["id"]: job for job in scheduled if job.get("database", database) == database}
         async with bounded(conn, "counting the children of workflows", "search for fewer jobs"):
             for job_id, wait in (await waits(conn, list(own))).items():
                 own[job_id]["waits_for"] = wait
