@@ -290,6 +290,7 @@ async def culprit(client: awa.AsyncClient) -> None:
                 "watched": job.lane_seq if is_alone else None,
                 "runs_alone": is_alone,
                 "cleared": [],
+                "on_trial": False,
             }
             await run.count(conn, "engine/note_suspects", suspects)
             await world.rescue(stale_after_s=-1.0)

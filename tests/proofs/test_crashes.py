@@ -26,6 +26,7 @@ async def note(worker, suspects=(), watched=None, *, alone=False, cleared=()):
         "watched": watched and watched.lane_seq,
         "runs_alone": alone,
         "cleared": [job.lane_seq for job in cleared],
+        "on_trial": False,
     }
     return await run.count(worker.conn, "engine/note_suspects", params)
 

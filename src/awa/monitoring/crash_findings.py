@@ -1,29 +1,40 @@
 """Findings about workers that crash, and the jobs that cause it."""
 
 from collections.abc import Iterator, Mapping
+from shlex import quote
 from typing import Any, Final
 
+from awa.core.db import run
 from awa.core.db.reading import Query
-from awa.core.db.run import Row
-from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import SEPARATE_MAX, Finding, Severity, some
+from awa.core.db.run import Connection, Row
+from awa.core.engine.crashing import CRASHES_MAX, hold_s
+from awa.core.units.formatting import format_span
+from awa.monitoring.findings import Finding, Severity
 
 CRASH_WINDOW_S: Final = 15 * 60
 # Long enough for the morning after.
 CULPRIT_WINDOW_S: Final = 24 * 60 * 60
 EVENTS_MAX_ROWS: Final = 1_000
+COUNT_MAX_ROWS: Final = 100_000
 
 
 def queries() -> dict[str, Query[Any]]:
     """Return the queries for `about_crashes`."""
-    return {
+    return {"crashing_kinds": Query("monitoring/crashing_kinds", {}, list)} | {
         name: Query(f"monitoring/{name}", {"window_s": window_s, "max_rows": EVENTS_MAX_ROWS}, list)
         for name, window_s in (("crashes", CRASH_WINDOW_S), ("culprits", CULPRIT_WINDOW_S))
     }
 
 
+async def count(conn: Connection) -> int:
+    """Return the number of recent crashes that have interrupted jobs."""
+    params = {"window_s": CRASH_WINDOW_S, "max_rows": COUNT_MAX_ROWS}
+    return int(await run.value(conn, "monitoring/crash_count", params))
+
+
 def about_crashes(facts: Mapping[str, Any]) -> Iterator[Finding]:
-    """Report the jobs that were stopped for killing their worker, and recent crashes."""
+    """Report the kinds and jobs that kill workers, and recent crashes."""
+    yield from _kinds(facts["crashing_kinds"])
     yield from _culprits(facts["culprits"])
     if crashes := facts["crashes"]:
         last = crashes[0]
@@ -41,9 +52,37 @@ def about_crashes(facts: Mapping[str, Any]) -> Iterator[Finding]:
         )
 
 
+def _kinds(kinds: list[Row]) -> Iterator[Finding]:
+    """Report each kind that has crashed by itself, more often than one job can."""
+    for row in kinds:
+        if not row["is_proven"] or row["crashes"] <= CRASHES_MAX or row["only_job_id"]:
+            continue
+        kind, release = row["kind"], row["release"]
+        how = row["exit_reason"] or "was lost"
+        yield Finding(
+            "kind_crashes",
+            Severity.PROBLEM,
+            f"Jobs of the kind {kind} crash" + (f" in the release {release}" if release else ""),
+            f"They were running in {row['crashes']:,} of the last hour's crashes. "
+            f"{format_span(row['age_s'])} ago, the process {how}. {_containment(row)}",
+            "Fix the task or roll back. The worker's log has the stack of a segmentation fault.",
+            f"awa job list --kind={quote(kind)}",
+            subject=kind,
+            kind=kind,
+        )
+
+
+def _containment(row: Row) -> str:
+    if not row["failed_trials"] or row["last_place"] == "process":
+        return "Its jobs run in separate processes, so other kinds keep running."
+    if held_s := hold_s(row["failed_trials"]):
+        return f"Workers hold its jobs back for {format_span(held_s)}, and then try one."
+    return "If another of its jobs crashes a worker, workers hold the kind back."
+
+
 def _culprits(jobs: list[Row]) -> Iterator[Finding]:
     next_step = "Fix the cause, and then retry or discard the job. The other jobs keep running."
-    for job in jobs[:SEPARATE_MAX]:
+    for job in jobs:
         how = f" The process {job['exit']}." if job["exit"] else ""
         yield Finding(
             "culprit",
@@ -56,14 +95,4 @@ def _culprits(jobs: list[Row]) -> Iterator[Finding]:
             subject=str(job["id"]),
             kind=job["kind"],
             job_id=job["id"],
-        )
-    if others := jobs[SEPARATE_MAX:]:
-        yield Finding(
-            "culprit",
-            Severity.PROBLEM,
-            f"{quantity(len(others), 'more job')} killed a worker",
-            f"Kinds: {some(sorted({job['kind'] for job in others}))}.",
-            next_step,
-            "awa events --action worker.killed_by_job",
-            page="timeline",
         )

@@ -18,6 +18,8 @@ FAILURES_MIN: Final = 20
 FAILURE_SHARE: Final = 0.2
 FAILED_WINDOW_S: Final = 15 * 60
 FAILED_MAX_ROWS: Final = 10_000
+# These errors don't point to a service that is down.
+NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "WorkerLostError")
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
 _WHY: Final = " To find what the failures have in common, run awa why."
@@ -50,7 +52,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         at_least = "at least " if row["looked"] == FAILED_MAX_ROWS else ""
         # The message of an error may contain personal data, which must not reach a notice.
         error = f" with {row['error']}" if row["error"] else ""
-        fits_breaker = row["used_all_attempts"] and row["error"] != "TerminalError"
+        fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,

@@ -10,7 +10,7 @@ from markupsafe import Markup
 from awa import batch, rules, timeline
 from awa.core.engine import runtimes
 from awa.core.units import formatting
-from awa.monitoring import kinds
+from awa.monitoring import crash_findings, kinds
 from awa.monitoring.api import overview
 from awa.monitoring.failure_findings import FAILURE_SHARE
 from awa.monitoring.findings import in_numbers
@@ -90,12 +90,14 @@ async def overview_page(request: Request) -> Response:
         )
     async with reading(request) as conn:
         breaker_fits = await rules.breaker_fits(conn)
+        crashes = await crash_findings.count(conn)
     return render(
         request,
         "monitoring/overview.html",
         seen=seen,
         in_numbers=in_numbers,
         breaker_fits=breaker_fits,
+        crashes=crashes,
         severity_of={finding.code: finding.severity for finding in seen["diagnosis"]["findings"]},
         operation_headline=batch.headline,
         waiting=seen["totals"]["available"],

@@ -1,3 +1,80 @@
+-- Functions that record crashes, and find the kinds that cause them. See
+-- docs/adr/0084-crashing-kinds.md.
+
+-- Returns the crash of a runtime that is gone. No row if it ran no job, or was shutting down.
+-- index: those of awa.open_attempts, ready_entries (lane_id, lane_seq)
+-- bound: the runtime's open attempts
+CREATE OR REPLACE FUNCTION awa.crash_of(r awa.runtimes) RETURNS SETOF awa.crashes
+LANGUAGE sql VOLATILE AS $$
+    WITH running AS (
+        SELECT e.kind, e.job_id,
+               r.on_trial AND o.lane_seq = r.watched AND o.lane_seq = ANY (r.suspects) AS is_tried
+          FROM awa.open_attempts(r.id, r.open_since - interval '1 second') o
+         CROSS JOIN LATERAL (SELECT k.job_id, k.kind FROM awa.ready_entries k
+                              WHERE k.lane_id = o.lane_id AND k.lane_seq >= o.lane_seq
+                                AND k.lane_seq < o.lane_seq + 1 ORDER BY k.lane_seq LIMIT 1) e
+         WHERE NOT r.stopping AND (r.started IS NULL OR o.lane_seq = ANY (r.started))
+    )
+    SELECT CASE WHEN r.exit_reason IS NULL THEN r.heartbeat_at ELSE r.ended_at END,
+           CASE WHEN bool_or(j.is_tried) THEN 'trial' ELSE 'worker' END, r.release, r.started_at,
+           array_agg(DISTINCT j.kind), CASE count(*) WHEN 1 THEN min(j.job_id) END, r.exit_reason
+      FROM running j WHERE j.is_tried OR NOT EXISTS (SELECT FROM running t WHERE t.is_tried)
+    HAVING count(*) > 0;
+$$;
+
+-- Stores a crash, and deletes some that are older than a day. Workers check the kinds again.
+-- index: crashes_by_time
+-- bound: 100 rows
+CREATE OR REPLACE FUNCTION awa.add_crash(p_crash awa.crashes) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    DELETE FROM awa.crashes WHERE ctid = ANY (ARRAY(
+        SELECT c.ctid FROM awa.crashes c WHERE c.at < now() - interval '1 day'
+         ORDER BY c.at LIMIT 100 FOR UPDATE SKIP LOCKED));
+    INSERT INTO awa.crashes SELECT p_crash.*;
+    PERFORM pg_notify('awa_control', '{"crashes": true}');
+END $$;
+
+-- Returns the kinds that may have caused a crash in the last ten minutes, for each release.
+-- index: crashes_by_time, runtimes primary key, those of awa.crash_of
+-- bound: the newest 2,000 crashes of the last hour
+-- params: runtimes that the caller knows to be gone, although they still count as alive
+-- A kind is proven once a process that ran no other kind has crashed. That explains the earlier
+-- crashes that it was running in. A kind that was running in three others is a suspect, unless they
+-- all came at once, as when a host is lost.
+CREATE OR REPLACE FUNCTION awa.crashing_kinds(p_gone uuid[])
+RETURNS TABLE (release text, kind text, is_proven boolean, crashes int, seen_crashes int,
+               only_job_id bigint, failed_trials int, last_at timestamptz,
+               last_trial_at timestamptz, last_place text, exit_reason text)
+LANGUAGE sql VOLATILE AS $$
+    WITH recent AS MATERIALIZED (
+        (SELECT * FROM awa.crashes c WHERE c.at > now() - interval '1 hour'
+          ORDER BY c.at DESC LIMIT 2000)
+        UNION ALL
+        SELECT c.* FROM awa.runtimes r CROSS JOIN LATERAL awa.crash_of(r) c
+         WHERE r.id = ANY (p_gone) AND r.state = 'alive'
+    ), proven AS MATERIALIZED (
+        SELECT c.release, c.kinds[1] AS kind, min(c.at) AS since
+          FROM recent c WHERE c.place <> 'worker' GROUP BY 1, 2
+    ), charged AS (
+        SELECT c.*, k.kind FROM recent c CROSS JOIN LATERAL unnest(coalesce(
+            (SELECT array_agg(p.kind) FROM proven p
+              WHERE p.release IS NOT DISTINCT FROM c.release AND p.kind = ANY (c.kinds)
+                AND c.at <= p.since), c.kinds)) k(kind)
+    )
+    SELECT c.release, c.kind, bool_or(c.place <> 'worker'), count(*)::int,
+           count(c.exit_reason)::int,
+           CASE WHEN count(DISTINCT coalesce(c.job_id, 0)) FILTER (WHERE c.place <> 'worker') = 1
+                THEN min(c.job_id) FILTER (WHERE c.place <> 'worker') END,
+           (count(DISTINCT c.job_id) FILTER (WHERE c.place = 'trial'))::int, max(c.at),
+           max(c.at) FILTER (WHERE c.place = 'trial'),
+           (array_agg(c.place ORDER BY c.at DESC))[1],
+           (array_agg(c.exit_reason ORDER BY c.at DESC))[1]
+      FROM charged c GROUP BY c.release, c.kind
+    HAVING max(c.at) > now() - interval '10 minutes'
+       AND (bool_or(c.place <> 'worker') OR count(*) >= 3 AND max(c.worker_started_at) > min(c.at));
+$$;
+
 CREATE OR REPLACE FUNCTION awa.add_crash_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -7,6 +84,7 @@ BEGIN
         jsonb_strip_nulls(jsonb_build_object('host', new.host, 'pid', new.pid, 'roles', new.roles,
                                              'exit', new.exit_reason, 'release', new.release)),
         'awa', NULL);
+    PERFORM awa.add_crash(c) FROM awa.crash_of(new) c;
     RETURN NULL;
 END $$;
 

@@ -60,6 +60,7 @@ class Jobs:
 @pytest.fixture
 def jobs(client, conn, monkeypatch):
     monkeypatch.setattr(suspects, "TURN_WAIT_S", 60.0)
+    monkeypatch.setattr(suspects, "TURN_S", 60.0)
     return Jobs(client, conn)
 
 
@@ -84,13 +85,6 @@ async def test_next_suspect_starts_when_one_has_outlasted_its_crashes(client, jo
     await start(client)
     await eventually(lambda: jobs.running == {"long", "next"})
     assert await jobs.recorded("cleared = suspects[:1], watched = suspects[2]") == (True, True)
-
-
-@pytest.mark.parametrize(
-    ("longest_s", "shared_by", "turn_s"), [(1, 1, 3), (1, 36, 1), (29.5, 100, 6), (1800, 50, 60)]
-)
-def test_turns_are_shorter_the_more_jobs_shared_the_crash(longest_s, shared_by, turn_s):
-    assert suspects.Suspect(None, Crashes(2, longest_s, shared_by), None).turn_s == turn_s
 
 
 async def test_suspect_without_a_turn_frees_its_slot(client, jobs, monkeypatch):

@@ -17,11 +17,17 @@ from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.apps.commands.supervise import STOPPING, report_errors, stopped_words, supervise
 from awa.apps.commands.worker_check import check
-from awa.apps.commands.worker_crashes import replace_for_suspects, store_crashes
+from awa.apps.commands.worker_crashes import (
+    prepare_for_crashes,
+    replace_for_suspects,
+    stand_in,
+    store_crashes,
+    vouch,
+)
 from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
-from awa.apps.supervisor.link import Place, SupervisorLink
+from awa.apps.supervisor.link import STAND_IN, Place, SupervisorLink
 from awa.apps.worker.event_loop import run_worker_loop
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.stacks import line_of_import_error
@@ -224,8 +230,11 @@ def run(
         return
     wanted = link.place.roles(wanted)
     with report_errors(link, debug=options.debug):
-        found = _load_application(client, log_format, debug=options.debug)
-        found = select_databases(found, options)
+        load = partial(_load_application, client, log_format, debug=options.debug)
+        found = select_databases(load(), options)
+        if link.place.number == STAND_IN:
+            stand_in(found, link)
+        prepare_for_crashes(found, link, load, options)
         specs = _queues(found, given) if "worker" in wanted else []
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
@@ -276,6 +285,7 @@ async def work(
                 if link is not None:
                     known: dict[str, Any] = dict(replies(client))
                     known["crashes"] = partial(store_crashes, client)
+                    known["vouch"] = partial(vouch, client, asyncio.get_running_loop())
                     link.started(client.settings.shutdown_timeout_s, known)
                 await stop.wait()
         finally:

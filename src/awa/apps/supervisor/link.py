@@ -31,6 +31,8 @@ PLACE_VARIABLE: Final = "AWA_WORKER_PROCESS"
 KILL_AFTER_S: Final = 4.0
 # The number of the process that runs maintenance and no handlers.
 MAINTENANCE: Final = 0
+# The number of a process that only sends the heartbeats of silent ones.
+STAND_IN: Final = -1
 # Without that process, one worker process leads, and another takes over if it dies.
 MAINTAINING_WORKERS: Final = 2
 
@@ -43,7 +45,7 @@ class Place:
 
     socket_fd: int
     number: int
-    """1 for the first worker process, or `MAINTENANCE`."""
+    """1 for the first worker process, `MAINTENANCE` or `STAND_IN`."""
     processes: int
     announce: bool
     """Print what the worker does. Only the first process that starts does so."""
@@ -78,7 +80,7 @@ class SupervisorLink:
             StartPage.of_process = StartPage(place.starts_fd)
             os.close(place.starts_fd)
         self._sending = threading.Lock()
-        self._replies: dict[str, Callable[..., Any]] = {}
+        self._replies: dict[str, Callable[..., Any]] = {"ping": lambda: True}
         self._shutdown_timeout_s = 0.0
         if place.processes > 1:  # for the log
             is_worker = place.number != MAINTENANCE
@@ -102,7 +104,7 @@ class SupervisorLink:
     def started(self, shutdown_timeout_s: float, replies: Mapping[str, Callable[..., Any]]) -> None:
         """Report that the worker runs. `replies` are called in this connection's thread."""
         self._shutdown_timeout_s = shutdown_timeout_s
-        self._replies = dict(replies)
+        self._replies.update(replies)
         self.send("started", {"shutdown_timeout_s": shutdown_timeout_s})
 
     def send(self, name: str, value: Any) -> None:

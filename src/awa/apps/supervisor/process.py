@@ -17,7 +17,7 @@ from uuid import UUID
 from pydantic import TypeAdapter
 
 from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, Place
-from awa.apps.worker.starts import new_file, read_starts
+from awa.apps.worker.starts import new_file, read_runtimes, read_starts
 from awa.apps.worker.status import WorkerStatus
 from awa.core.telemetry.metrics import Family
 
@@ -104,6 +104,15 @@ class WorkerProcess:
     def metrics(self) -> list[Family]:
         """The latest metrics that the process has sent."""
         return [Family(*family) for family in self.received.get("metrics") or ()]
+
+    @property
+    def silent_s(self) -> float:
+        """The time since the latest message."""
+        return monotonic() - self.responded_s
+
+    def runtimes(self) -> list[UUID]:
+        """Return the runtimes of the process while it lives."""
+        return [] if self._starts_file.closed else read_runtimes(self._starts_file)
 
     async def start(self) -> bool:
         """Wait until the worker runs. Returns False if the process ended instead."""

@@ -19,6 +19,7 @@ from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
 from awa.apps.supervisor.link import MAINTENANCE, Place
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
+from awa.apps.supervisor.silence import Silence
 from awa.apps.worker.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.logs import Log
@@ -104,8 +105,11 @@ class Supervisor:
         self._is_apart = self._wants_apart
         self.current.pop(MAINTENANCE, None)  # of the time before a reload
         first = await self._launch(1, announce=True)
-        # A job can kill the process before it has reported its start.
+        # A job can silence or kill the process before it has reported its start.
+        silence = Silence(self.processes, self._command, self._policy.blocked_max_s)
+        vouching = self._spawn(silence.run())
         if not await first.start() and not first.started_jobs:
+            vouching.cancel()
             raise StartFailed(first.exited.result(), first.received.get("failed"))
         self._spawn(self._crashes.run())
         self._spawn(self._keep(first))
@@ -249,7 +253,7 @@ class Supervisor:
         if not process.is_working:
             return None
         status = await process.status()
-        blocked_s = monotonic() - process.responded_s
+        blocked_s = process.silent_s
         if status is not None:
             blocked_s = max(blocked_s, status.loop_blocked_s)
         if blocked_s >= self._policy.blocked_max_s and not process.exited.done():

@@ -90,6 +90,7 @@ class Attempt:
         "progress",
         "recorded",
         "row",
+        "run_elsewhere",
         "runner",
         "saw_stop",
         "stopped_s",
@@ -117,7 +118,8 @@ class Attempt:
         self.stopped_s = 0.0  # monotonic clock, when `why` was set
         self.runner: asyncio.Task[None] | None = None  # only while the handler runs
         self.thread_id: int | None = None  # of a plain handler
-        # Set while the handler runs in another process.
+        # Set if the job's kind has a process of its own, and while a handler runs in any process.
+        self.run_elsewhere: Callable[[Attempt], Awaitable[object]] | None = None
         self.ask_for_stack: Callable[[], Awaitable[list[dict[str, Any]]]] | None = None
         self.recorded = False  # has a row in awa.attempts
         self.changes: dict[str, Any] | None = None  # all changes of the metadata
@@ -368,9 +370,7 @@ class HeldAttempts:
         return strays
 
     def beat_begins(self, recorded: Iterable[Attempt]) -> datetime:
-        """Return the `open_since` to send. `recorded` are the attempts that have a row in
-        awa.attempts.
-        """
+        """Return the `open_since` to send. The `recorded` attempts have a row in awa.attempts."""
         known = {attempt.row.lane_seq for attempt in recorded}
         marks = [self.db_now, *self._calls.values(), *self._unanswered]
         if self._began_since_beat is not None:

@@ -2,29 +2,33 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from awa.apps.worker.attempt import AttemptResult
 from awa.core.engine.claim import ClaimedJob
+from awa.core.engine.crashing import CRASHES_MAX
+from awa.core.units.formatting import quantity
 
 SUSPECT_FROM_CRASHES: Final = 2
 ALONE_FROM_CRASHES: Final = 3
-CRASHES_MAX: Final = 4
 # A little longer than in awa.crashes_of, which relies on workers to record each of its suspects.
 REMEMBERED_S: Final = 86_400 + 60
+RETURN_AFTER_S: Final = (1.0, 5.0)
 WORKER_KILLED: Final = "WorkerKilled"
 # The errors of attempts whose process of the pool died. Celery has a name of its own.
 _PROCESS_DEATHS: Final = ("ProcessDied", "WorkerLostError", WORKER_KILLED)
 
 
 class Crashes(NamedTuple):
-    """The crashes that a job was running in, its longest such attempt, and the jobs of the last."""
+    """The crashes that a job was running in, and its longest such attempt."""
 
     number: int = 0
     longest_s: float = 0.0
-    jobs: float = 1
+    was_seen: bool = False
+    """The last one has a signal or exit code, so it didn't take the supervisor down too."""
 
 
 def crashes_of(row: ClaimedJob) -> Crashes:
@@ -37,17 +41,40 @@ def crashes_of(row: ClaimedJob) -> Crashes:
         return Crashes()
     number = round(errors[-1]["crashes"])
     longest_s = max(_number(error.get("duration_s")) for error in errors[-number:])
-    return Crashes(number, longest_s, 1 + max(_number(errors[-1].get("shared_with")), 0))
+    return Crashes(number, longest_s, errors[-1].get("exit") not in (None, "was lost"))
 
 
 def stop_culprit(row: ClaimedJob, exit_reason: str) -> AttemptResult | None:
     """Return the failure of a job whose own process has died once too often, or None."""
-    deaths = 1 + sum(error.get("kind") in _PROCESS_DEATHS for error in _errors(row))
+    own = [error for error in _errors(row) if "shared_with" not in error]
+    deaths = 1 + sum(error.get("kind") in _PROCESS_DEATHS for error in own)
     if deaths < CRASHES_MAX and (deaths == 1 or row.attempt < row.max_attempts):
         return None
     text = f"this job killed its process {deaths} times: the last one {exit_reason}"
     error = {"kind": WORKER_KILLED, "error": text, "exit": exit_reason, "process_crashes": deaths}
     return AttemptResult("failed", error=error)
+
+
+def crash_in_process(row: ClaimedJob, exit_reason: str, jobs: int) -> AttemptResult:
+    """Return the end of an attempt whose kind's process has died while it ran this many jobs.
+
+    The rules are those of awa.judge_lost for a worker.
+    """
+    crashes = crashes_of(row).number + 1
+    error: dict[str, Any] = {"exit": exit_reason, "crashes": crashes}
+    if jobs == 1 and (crashes >= CRASHES_MAX or row.max_attempts == 1):
+        text = f"this job killed its worker: it ran alone when the process {exit_reason}"
+        text += f" (crash {crashes} of this job)" if crashes > 1 else ""
+        return AttemptResult("failed", error={**error, "kind": WORKER_KILLED, "error": text})
+    text = f"the process for the jobs of this kind {exit_reason}"
+    if jobs > 1:
+        text += f"; this job shared the crash with {quantity(jobs - 1, 'other job')}"
+        error["shared_with"] = jobs - 1
+    if row.max_attempts > 1:
+        text += "; the attempt does not count"
+        error["counts"] = False
+    error |= {"kind": "ProcessDied", "error": text}
+    return AttemptResult("retried", delay_s=random.uniform(*RETURN_AFTER_S), error=error)
 
 
 def _errors(row: ClaimedJob) -> list[dict[str, Any]]:

@@ -86,8 +86,13 @@ async def run_attempt(
         if on_start is not None:
             on_start(attempt, job)
         current = CURRENT_JOB.set(job)
-        attempt.runner = runner if task.is_async or task.in_process else None
-        result = await _call(attempt, task, threads, tasks.middleware, job)
+        elsewhere = attempt.run_elsewhere
+        attempt.runner = runner if (task.is_async or task.in_process) and not elsewhere else None
+        result = await (
+            elsewhere(attempt)
+            if elsewhere
+            else call_handler(attempt, task, threads, tasks.middleware, job)
+        )
     except asyncio.CancelledError as cancelled:
         return _stopped(attempt, cancelled), monotonic() - began_s
     except BaseException as problem:
@@ -122,7 +127,7 @@ def _unwanted(attempt: Attempt) -> AttemptResult | None:
     return None
 
 
-def _call(
+def call_handler(
     attempt: Attempt,
     task: Task[Any],
     threads: Threads,
@@ -133,7 +138,7 @@ def _call(
     if attempt.why is not None and attempt.why is StopReason.UNAWAITED:
         refuse_start(attempt)
     if middleware:
-        return middleware[0](job, partial(_call, attempt, task, threads, middleware[1:]))
+        return middleware[0](job, partial(call_handler, attempt, task, threads, middleware[1:]))
     if task.in_process and attempt.ledger.run_in_process is not None:
         return attempt.ledger.run_in_process(attempt, task, job)
     if task.is_async:
@@ -299,10 +304,10 @@ def _with_follow_ups(
 
 def is_final(attempt: Attempt, ending: AttemptResult) -> bool:
     """Return whether the job has failed for good."""
-    row = attempt.row
-    return ending.outcome == "failed" or (
-        ending.outcome == "retried" and row.attempt >= row.max_attempts
-    )
+    if ending.outcome != "retried":
+        return ending.outcome == "failed"
+    counts = ending.error is None or ending.error.get("counts") is not False
+    return counts and attempt.row.attempt >= attempt.row.max_attempts
 
 
 def _stopped(attempt: Attempt, cancelled: asyncio.CancelledError) -> AttemptResult:

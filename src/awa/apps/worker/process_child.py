@@ -7,6 +7,7 @@ the job run in the worker, so this process needs no database connection.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import pickle
 import signal
@@ -119,6 +120,15 @@ def unpack(reply: Reply) -> Any:
     cause = RemoteTraceback(error.get("traceback", ""))
     cause.report, cause.classes = report, classes
     raise value from cause
+
+
+async def reply_of(method: Callable[..., Any], args: Any, kwargs: Any) -> Reply:
+    """Call a method in the worker, and return the reply for the process that has asked."""
+    try:
+        value = method(*args, **kwargs)
+        return Reply(await value if inspect.isawaitable(value) else value)
+    except Exception as problem:
+        return pack_error(problem)
 
 
 def frame(message: object) -> bytes:

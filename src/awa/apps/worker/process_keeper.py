@@ -21,12 +21,13 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, NoReturn
 
+POOL_MODULE: Final = "awa.apps.worker.process_child"
 KILL_MAX_ROUNDS: Final = 100
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _READ_MAX_BYTES: Final = 4096
 
 
-def main(socket_fd: int, import_path: list[str]) -> None:
+def main(socket_fd: int, import_path: list[str], module: str = POOL_MODULE) -> None:
     """Start the pool process. Only that process returns."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
@@ -40,7 +41,7 @@ def main(socket_fd: int, import_path: list[str]) -> None:
     os.setpgid(0, 0)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     sys.path[:] = import_path
-    import_module("awa.apps.worker.process_child").serve(socket_fd, partial(_job, began_s))
+    import_module(module).serve(socket_fd, partial(_job, began_s))
 
 
 @contextmanager
@@ -123,4 +124,4 @@ def _exit_like(status: int) -> NoReturn:
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), sys.argv[2:])
+    main(int(sys.argv[1]), sys.argv[3:], sys.argv[2])

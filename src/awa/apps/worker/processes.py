@@ -6,21 +6,23 @@ Each process runs one handler at a time, so killing it affects no other job.
 from __future__ import annotations
 
 import asyncio
-import inspect
 import os
 import pickle
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Container
 from contextlib import nullcontext
+from operator import methodcaller
 from typing import Any, Final
 
 from awa.apps.worker import process_child as child
-from awa.apps.worker import process_keeper as keeper
 from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.cancellation import refuse_start, stop
 from awa.apps.worker.exceptions import ProcessDied
 from awa.apps.worker.expiry import refuse_expired
+from awa.apps.worker.process_deaths import Deaths
+from awa.apps.worker.process_kind import KindProcesses
+from awa.apps.worker.process_spawn import IMPORT_MAX_S, spawn_keeper
 from awa.apps.worker.process_turns import Turn, Turns
 from awa.apps.worker.stacks import Stack
 from awa.apps.worker.starts import uptime_s
@@ -28,19 +30,7 @@ from awa.core.job import JOB_COLUMNS, Job
 from awa.core.tasks.task import Task, Tasks
 from awa.core.units.formatting import describe_exit
 
-# Importing the application doesn't count towards a task's timeout.
-IMPORT_MAX_S: Final = 120.0
 EXIT_MAX_S: Final = 1.0
-
-
-async def spawn_keeper(connection: socket.socket) -> asyncio.subprocess.Process:
-    """Start a keeper in a new interpreter. Its process serves this connection."""
-    return await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", keeper.__file__, str(connection.fileno()), *sys.path),
-        stdin=asyncio.subprocess.PIPE,
-        pass_fds=(connection.fileno(),),
-        start_new_session=True,
-    )
 
 
 class Processes:
@@ -53,12 +43,14 @@ class Processes:
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
         self.waiting: set[Attempt] = set()
+        self.deaths = Deaths()
+        self.kinds = KindProcesses(self._turns.size, self.waiting, self.deaths)
         # Celery's worker forks its keepers instead. They need `pid`, `stdin` and `wait`.
         self.start_keeper: Callable[[socket.socket], Awaitable[Any]] = spawn_keeper
 
     def pids(self) -> list[int]:
         """Return the ids of the running processes."""
-        return [process.pid for process in self._all]
+        return [process.pid for process in self._all | self.kinds.all if process.pid]
 
     async def run(
         self,
@@ -113,9 +105,12 @@ class Processes:
                 if attempt.is_open():
                     attempt.ledger.note_start(attempt)
                 reply = await process.run(attempt, task, job, turn, kills=kills)
-            except BaseException:
+            except BaseException as problem:
                 process.kill()
+                if isinstance(problem, ProcessDied) and problem.exit_reason and not attempt.why:
+                    self.deaths.add([attempt], problem.exit_reason)
                 raise
+            self.deaths.clear(attempt.row.kind)
             is_last = isinstance(reply.value, child.Verbatim) and reply.value.is_last
             if len(self._idle) < self._turns.size and not is_last:
                 self._idle.append(process)
@@ -125,8 +120,8 @@ class Processes:
 
     async def close(self, timeout_s: float) -> None:
         """End all processes. Idle ones get a moment for their exit handlers."""
-        processes, timeout_s = list(self._all), min(timeout_s / 2, EXIT_MAX_S)
-        for end in (_Process.disconnect, _Process.kill) if processes else ():
+        processes, timeout_s = self._all | self.kinds.all, min(timeout_s / 2, EXIT_MAX_S)
+        for end in (methodcaller("disconnect"), methodcaller("kill")) if processes else ():
             for process in processes:
                 end(process)
             await asyncio.wait([process.exited for process in processes], timeout=timeout_s)
@@ -205,7 +200,9 @@ class _Process:
                             turn.note_wait(job_id, begins)
                         case "call", name, args, kwargs:
                             turn.note_wait(job.id, name == "wait_for_callback")
-                            self._send("reply", await _call(getattr(job, name), args, kwargs))
+                            self._send(
+                                "reply", await child.reply_of(getattr(job, name), args, kwargs)
+                            )
                             turn.note_wait(job.id, False)
         except ProcessDied as died:
             died.exit_reason = describe_exit(self.exited.result())
@@ -264,14 +261,6 @@ class _Process:
             how = describe_exit(await asyncio.shield(self.exited))
             raise ProcessDied(f"the process of the handler {how}") from None
         return pickle.loads(data)
-
-
-async def _call(method: Callable[..., Any], args: Any, kwargs: Any) -> child.Reply:
-    try:
-        value = method(*args, **kwargs)
-        return child.Reply(await value if inspect.isawaitable(value) else value)
-    except Exception as problem:
-        return child.pack_error(problem)
 
 
 def _cores() -> int:

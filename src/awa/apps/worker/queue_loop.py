@@ -12,7 +12,6 @@ from typing import Final
 from awa.apps.worker.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts, StopReason
 from awa.apps.worker.cancellation import Deadlines
 from awa.apps.worker.context import WorkerContext
-from awa.apps.worker.crashes import SUSPECT_FROM_CRASHES, crashes_of
 from awa.apps.worker.options import QueueOptions
 from awa.apps.worker.pacing import LimitWait, Rate, Retry
 from awa.apps.worker.runners import Runners
@@ -20,7 +19,6 @@ from awa.apps.worker.secrets import without_secrets
 from awa.apps.worker.slots import SharedSlots, Slots
 from awa.apps.worker.starts import uptime_s
 from awa.apps.worker.status import QueueStatus
-from awa.apps.worker.suspects import Suspect
 from awa.apps.worker.unknown_kinds import UnknownKinds, is_missing
 from awa.core.checks import QUEUE_DEFAULT
 from awa.core.db.errors import RuntimeGone, may_have_committed
@@ -175,6 +173,10 @@ class QueueLoop:
             self.suspects.remove(attempt)
             self._ended(attempt, ending, 0.0)
 
+    def put_off(self, attempt: Attempt, delay_s: float) -> None:
+        """Free the slot of a job that mustn't start yet. This doesn't count as an attempt."""
+        self._ended(attempt, AttemptResult("snoozed", delay_s=delay_s), 0.0)
+
     def attempts_ended(self) -> None:
         """Claim again if the queue waits for room under a limit."""
         self.holding.release()
@@ -293,24 +295,15 @@ class QueueLoop:
         known = self._known(attempts)
         if self._deadlines is not None:
             self._deadlines.add(known, self.options.deadline_seconds or 0.0)
-        if [attempt for attempt in known if attempt.row.errors]:
-            known = self._without_suspects(known)
-        if self._worker.suspects.probation.alone:
+        suspects = self._worker.suspects
+        if suspects.containment.is_active or [attempt for attempt in known if attempt.row.errors]:
+            known = [attempt for attempt in known if suspects.admit(attempt, self)]
+        if suspects.probation.alone:
             for attempt in known:
                 self._ended(attempt, RETURNED, 0.0)
             return
         self.runners.add(known)
         self._worker.watch_closely()
-
-    def _without_suspects(self, attempts: list[Attempt]) -> list[Attempt]:
-        """Make the jobs that may kill this process wait for their turn, and return the others."""
-        others = []
-        for attempt in attempts:
-            if (crashes := crashes_of(attempt.row)).number >= SUSPECT_FROM_CRASHES:
-                self._worker.suspects.add(Suspect(attempt, crashes, self))
-            else:
-                others.append(attempt)
-        return others
 
     def _known(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts whose kind has a task here, and end the others."""

@@ -64,8 +64,7 @@ log = Log("awa.worker")
 
 
 class Worker:
-    """One runtime in this process. `connect` opens the connection for notifications; None means
-    polling.
+    """One runtime in this process. `connect` opens the connection for notifications; None polls.
 
     `max_workers` is the number of slots for all queues together; None gives each queue its own.
     `schedules` are the names of those that the program `app` declares; they aren't retired while it
@@ -95,7 +94,7 @@ class Worker:
         self.threads = Threads()
         self.processes = Processes(tasks, settings.process_pool_size)
         self.lifetime: Lifetime | None = None
-        self.suspects = Suspects(self.pool, Probation(), self._is_idle)
+        self.suspects = Suspects(self, Probation(), self._is_idle)
         self.gate = Gate()
         self.callbacks = CallbackClient(self.pool, settings)
         self.journals = journals_in(pool, tasks)
@@ -129,9 +128,7 @@ class Worker:
         return self.ledger.runtime_id
 
     def status(self) -> WorkerStatus:
-        """Return the current state. May be called from any thread, even while the event loop is
-        blocked.
-        """
+        """Return the current state. Any thread may call it, even if the event loop is blocked."""
         queues = tuple(loop.status(self.settings.cancel_grace_s) for loop in self.queues.values())
         return WorkerStatus(
             self.runtime_id if hasattr(self, "ledger") else None,
@@ -151,6 +148,7 @@ class Worker:
         runtime_id = uuid4()
         try:
             self.ledger = await self._register(runtime_id)
+            await self.suspects.containment.start()
         except BaseException:
             try:
                 await self._unregister(runtime_id, UNWIND_S)  # the row may have been stored
@@ -165,6 +163,7 @@ class Worker:
             self._spawn(self._services, "pending follow-ups", pending.run)
             self._spawn(self._services, "new rules", self._new_rules.run)
             self._spawn(self._services, "suspects", self.suspects.run)
+            self._spawn(self._services, "crashing kinds", self.suspects.containment.run)
         if self._connect is not None and self._sleepers:
             listening = Listening(
                 self._connect,
@@ -315,8 +314,7 @@ class Worker:
     async def _join(self, timeout_s: float) -> None:
         """Wait for the handlers of all queues, unless `hurry` is called."""
         timeout_s, lost = max(timeout_s, 0.0), self._lost()
-        joining = [loop.runners.join(timeout_s, lost) for loop in self.queues.values()]
-        joined = asyncio.gather(*joining)
+        joined = asyncio.gather(*(q.runners.join(timeout_s, lost) for q in self.queues.values()))
         hurry = asyncio.create_task(self._hurry.wait())
         await asyncio.wait((joined, hurry), return_when=asyncio.FIRST_COMPLETED)
         hurry.cancel()
@@ -374,6 +372,8 @@ class Worker:
             log.debug("ignored a malformed notification: %r", error)
         if control.get("stacks") == str(self.ledger.runtime_id):
             self.heartbeat.stacks_soon()
+        if control.get("crashes"):
+            self.suspects.containment.check_soon()
         if control.get("rules"):
             self._new_rules.announce()
 

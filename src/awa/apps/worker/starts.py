@@ -45,6 +45,13 @@ def new_file() -> IO[bytes]:
     return file
 
 
+def read_runtimes(file: IO[bytes]) -> list[UUID]:
+    """Return the runtimes of a running process."""
+    table = os.pread(file.fileno(), _TABLE_BYTES, 0)
+    ids = (table[at : at + _ID_BYTES] for at in range(0, _TABLE_BYTES, _ID_BYTES))
+    return [UUID(bytes=runtime_id) for runtime_id in ids if runtime_id != _NO_ID]
+
+
 def read_starts(file: IO[bytes]) -> dict[UUID, list[int]]:
     """Return the runtimes of a process that has ended, and the positions of started attempts."""
     file.seek(0)

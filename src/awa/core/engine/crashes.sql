@@ -3,7 +3,7 @@
 -- index: runtimes primary key
 -- params: id, and the columns
 UPDATE awa.runtimes SET suspects = %(suspects)s::bigint[], watched = %(watched)s::bigint,
-       runs_alone = %(runs_alone)s, cleared = %(cleared)s::bigint[]
+       runs_alone = %(runs_alone)s, cleared = %(cleared)s::bigint[], on_trial = %(on_trial)s
  WHERE id = %(id)s AND state = 'alive'
 RETURNING true AS answer
 

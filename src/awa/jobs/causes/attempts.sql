@@ -8,6 +8,7 @@ NULL::uuid AS runtime_id, {failure} -> 'runtime_id' AS named_runtime
 -- name: has_failed
 -- params: since, until, not_failures
 j.errors <> '[]' AND coalesce({failure} ->> 'kind', '') <> ALL (%(not_failures)b::text[])
+AND {failure} -> 'counts' IS DISTINCT FROM 'false'
 AND ({failure} ->> 'at')::timestamptz <@ tstzrange(%(since)s::timestamptz, %(until)s::timestamptz)
 
 

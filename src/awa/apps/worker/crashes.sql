@@ -1,0 +1,40 @@
+-- name: earlier_runtimes
+-- Returns the other runtimes of a runtime's host that have been silent since it started.
+-- bound: the runtimes of the last day
+-- params: id
+SELECT o.id, o.pid FROM awa.runtimes r JOIN awa.runtimes o ON o.host = r.host
+ WHERE r.id = %(id)s AND o.state = 'alive' AND o.heartbeat_at < r.started_at
+
+
+-- name: crashing_kinds
+-- Returns the kinds that may crash the workers of a release.
+-- index: as awa.crashing_kinds
+-- params: release (null: workers without one), gone
+SELECT k.kind, k.is_proven, k.crashes, k.seen_crashes, k.failed_trials,
+       extract(epoch FROM now() - k.last_trial_at)::float8 AS trial_age_s
+  FROM awa.crashing_kinds(%(gone)s::uuid[]) k WHERE k.release IS NOT DISTINCT FROM %(release)s
+
+
+-- name: note_process_crash
+-- Records the crash of a process that a runtime has started for the handlers of one kind.
+-- index: runtimes primary key, as awa.add_crash
+-- params: id, kind, job_id (null: several jobs were running), exit_reason
+SELECT awa.add_crash((clock_timestamp(), 'process', r.release, r.started_at, ARRAY[%(kind)s::text],
+                      %(job_id)s::bigint, %(exit_reason)s::text)::awa.crashes)
+  FROM awa.runtimes r WHERE r.id = %(id)s
+
+
+-- name: has_runtime
+-- Returns whether a runtime is registered in this database.
+-- index: runtimes primary key
+-- params: id
+SELECT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(id)s) AS has_runtime
+
+
+-- name: vouch
+-- Renews the heartbeats of runtimes whose process is silent, although its supervisor sees it.
+-- index: runtimes primary key
+-- params: ids
+UPDATE awa.runtimes SET heartbeat_at = clock_timestamp()
+ WHERE id IN (SELECT r.id FROM awa.runtimes r WHERE r.id = ANY (%(ids)s::uuid[])
+                 AND r.state = 'alive' FOR NO KEY UPDATE SKIP LOCKED)
