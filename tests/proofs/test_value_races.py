@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.rules.kit import create, held, later, serve, states, story, take, take_ids, tenant
+from tests.rules.kit import DOWN, create, held, later, serve, states, story, take, take_ids, tenant
 
 NOISY = """
     INSERT INTO awa.rule_values (rule_id, value_key, value, state, due_at)
@@ -19,7 +19,7 @@ async def noisy(actor):
 async def opened(actor):
     await create(actor, "breaker", {"min_attempts": 1}, kind="k")
     await actor.enqueue()
-    await actor.finish(await actor.claim(), "retried", delay_s=0.0)
+    await actor.finish(await actor.claim(), "retried", delay_s=0.0, error=DOWN)
     await serve(actor)
     await actor.promote()
 
@@ -102,7 +102,7 @@ async def test_retry_of_a_probe_is_held(stage):
     await opened(worker)
     await later(worker, 5)
     (probe,) = await take(worker)
-    await worker.finish([probe], "retried", delay_s=0.0)
+    await worker.finish([probe], "retried", delay_s=0.0, error=DOWN)
     await worker.promote()
     assert await take_ids(worker) == []
 
@@ -114,7 +114,7 @@ async def test_wave_that_hasnt_started_is_held_when_the_breaker_opens_again(stag
     await later(worker, 5)
     await worker.finish(await take(worker))
     await serve(worker)
-    await worker.finish(await take(worker, 1), "retried")
+    await worker.finish(await take(worker, 2), "retried", error=DOWN)
     await serve(worker)
     assert await states(worker) == {None: "open"}
     assert await take_ids(worker) == []
@@ -126,7 +126,7 @@ async def test_attempt_that_is_ended_twice_counts_once(stage):
     await worker.enqueue(5)
     attempts = await worker.claim()
     for _ in range(2):
-        await worker.finish(attempts, "retried")
+        await worker.finish(attempts, "retried", error=DOWN)
     await serve(worker)
     assert await states(worker) == {}
 
@@ -147,7 +147,7 @@ async def test_closing_a_rule_deletes_the_value_that_the_watcher_is_adding(stage
     leader, operator = await stage.actors(2)
     rule = await create(leader, "breaker", {"min_attempts": 1}, kind="k")
     await leader.enqueue()
-    await leader.finish(await leader.claim(), "retried")
+    await leader.finish(await leader.claim(), "retried", error=DOWN)
     async with (
         stage.until_end() as afterwards,
         leader.stopped_at("rules.before_watch", leader.fetch("SELECT awa.sweep_rules(10)")),

@@ -9,6 +9,8 @@ from awa.core.db.reading import run_query
 from awa.rules import duties, service, states_query
 from awa.timeline import service as timeline
 
+DOWN = {"kind": "ConnectionError", "error": "down"}
+
 
 def on(conn):
     """Return a connection as the databases that the service takes."""
@@ -31,9 +33,15 @@ async def get(world, rule):
 
 
 async def serve(world):
-    """Do the leader's work until nothing is left."""
-    while await duties.serve(world.conn) >= duties.STEP_MAX_JOBS:
-        pass
+    """Do the leader's work until nothing is left. A breaker's first probe waits for five seconds,
+    so that a slow test doesn't meet it.
+    """
+    has_more = True
+    while has_more:
+        has_more = await duties.serve(world.conn) >= duties.STEP_MAX_JOBS
+        await world.conn.execute(
+            "UPDATE awa.rule_values SET due_at = since + '5 s' WHERE state = 'open' AND wave = 0"
+        )
 
 
 async def sweep_again(world):
@@ -104,3 +112,27 @@ async def later(world, seconds):
             moved = ", ".join(f"{name} = {name} - interval '{seconds} s'" for name in names.split())
             await world.conn.execute(f"UPDATE awa.{table} SET {moved}")
     await serve(world)
+
+
+async def fail(world, jobs, outcome="retried", **details):
+    return await world.finish(jobs, outcome, **({"error": DOWN, "delay_s": 3600.0} | details))
+
+
+async def attempt(world, jobs, outcome="retried", **details):
+    """Run new jobs once, and let the watcher see that."""
+    options = {name: details.pop(name) for name in ("tags", "metadata") if name in details}
+    ids = await world.enqueue(jobs, **options)
+    claimed = await take(world, jobs)
+    if outcome == "completed":
+        await world.finish(claimed)
+    else:
+        await fail(world, claimed, outcome, **details)
+    await serve(world)
+    return ids
+
+
+async def opened(world, **spec):
+    rule = await create(world, "breaker", spec, kind="k")
+    sleepers = await attempt(world, 20)
+    assert await states(world) == {None: "open"}
+    return rule, sleepers

@@ -6,10 +6,14 @@ import pytest
 
 from awa.rules import holding
 from tests.rules.kit import (
+    DOWN,
+    attempt,
     create,
     end,
+    fail,
     held,
     later,
+    opened,
     serve,
     states,
     story,
@@ -19,88 +23,10 @@ from tests.rules.kit import (
     tenants,
 )
 
-DOWN = {"kind": "ConnectionError", "error": "down"}
-
-
-async def fail(world, jobs, outcome="retried", **details):
-    return await world.finish(jobs, outcome, **({"error": DOWN, "delay_s": 3600.0} | details))
-
-
-async def attempt(world, jobs, outcome="retried", **details):
-    """Run new jobs once, and let the watcher see that."""
-    options = {name: details.pop(name) for name in ("tags", "metadata") if name in details}
-    ids = await world.enqueue(jobs, **options)
-    claimed = await take(world, jobs)
-    if outcome == "completed":
-        await world.finish(claimed)
-    else:
-        await fail(world, claimed, outcome, **details)
-    await serve(world)
-    return ids
-
-
-async def opened(world, **spec):
-    rule = await create(world, "breaker", spec, kind="k")
-    sleepers = await attempt(world, 20)
-    assert await states(world) == {None: "open"}
-    return rule, sleepers
-
-
-@pytest.mark.parametrize(
-    ("successes", "failures", "opens"),
-    [
-        (0, 19, False),
-        (0, 20, True),
-        (11, 10, False),
-        (10, 10, True),
-        (300, 49, False),
-        (300, 50, True),
-    ],
-)
-async def test_opens_at_half_of_the_last_hundred_attempts(world, successes, failures, opens):
-    await create(world, "breaker", kind="k")
-    if successes:
-        await attempt(world, successes, "completed")
-    await attempt(world, failures)
-    assert bool(await states(world)) is opens
-
-
-async def test_four_bad_jobs_dont_open_it(world):
-    await create(world, "breaker", kind="k")
-    await world.enqueue(4)
-    for _ in range(6):
-        await fail(world, await take(world), delay_s=0.0)
-        await world.promote()
-    await serve(world)
-    assert await states(world) == {}
-
-
-@pytest.mark.parametrize(
-    ("outcome", "details", "counts"),
-    [
-        ("retried", {"error": None}, True),
-        ("retried", {"error": {"kind": "DeadlineExceeded"}}, True),
-        ("retried", {"error": {"kind": "RuntimeLost"}}, False),
-        ("failed", {}, False),
-        ("failed", {"metadata": {"celery": {}}}, True),
-        ("cancelled", {}, False),
-        ("snoozed", {"error": None}, False),
-    ],
-)
-async def test_only_errors_and_timeouts_count(world, outcome, details, counts):
-    await create(world, "breaker", kind="k")
-    await attempt(world, 20, outcome, **details)
-    assert bool(await states(world)) is counts
-
-
-async def test_attempts_of_a_lost_worker_dont_count(world):
-    await create(world, "breaker", kind="k")
-    await world.enqueue(20)
-    await world.claim()
-    for _ in range(2):
-        await world.rescue(now=await world.now(later_s=600))
-    await serve(world)
-    assert await states(world) == {}
+PAUSE_S = """
+    SELECT extract(epoch FROM due_at - (awa.last_failure(rule_id, value_key)).at)::float8
+      FROM awa.rule_values
+"""
 
 
 async def test_each_value_has_its_own_breaker(world):
@@ -116,19 +42,19 @@ async def test_each_value_has_its_own_breaker(world):
 
 async def test_probes_are_different_jobs_use_no_attempt_and_come_at_growing_intervals(world):
     await opened(world)
-    jobs = await world.enqueue(30, max_attempts=1, metadata={"celery": {"retries": 0}})
+    jobs = await world.enqueue(10, max_attempts=1, metadata={"celery": {"retries": 0}})
     probed = []
-    for pause_s in (5, 7.5, 11.25, 16.9, 25.4, 38, 57, 58, 58):
-        await later(world, pause_s - 4)
-        assert await take(world) == []
-        await later(world, 4)
-        probes = await take(world)
+    for waited_s, pause_s in ((100, 10), (300, 40), (900, 58), (58, 58)):
+        await later(world, waited_s)
+        (probe,) = await take(world)
         changes = {"celery": {"retries": 1}}
-        assert set((await fail(world, probes, metadata=changes)).values()) == {"scheduled"}
-        probed += [job.job_id for job in probes]
-    assert len(set(probed)) == len(probed) == 27
+        assert list((await fail(world, [probe], metadata=changes)).values()) == ["scheduled"]
+        probed.append(probe.job_id)
+        await serve(world)
+        assert await world.fetch(PAUSE_S) == (pytest.approx(pause_s, abs=4),)
+    assert len(set(probed)) == 4
     unused = "SELECT count(*) FROM awa.jobs WHERE id = ANY (%s) AND attempt = 0 AND metadata = %s"
-    assert await world.fetch(unused, jobs, '{"celery": {"retries": 0}}') == (30,)
+    assert await world.fetch(unused, jobs, '{"celery": {"retries": 0}}') == (10,)
     await world.audit()
 
 
@@ -154,13 +80,16 @@ async def test_releases_growing_waves_wakes_the_sleepers_and_sums_up(world):
         waves.append(len(jobs))
         await world.finish(jobs)
         await later(world, 1 if len(waves) > 1 else 0)
-    assert waves == [3, 5, 10, 20, 31]
+    assert waves == [1, 5, 10, 20, 33]
     assert await world.states(sleepers[:2]) == ["retryable", "completed"]
     events = await story(world)
     assert [one["action"] for one in events] == ["rule.opened", "rule.recovering", "rule.closed"]
-    line = r"Held k from .*\d\d:\d\d to .*\d\d:\d\d UTC: 70 jobs delayed, none failed"
+    line = (
+        r"Held k from .*\d\d:\d\d to .*\d\d:\d\d UTC: 70 jobs delayed, none failed\. "
+        r"Of the delayed jobs, 36 had completed and 34 were still waiting or running"
+    )
     assert re.fullmatch(line, events[-1]["description"])
-    await attempt(world, 6)
+    await attempt(world, 4)
     assert await states(world) == {}
 
 
@@ -197,17 +126,16 @@ async def test_opens_again_if_a_wave_fails_and_all_jobs_have_failed_before(world
     assert await states(world) == {None: "open"}
 
 
-async def test_probes_without_a_result_are_followed_by_the_next_at_once(world):
+async def test_probe_without_a_result_is_followed_by_two_until_one_fails(world):
     await opened(world)
-    await later(world, 5)
-    await fail(world, await take(world), "failed")
-    await serve(world)
-    first, *others = await take(world)
-    await fail(world, [first])
-    await serve(world)
-    await fail(world, others, "failed")
-    await serve(world)
-    assert await take(world) == []
+    await later(world, 1000)
+    for probes, outcome, error in ((1, "failed", DOWN), (2, "snoozed", None), (4, "retried", DOWN)):
+        jobs = await take(world)
+        assert len(jobs) == probes
+        await fail(world, jobs, outcome, error=error)
+        await serve(world)
+    await later(world, 58)
+    assert len(await take(world)) == 1
 
 
 async def test_closes_when_it_has_had_no_job_for_ten_minutes(world):
@@ -230,9 +158,7 @@ async def test_sleeping_jobs_are_the_probes_if_no_job_is_held(world):
     earlier = await attempt(world, 1)
     await opened(world)
     await later(world, 5)
-    probes = await take_ids(world)
-    assert len(probes) == 3
-    assert earlier[0] in probes
+    assert await take_ids(world) == earlier
 
 
 async def test_job_that_failed_before_the_outage_isnt_woken(world):

@@ -10,7 +10,7 @@ from awa.core.query.values import subject_of
 from awa.rules.actions import ACTIONS, holds_jobs, is_adjustable
 from tests.batch.kit import new_runner, operate, rows
 from tests.fixtures.api import TOKENS, fields_of
-from tests.rules.kit import create, held, later, serve, states, story, take, tenant
+from tests.rules.kit import create, fail, held, later, serve, states, story, take, tenant
 
 CREATE = 'SELECT awa.create_rule(%s, %s, \'{"kind": "k"}\')'
 
@@ -18,7 +18,7 @@ CREATE = 'SELECT awa.create_rule(%s, %s, \'{"kind": "k"}\')'
 async def open_breaker(world, name="acme"):
     rule = await create(world, "breaker", {"per": "tag:tenant", "min_attempts": 1}, kind="k")
     await world.enqueue(**tenant(name))
-    await world.finish(await take(world), "retried")
+    await fail(world, await take(world))
     jobs = await world.enqueue(2, **tenant(name))
     await serve(world)
     # No probe starts during the test. After two minutes, the time would count as a wrong clock.

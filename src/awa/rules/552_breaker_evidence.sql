@@ -39,6 +39,14 @@ BEGIN
      GROUP BY k.rule_id;
 END $$;
 
+-- Returns whether an attempt has only asked to be repeated later: with RetryAfter, or with Celery's
+-- `retry(countdown=…)` and no exception.
+-- params: as in awa.finish
+CREATE OR REPLACE FUNCTION awa.is_pacing(p_outcome text, p_error jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_outcome = 'retried' AND p_error IS NULL
+           OR (p_error ->> 'kind' = 'RetryAfter' OR p_error ->> 'wait' = 'pacing') IS TRUE;
+
 -- Returns whether the end of an attempt is a failure (true), a success (false) or no evidence
 -- (null).
 -- params: as in awa.finish; whether the leader has ended it; whether it ran a Celery task
@@ -48,7 +56,7 @@ CREATE OR REPLACE FUNCTION awa.is_failure(p_outcome text, p_error jsonb, p_is_re
                                           p_is_celery boolean) RETURNS boolean
 LANGUAGE sql IMMUTABLE RETURN CASE
     WHEN p_outcome IN ('completed', 'waiting') THEN false
-    WHEN p_error -> 'counts' = 'false'
+    WHEN p_error -> 'counts' = 'false' OR awa.is_pacing(p_outcome, p_error)
          OR p_is_rescue AND p_error ->> 'kind' IS DISTINCT FROM 'DeadlineExceeded'
          OR p_error ->> 'kind' IN ('RuntimeLost', 'WorkerKilled', 'ProcessDied', 'UnknownJobKind',
                                    'TerminalError') THEN NULL
@@ -57,13 +65,14 @@ LANGUAGE sql IMMUTABLE RETURN CASE
     THEN true END;
 
 -- Counts the attempts that awa.finish is about to end, and returns how it should end them, and the
--- failures for awa.note_failures. A failure under an open breaker becomes a snooze, which uses no
+-- failures for awa.note_failures. A retry under an open breaker becomes a snooze, which uses no
 -- attempt. A Celery task then keeps its number of retries.
 -- index: those of awa.own_positions and awa.breakers_of; rule_values primary key
 -- bound: the given rows
 -- params: as awa.finish
--- If there are jobs that have never failed, they alone decide whether a wave fails. The others may
--- just be bad jobs.
+-- Two kinds of failures are tallied as undecided. Failed probes say nothing about the service's
+-- usual share of successes. And if a job that had never failed has ended the outage, then jobs that
+-- fail again in the waves may just be bad jobs.
 CREATE OR REPLACE FUNCTION awa.tally_endings(
     p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[], p_errors jsonb[],
     INOUT outcomes text[], INOUT metadata jsonb[], OUT failures awa.rule_failures[])
@@ -77,44 +86,47 @@ DECLARE
 BEGIN
     SELECT array_agg(k.lane) AS lanes, array_agg(k.seq) AS seqs,
            range_agg(int8range(k.seq, k.seq + 1)) FILTER (WHERE k.has_failed) AS failed,
-           range_agg(int8range(k.seq, k.seq + 1)) FILTER (WHERE NOT k.has_failed) AS succeeded
+           range_agg(int8range(k.seq, k.seq + 1)) FILTER (WHERE NOT k.has_failed) AS succeeded,
+           array_agg(k.seq) FILTER (WHERE k.outcome <> 'failed'
+               AND (k.has_failed OR awa.is_pacing(k.outcome, k.error))) AS retried
       INTO judged
-      FROM (SELECT u.lane, u.seq, u.outcome, awa.is_failure(u.outcome, u.error, p_runtime IS NULL,
+      FROM (SELECT u.*, awa.is_failure(u.outcome, u.error, p_runtime IS NULL,
                        u.error IS NOT NULL AND u.outcome <> 'retried' AND (
                            SELECT e.metadata ? 'celery' FROM awa.ready_entries e
                             WHERE e.lane_id = u.lane AND e.lane_seq >= u.seq
                               AND e.lane_seq < u.seq + 1 ORDER BY e.lane_seq LIMIT 1)) AS has_failed
               FROM unnest(p_lanes, p_seqs, outcomes, p_errors) u(lane, seq, outcome, error)
              WHERE owned @> u.seq OFFSET 0) k
-     WHERE k.has_failed IS NOT NULL OR k.outcome IN ('failed', 'cancelled');
+     WHERE k.outcome <> 'returned';
     IF judged.seqs IS NULL THEN RETURN; END IF;
     WITH attempts AS MATERIALIZED (
         SELECT b.*, (judged.failed @> b.lane_seq) IS TRUE AS has_failed,
                (judged.succeeded @> b.lane_seq) IS TRUE AS has_succeeded,
                v.state IN ('open', 'recovering') AND NOT awa.observes(r.spec) AS is_protected,
-               (CASE WHEN v.state = 'recovering' AND v.had_untried
+               (CASE WHEN v.state IN ('open', 'overdue') THEN true
+                     WHEN v.state = 'recovering' AND v.had_untried
                      THEN (SELECT e.errors <> '[]' FROM awa.ready_entries e
                             WHERE e.job_id = b.job_id AND (e.lane_seq = b.lane_seq) IS TRUE)
-                END) IS TRUE AS may_be_bad
+                END) IS TRUE AS is_set_aside
           FROM awa.breakers_of(judged.lanes, judged.seqs) b
           JOIN awa.rules r ON r.id = b.rule_id
           LEFT JOIN awa.rule_values v ON v.rule_id = b.rule_id AND v.value_key = b.value_key
     ), counted AS (
         INSERT INTO awa.rule_tallies (rule_id, size, keys, succeeded, failed, undecided)
         SELECT a.rule_id, count(*), array_agg(a.value_key), array_agg(a.has_succeeded::int),
-               array_agg((a.has_failed AND NOT a.may_be_bad)::int),
-               array_agg((NOT a.has_succeeded AND (a.may_be_bad OR NOT a.has_failed))::int)
+               array_agg((a.has_failed AND NOT a.is_set_aside)::int),
+               array_agg((NOT a.has_succeeded AND (a.is_set_aside OR NOT a.has_failed))::int)
           FROM attempts a GROUP BY a.rule_id
     )
-    SELECT array_agg((a.rule_id, a.value_key, clock_timestamp(), a.job_id, NULL,
-                      left(a.value, 200))::awa.rule_failures),
-           array_agg(a.lane_seq) FILTER (WHERE a.is_protected)
-      INTO failures, spared FROM attempts a WHERE a.has_failed;
+    SELECT array_agg((a.rule_id, a.value_key, NULL, a.job_id, NULL, left(a.value, 200), NULL, NULL,
+                      NULL)::awa.rule_failures) FILTER (WHERE a.has_failed),
+           array_agg(a.lane_seq) FILTER (WHERE a.is_protected AND a.lane_seq = ANY (judged.retried))
+      INTO failures, spared FROM attempts a;
     IF spared IS NULL THEN RETURN; END IF;
     SELECT array_agg(CASE WHEN k.is_spared THEN 'snoozed' ELSE k.outcome END ORDER BY k.no),
            array_agg(CASE WHEN k.is_spared THEN k.changes - 'celery' ELSE k.changes END
                      ORDER BY k.no) INTO outcomes, metadata
-      FROM (SELECT u.*, u.seq = ANY (spared) AND u.outcome <> 'failed' AS is_spared
+      FROM (SELECT u.*, u.seq = ANY (spared) AS is_spared
               FROM unnest(p_seqs, outcomes, metadata) WITH ORDINALITY
                    u(seq, outcome, changes, no)) k;
 END $$;
@@ -122,20 +134,29 @@ END $$;
 -- Stores failures after their attempts have ended, with the time until which each job sleeps.
 CREATE OR REPLACE FUNCTION awa.note_failures(p_failures awa.rule_failures[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    INSERT INTO awa.rule_failures (rule_id, value_key, job_id, value, run_at)
-    SELECT f.rule_id, f.value_key, f.job_id, f.value,
-           (SELECT d.run_at FROM awa.deferred_jobs d WHERE d.job_id = f.job_id)
-      FROM unnest(p_failures) f;
+    INSERT INTO awa.rule_failures
+           (rule_id, value_key, job_id, value, run_at, is_requested, is_urgent, has_overrun)
+    SELECT f.rule_id, f.value_key, f.job_id, f.value, d.run_at, (d.errors -> -1 ? 'wait') IS TRUE,
+           (d.run_at IS NULL OR d.attempt + 1 >= d.max_attempts
+            OR to_jsonb(d.attempt) >= d.metadata #> '{celery,_call,max_retries}') IS TRUE,
+           (d.errors -> -1 ->> 'kind' = 'DeadlineExceeded') IS TRUE
+      FROM unnest(p_failures) f
+      LEFT JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = f.job_id OFFSET 0) d
+        ON true;
 $$;
 
 -- Stores the jobs that were sleeping in a backoff when a breaker was created, so that one that is
 -- created during an outage wakes them too.
 -- params: new breakers; retryable jobs
+-- RetryAfter stores no error, so the last error must be from the last attempt.
 CREATE OR REPLACE FUNCTION awa.note_earlier_failures(p_rules uuid[], p_ids bigint[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.rule_failures (rule_id, value_key, at, job_id, value, run_at)
     SELECT v.rule_id, v.value_key, v.created_at, v.job_id, left(v.value, 200), v.run_at
       FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) v
-     WHERE v.verdict AND (SELECT d.deferred_at < v.created_at AND d.errors IS NOT NULL
-                            FROM awa.deferred_jobs d WHERE d.job_id = v.job_id);
+     WHERE v.verdict AND (SELECT d.deferred_at < v.created_at AND NOT error ? 'wait'
+                                 AND error -> 'attempt' = to_jsonb(d.attempt)
+                                 AND awa.is_failure('retried', error, false, false)
+                            FROM awa.deferred_jobs d, jsonb_extract_path(d.errors, '-1') error
+                           WHERE d.job_id = v.job_id);
 $$;

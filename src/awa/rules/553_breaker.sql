@@ -1,22 +1,21 @@
 -- Rules with the action `breaker`. The watcher moves each value through these states:
 --
---   closed      -> open        enough of its recent attempts have failed
+--   closed      -> open        its service is down (see awa.failing_values)
 --   open        -> recovering  a probe has succeeded
 --   open        -> overdue     max_open_seconds have passed since it opened
 --   overdue     -> recovering  an attempt has succeeded
---   both        -> closed      it has had no job to probe with for ten minutes
+--   both        -> closed      it holds no job, and none has failed for ten minutes
 --   recovering  -> open        the waves fail (overdue, if that time has passed)
 --   recovering  -> closed      the waves have caught up with the held jobs, or have their full size
 --
 -- A closed value keeps its row for a while, so that the failures from before don't count again.
 
 -- Runs one step of a breaker, and returns whether it has opened for a value.
--- index: rule_tallies (rule_id, is_merged, at), those of awa.failing_values and awa.step_breaker
+-- index: rule_tallies (rule_id, is_merged, at), those of awa.failing_values and awa.choose_jobs
 -- bound: the new tallies; the values that have new attempts or are due, for at most 0.2 s
 CREATE OR REPLACE FUNCTION awa.watch_breaker(p_rule awa.rules) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    first_pause_s constant float8 := 5;
     now_ constant timestamptz := clock_timestamp();
     longest constant interval := make_interval(
         secs => coalesce((p_rule.spec ->> 'max_open_seconds')::float8, 86400));
@@ -25,32 +24,25 @@ DECLARE
     value awa.rule_values;
     has_opened boolean := false;
 BEGIN
-    FOR failing IN SELECT * FROM awa.failing_values(p_rule, ARRAY(
-                       SELECT u.key FROM unnest(news.keys, news.failed) u(key, jobs)
-                        WHERE u.jobs > 0)) LOOP
-        -- It keeps the pause of its probes, so each relapse waits longer.
+    FOR failing IN SELECT * FROM awa.failing_values(p_rule, news) LOOP
+        -- The next recovery begins with a larger wave, in case some calls still succeed.
         UPDATE awa.rule_values v
            SET state = CASE WHEN v.opened_at + longest < now_ THEN 'overdue' ELSE 'open' END,
                since = clock_timestamp(), wave = 0, pending = 0,
-               due_at = now_ + make_interval(secs => v.pause_s)
+               due_at = awa.next_probe_at(now_, now_),
+               first_wave = greatest(v.first_wave, 2 * v.wave)
          WHERE v.rule_id = p_rule.id AND v.value_key = failing.value_key AND v.state = 'recovering';
         CONTINUE WHEN FOUND;
-        DELETE FROM awa.rule_values v
-         WHERE v.rule_id = p_rule.id AND v.value_key = failing.value_key;
-        INSERT INTO awa.rule_values (rule_id, value_key, value, state, healthy_at, pause_s, due_at)
-        VALUES (p_rule.id, failing.value_key, failing.value, 'open', failing.healthy_at,
-                first_pause_s, now_ + make_interval(secs => first_pause_s));
+        PERFORM awa.open_value(p_rule.id, failing.value_key, (awa.last_failure(
+                                   p_rule.id, failing.value_key)).value, failing.healthy_at);
         has_opened := true;
     END LOOP;
-    -- Probes that have all ended without a result are followed by the next ones at once.
+    -- The pause follows the last failure, so a probe without a result is replaced at once.
     UPDATE awa.rule_values v
-       SET due_at = now_, pause_s = greatest(v.pause_s / 1.5, first_pause_s)
-      FROM unnest(news.keys, news.failed, news.undecided) u(key, failed, undecided)
-     WHERE v.rule_id = p_rule.id AND v.value_key = u.key AND v.state = 'open' AND u.failed = 0
-       AND v.pending BETWEEN 1 AND u.undecided;
-    UPDATE awa.rule_values v
-       SET pending = CASE WHEN v.state = 'open' AND u.failed > 0 THEN 0
-                          ELSE greatest(v.pending - u.succeeded - u.failed - u.undecided, 0) END
+       SET pending = greatest(v.pending - u.succeeded - u.failed - u.undecided, 0),
+           due_at = CASE WHEN v.state = 'open' THEN greatest(now_, awa.next_probe_at(
+                             v.since, (awa.last_failure(v.rule_id, v.value_key)).at))
+                         ELSE v.due_at END
       FROM unnest(news.keys, news.succeeded, news.failed, news.undecided)
            u(key, succeeded, failed, undecided)
      WHERE v.rule_id = p_rule.id AND v.value_key = u.key AND v.pending > 0;
@@ -67,136 +59,120 @@ BEGIN
                     AND v.due_at NOT BETWEEN now_ + interval '1 microsecond'
                                          AND now_ + interval '2 minutes'  -- the clock was set back
                   ORDER BY random() LOOP
-        PERFORM awa.step_breaker(value, awa.observes(p_rule.spec));
+        IF value.state = 'recovering' THEN PERFORM awa.send_wave(value, awa.observes(p_rule.spec));
+        ELSE PERFORM awa.send_probes(value, awa.observes(p_rule.spec)); END IF;
         EXIT WHEN clock_timestamp() > now_ + interval '0.2 s';
     END LOOP;
     PERFORM awa.forget_evidence(p_rule.id);
     RETURN has_opened;
 END $$;
 
--- Merges the tallies that workers have added into one row, and returns it.
--- Those from a time without a leader are dropped, because they may describe an outage that is over.
-CREATE OR REPLACE FUNCTION awa.merge_tallies(p_rule uuid) RETURNS awa.rule_tallies
+-- Opens a breaker for a value that is closed.
+CREATE OR REPLACE FUNCTION awa.open_value(p_rule uuid, p_key bigint, p_value text,
+                                          p_healthy_at timestamptz) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    WITH new AS (
-        DELETE FROM awa.rule_tallies t
-         WHERE t.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.rule_tallies x
-                                    WHERE x.rule_id = p_rule AND NOT x.is_merged
-                                    ORDER BY x.at DESC LIMIT 50000))
-        RETURNING t.*
-    )
-    INSERT INTO awa.rule_tallies (rule_id, is_merged, size, keys, succeeded, failed, undecided)
-    SELECT p_rule, true, count(*), array_agg(k.key), array_agg(k.succeeded), array_agg(k.failed),
-           array_agg(k.undecided)
-      FROM (SELECT u.key, sum(u.succeeded) AS succeeded, sum(u.failed) AS failed,
-                   coalesce(sum(u.undecided), 0) AS undecided
-              FROM new n, unnest(n.keys, n.succeeded, n.failed, n.undecided)
-                          u(key, succeeded, failed, undecided)
-             WHERE n.at > clock_timestamp() - interval '30 seconds' GROUP BY 1) k
-    HAVING count(*) > 0
-    RETURNING *;
+    DELETE FROM awa.rule_values v
+     WHERE v.rule_id = p_rule AND v.value_key = p_key AND v.state = 'closed';
+    INSERT INTO awa.rule_values (rule_id, value_key, value, state, healthy_at, due_at)
+    VALUES (p_rule, p_key, left(p_value, 200), 'open', p_healthy_at,
+            awa.next_probe_at(clock_timestamp(), clock_timestamp()))
+    ON CONFLICT DO NOTHING;
 $$;
 
--- Returns those of the closed or recovering values whose recent attempts fail, and when each was
--- last healthy. Recent are the last 100 attempts since the value's last change of state, or all of
--- the newest tally if those are more.
--- index: rule_failures (rule_id, value_key, at), rule_tallies (rule_id, is_merged, at)
--- bound: the given keys; the rule's tallies, if enough jobs of a key have failed
-CREATE OR REPLACE FUNCTION awa.failing_values(p_rule awa.rules, p_keys bigint[])
-RETURNS TABLE (value_key bigint, value text, healthy_at timestamptz)
-LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
-#variable_conflict use_column
-DECLARE
-    rate constant numeric := coalesce((p_rule.spec ->> 'failure_rate')::numeric, 0.5);
-    attempts_min constant int := coalesce((p_rule.spec ->> 'min_attempts')::int, 20);
-    jobs_min constant int := least(5, attempts_min);
-    recent constant int := greatest(100, attempts_min);
-BEGIN
-    IF p_keys = '{}' THEN RETURN; END IF;
-    RETURN QUERY
-    WITH suspects AS MATERIALIZED (
-        SELECT u.key, f.value, coalesce(v.since, '-infinity') AS since,
-               CASE v.state WHEN 'recovering' THEN jobs_min ELSE attempts_min END AS needed
-          FROM unnest(p_keys) u(key)
-          LEFT JOIN awa.rule_values v ON v.rule_id = p_rule.id AND v.value_key = u.key
-         CROSS JOIN LATERAL (
-               SELECT count(DISTINCT k.job_id) AS jobs, min(k.value) AS value
-                 FROM (SELECT x.job_id, x.value FROM awa.rule_failures x
-                        WHERE x.rule_id = p_rule.id AND x.value_key = u.key
-                          AND x.at > coalesce(v.since, p_rule.created_at)
-                        ORDER BY x.at DESC LIMIT recent) k) f
-         WHERE f.jobs >= jobs_min AND coalesce(v.state, 'closed') IN ('closed', 'recovering')
-    ), tallies AS (
-        SELECT s.*, t.at, u.failed, u.succeeded + u.failed AS attempts,
-               sum(u.succeeded + u.failed) OVER (PARTITION BY s.key ORDER BY t.at DESC)
-                   - u.succeeded - u.failed AS newer
-          FROM awa.rule_tallies t
-         CROSS JOIN LATERAL unnest(t.keys, t.succeeded, t.failed) u(key, succeeded, failed)
-          JOIN suspects s ON s.key = u.key AND t.at > s.since
-         WHERE t.rule_id = p_rule.id AND t.is_merged AND u.succeeded + u.failed > 0
-           AND EXISTS (SELECT FROM suspects)
-    )
-    SELECT k.key, k.value, greatest(k.since, max(k.at) FILTER (WHERE k.failed = 0))
-      FROM (SELECT t.*, CASE t.newer WHEN 0 THEN t.attempts
-                             ELSE least(t.attempts, greatest(recent - t.newer, 0)) END AS counted
-              FROM tallies t) k
-     GROUP BY k.key, k.value, k.since, k.needed
-    HAVING sum(k.counted) >= k.needed
-       AND sum(k.counted::numeric * k.failed / k.attempts) >= rate * sum(k.counted);
-END $$;
+-- index: rule_failures (rule_id, value_key, at)
+CREATE OR REPLACE FUNCTION awa.last_failure(p_rule uuid, p_key bigint) RETURNS awa.rule_failures
+LANGUAGE sql STABLE AS $$
+    SELECT * FROM awa.rule_failures f WHERE f.rule_id = p_rule AND f.value_key = p_key
+     ORDER BY f.at DESC LIMIT 1;
+$$;
 
--- Lets the next probes or the next wave of a value through, or closes the breaker for it.
+-- The longest time between two probes: a minute, with the watcher's interval.
+CREATE OR REPLACE FUNCTION awa.longest_pause() RETURNS interval
+LANGUAGE sql IMMUTABLE RETURN interval '58 seconds';
+
+-- Returns when the next probe is due after a failure. The pause is a tenth of the time since the
+-- breaker opened, so it prolongs an outage by at most that share.
+CREATE OR REPLACE FUNCTION awa.next_probe_at(p_since timestamptz, p_failed_at timestamptz)
+RETURNS timestamptz
+LANGUAGE sql STABLE RETURN p_failed_at
+    + least(greatest((p_failed_at - p_since) / 10, interval '0.9 seconds'), awa.longest_pause());
+
+-- Returns whether the handler of a failure may still occupy its thread. Each further probe would
+-- then take another slot. By default, a worker reports a lost slot within seven seconds.
+CREATE OR REPLACE FUNCTION awa.may_still_hang(p_failure awa.rule_failures) RETURNS boolean
+LANGUAGE sql VOLATILE AS $$
+    SELECT p_failure.has_overrun AND p_failure.at BETWEEN clock_timestamp() - CASE
+               WHEN EXISTS (SELECT FROM awa.deferred_jobs d, awa.runtimes t
+                             WHERE d.job_id = p_failure.job_id AND t.state = 'alive'
+                               AND d.kind = ANY (t.lost_kinds))
+               THEN awa.longest_pause() ELSE interval '7 seconds' END AND clock_timestamp();
+$$;
+
+DROP FUNCTION IF EXISTS awa.step_breaker;
+
+-- Lets the next probe of an open or overdue value through, or closes the breaker for it.
 -- moves: available (held) | scheduled | retryable -> available
--- bound: 2,000 jobs, and 10,000 more that are woken with the last wave
+-- bound: 2,000 jobs
 -- params: the value, which is due; whether the rule only observes
-CREATE OR REPLACE FUNCTION awa.step_breaker(p_value awa.rule_values, p_observes boolean)
-RETURNS void
+-- A probe that ends without a result is replaced by two. Otherwise, jobs that expire or workflows
+-- that go to sleep would leave one at a time.
+CREATE OR REPLACE FUNCTION awa.send_probes(p_value awa.rule_values, p_observes boolean) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    probes constant int := 3;
-    pause_max_s constant float8 := 58;  -- a minute, with the watcher's interval
-    first_wave constant int := 5;
+    probes_max constant int := 2000;
+    now_ constant timestamptz := clock_timestamp();
+    failure constant awa.rule_failures := awa.last_failure(p_value.rule_id, p_value.value_key);
+    ids bigint[] := '{}';
+BEGIN
+    IF NOT p_observes THEN
+        IF p_value.state = 'open' AND awa.may_still_hang(failure) THEN RETURN; END IF;
+        ids := awa.choose_jobs(p_value, CASE WHEN failure.at > p_value.turn_at THEN 1 ELSE
+                   least(greatest(2 * (p_value.wave - p_value.pending), 1), probes_max) END);
+        IF ids = '{}' THEN  -- the next job that arrives is the probe
+            UPDATE awa.rule_values v SET state = 'closed', since = now_
+             WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key
+               AND now_ > greatest(v.since, failure.at) + interval '10 minutes';
+            RETURN;
+        END IF;
+    END IF;
+    -- The end of a probe makes the next one due sooner.
+    UPDATE awa.rule_values v
+       SET due_at = now_ + CASE v.state WHEN 'open' THEN awa.longest_pause() ELSE '0.9 seconds' END,
+           wave = greatest(cardinality(ids), 1), pending = cardinality(ids), turn_at = now_,
+           had_untried = EXISTS (SELECT FROM awa.deferred_jobs d
+                                  WHERE d.job_id = ANY (ids) AND coalesce(d.errors, '[]') = '[]')
+     WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key;
+    IF ids <> '{}' THEN PERFORM awa.admit_jobs(p_value.rule_id, ids, true); END IF;
+END $$;
+
+-- Lets the next wave of a recovering value through, and closes the breaker with the last one.
+-- moves: available (held) | scheduled | retryable -> available
+-- bound: 2,000 jobs, and 10,000 more that are woken with the last wave
+-- params: as awa.send_probes
+CREATE OR REPLACE FUNCTION awa.send_wave(p_value awa.rule_values, p_observes boolean) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
     wave_max constant int := 2000;
     proven_wave constant int := 20;  -- after a wave of this size, the service is known to work
     now_ constant timestamptz := clock_timestamp();
-    next_ awa.rule_values := p_value;
+    size constant int := least(greatest(p_value.wave * 2, p_value.first_wave), wave_max);
     ids bigint[] := '{}';
+    is_last boolean;
 BEGIN
-    next_.due_at := now_ + interval '0.9 seconds';
-    IF p_value.state = 'recovering' THEN
-        -- A few long or snoozed jobs mustn't hold up the next wave.
-        IF p_value.pending * 4 > p_value.wave AND now_ < p_value.due_at + interval '10 seconds'
-           AND now_ > p_value.due_at THEN RETURN; END IF;
-        next_.wave := least(greatest(p_value.wave * 2, first_wave), wave_max);
-        IF NOT p_observes THEN ids := awa.choose_jobs(p_value, next_.wave); END IF;
-        next_.pending := cardinality(ids);
-        IF p_value.wave = wave_max AND NOT p_observes THEN
-            ids := ids || awa.wake_sleepers(p_value, 5 * wave_max);
-        END IF;
-        IF p_value.wave = wave_max OR p_value.wave > 0 AND ids = '{}'
-           OR p_value.wave >= proven_wave AND next_.pending < next_.wave THEN
-            next_.state := 'closed'; next_.since := now_;
-        END IF;
-    ELSE
-        IF NOT p_observes THEN
-            ids := awa.choose_jobs(p_value, CASE p_value.state WHEN 'open' THEN probes ELSE 1 END);
-            next_.had_untried := EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.job_id = ANY (ids)
-                                            AND coalesce(d.errors, '[]') = '[]');
-            IF ids = '{}' THEN  -- the next job that arrives is the probe
-                IF now_ < p_value.due_at + interval '10 minutes' THEN RETURN; END IF;
-                next_.state := 'closed'; next_.since := now_;
-            END IF;
-        END IF;
-        next_.wave := greatest(cardinality(ids), 1); next_.pending := cardinality(ids);
-        IF p_value.state = 'open' THEN
-            next_.pause_s := least(p_value.pause_s * 1.5, pause_max_s);
-            next_.due_at := now_ + make_interval(secs => next_.pause_s);
-        END IF;
+    -- A few long jobs mustn't hold up the next wave.
+    IF p_value.pending * 4 > p_value.wave AND now_ < p_value.due_at + interval '10 seconds'
+       AND now_ > p_value.due_at THEN RETURN; END IF;
+    IF NOT p_observes THEN
+        ids := awa.choose_jobs(p_value, size);
+        IF p_value.wave = wave_max THEN ids := ids || awa.wake_sleepers(p_value, 5 * wave_max); END IF;
     END IF;
+    is_last := p_value.wave = wave_max OR p_value.wave > 0 AND ids = '{}'
+               OR p_value.wave >= proven_wave AND cardinality(ids) < size;
     IF ids <> '{}' THEN PERFORM awa.admit_jobs(p_value.rule_id, ids, true); END IF;
     UPDATE awa.rule_values v
-       SET state = next_.state, since = next_.since, due_at = next_.due_at, wave = next_.wave,
-           pending = next_.pending, pause_s = next_.pause_s, had_untried = next_.had_untried
+       SET state = CASE WHEN is_last THEN 'closed' ELSE v.state END,
+           since = CASE WHEN is_last THEN now_ ELSE v.since END,
+           due_at = now_ + interval '0.9 seconds', wave = size, pending = cardinality(ids)
      WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key;
 END $$;
 
@@ -242,17 +218,19 @@ END;
 
 -- Locks jobs that sleep in a backoff because of an outage, makes them due, and returns them.
 -- index: that of awa.failures_of_outage, deferred_jobs primary key
--- bound: the value's failures of the outage, and of the ten minutes before it
--- A job that has another due time by now, for example from an operator, keeps it. So do the jobs
--- that fail in the waves, or a few bad ones would fill each wave, and those that also failed before
--- the outage, or many bad ones would open the breaker again as soon as it has closed.
+-- bound: the value's failures of the outage, and those that awa.forget_evidence has left before it
+-- These jobs keep their due time:
+--  * those whose task has chosen it, or an operator;
+--  * those that fail in the waves, or a few bad ones would fill each wave;
+--  * those that also failed before the outage, or many bad ones would open the breaker again.
 CREATE OR REPLACE FUNCTION awa.wake_sleepers(p_value awa.rule_values, p_limit int) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     ids constant bigint[] := ARRAY(
         SELECT d.job_id
           FROM (SELECT x.job_id, x.run_at FROM awa.failures_of_outage(p_value) x
-                 WHERE x.run_at > now() AND (p_value.state <> 'recovering' OR x.at < p_value.since)
+                 WHERE x.run_at > now() AND NOT x.is_requested
+                   AND (p_value.state <> 'recovering' OR x.at < p_value.since)
                    AND x.job_id NOT IN (SELECT o.job_id FROM awa.rule_failures o
                                          WHERE o.rule_id = p_value.rule_id
                                            AND o.value_key = p_value.value_key
@@ -266,29 +244,4 @@ DECLARE
 BEGIN
     UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() WHERE d.job_id = ANY (ids);
     RETURN ids;
-END $$;
-
--- Deletes what a breaker no longer reads: evidence after ten minutes, except for the failures of an
--- outage, and the oldest tallies beyond 200,000 values.
--- bound: the rule's tallies, and 5,000 failures
-CREATE OR REPLACE FUNCTION awa.forget_evidence(p_rule uuid) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    size_max constant int := 200000;
-    horizon constant timestamptz := clock_timestamp() - interval '10 minutes';
-BEGIN
-    DELETE FROM awa.rule_tallies t
-     WHERE t.rule_id = p_rule AND t.is_merged AND t.at <= greatest(horizon, (
-           SELECT max(k.at) FROM (SELECT x.at, sum(x.size) OVER (ORDER BY x.at DESC) AS size
-                                    FROM awa.rule_tallies x
-                                   WHERE x.rule_id = p_rule AND x.is_merged) k
-            WHERE k.size > size_max));
-    DELETE FROM awa.rule_values v
-     WHERE v.rule_id = p_rule AND v.state = 'closed' AND v.since < horizon;
-    DELETE FROM awa.rule_failures f WHERE f.ctid = ANY (ARRAY(
-        SELECT x.ctid FROM awa.rule_failures x
-         WHERE x.at < horizon AND (x.rule_id = p_rule) IS TRUE AND NOT EXISTS (
-               SELECT FROM awa.rule_values v
-                WHERE v.rule_id = p_rule AND v.value_key = x.value_key AND awa.is_tripped(v.state))
-         LIMIT 5000 FOR UPDATE SKIP LOCKED));
 END $$;

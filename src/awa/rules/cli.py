@@ -56,10 +56,11 @@ Observe = Annotated[
 ]
 FailureRate = Annotated[
     float | None,
-    typer.Option(metavar="SHARE", help="The share of failures that opens a breaker. Default: 0.5."),
+    typer.Option(metavar="SHARE", help="Also open a breaker when this share of attempts fails."),
 ]
 MinAttempts = Annotated[
-    int | None, typer.Option(metavar="N", help="Attempts that a breaker needs. Default: 20.")
+    int | None,
+    typer.Option(metavar="N", help="The fewest attempts that open a breaker. Default: 5 failures."),
 ]
 MaxOpen = Annotated[
     str | None,

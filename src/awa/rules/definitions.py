@@ -215,8 +215,8 @@ _ACTIONS: Final = (
         is_watched=True,
         form=(
             _PER,
-            ("failure_rate", "Share of failures that opens it", "Default: 0.5."),
-            ("min_attempts", "Attempts that it needs", "Default: 20."),
+            ("failure_rate", "Share of failures that opens it", "Default: only failures in a row."),
+            ("min_attempts", "Fewest attempts that open it", "Default: five failures in a row."),
             ("max_open_seconds", "Seconds until jobs use attempts again", "Default: 86400, a day."),
             _OBSERVE,
         ),

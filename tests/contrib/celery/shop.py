@@ -5,6 +5,7 @@ import signal
 import sys
 import threading
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 
 import psycopg
 from celery import Celery, Task, shared_task, signals
@@ -109,6 +110,25 @@ def count_down(self, n):
     if n:
         raise self.retry(args=[n - 1], countdown=0)
     return self.request.retries
+
+
+@app.task(name="throttled", bind=True, autoretry_for=(OSError,), retry_backoff=3600)
+def throttled(self, way):
+    later = datetime.now(UTC) + timedelta(hours=1)
+    if way == "backoff":
+        raise OSError("refused")
+    if way == "except":
+        try:
+            raise ValueError("429")
+        except ValueError:
+            raise self.retry(countdown=3600) from None
+    options = {
+        "countdown": {"countdown": 3600},
+        "eta": {"eta": later},
+        "exc": {"exc": ValueError("429"), "countdown": 3600},
+        "no time": {},
+    }
+    raise self.retry(**options[way])
 
 
 @app.task(name="about", bind=True)

@@ -365,6 +365,17 @@ def test_probes_of_a_breaker_do_not_fail_although_celery_would_not_retry_them(wo
     assert working.notes(probes[0].id) == ["errback ZeroDivisionError", "failure ZeroDivisionError"]
 
 
+def test_retry_tells_breakers_whether_the_task_has_chosen_its_time(working):
+    waits = {"countdown": "pacing", "eta": "pacing", "exc": "requested", "except": "requested"}
+    waits |= {"backoff": None, "no time": None}
+    tasks = {way: shop.throttled.delay(way) for way in waits}
+    until(lambda: all(working.job(task, "errors") for task in tasks.values()))
+    stored = {way: working.job(task, "errors -> 0 ->> 'wait'") for way, task in tasks.items()}
+    for task in tasks.values():
+        task.revoke()
+    assert stored == waits
+
+
 def test_preview_compares_an_edit_with_the_parameters_of_the_task(working):
     with awa.Client(working.url) as client:
         get(add.delay(1, 2))  # so the worker has started

@@ -49,6 +49,13 @@ class Part(NamedTuple):
     value: bytes
 
 
+class Wait(NamedTuple):
+    """The time that a task has chosen for its retry. A breaker never starts the job earlier."""
+
+    seconds: float
+    is_pacing: bool  # there was no exception, so it is no failure for a breaker
+
+
 class RetryChange(NamedTuple):
     """The changes that a retry makes to its job. None means unchanged."""
 
@@ -123,6 +130,7 @@ class Running:
     has_hooks: bool = False
     has_succeeded: bool = False  # only known with hooks, which can't change that
     cause: BaseException | None = None  # what the function has raised, or has passed to `retry`
+    wait: Wait | None = None  # the time that the task has passed to `retry`
     publishes_elsewhere: bool = False  # the next tasks go to another broker, and can't wait
     retry: NewJob | None = None  # the message that `self.retry` has published
     has_retried: bool = False  # also true if that message went to another broker

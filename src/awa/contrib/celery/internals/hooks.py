@@ -6,7 +6,8 @@ Without hooks, nobody can observe that order, and the outcome is stored when the
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime
 from functools import partial, wraps
 from typing import Any, Final
 
@@ -27,6 +28,7 @@ RUN_SIGNALS: Final = (
 )
 _TASK_HOOKS: Final = ("before_start", "on_success", "on_retry", "on_failure", "after_return")
 _LOADER_HOOKS: Final = ("on_task_init", "on_process_cleanup")
+_RETRY_PARAMETERS: Final = ("args", "kwargs", "exc", "throw", "eta", "countdown")
 _MARKS: Final = {
     "mark_as_done": states.SUCCESS,
     "mark_as_retry": states.RETRY,
@@ -91,17 +93,32 @@ def report_outside(attempt: Running, report: Callable[[], object]) -> None:
             log.exception("reporting the end of the Celery task %s failed", attempt.task_id)
 
 
-def noting_cause(retry: Callable[..., Any]) -> Callable[..., Any]:
+def noting_cause(task: Any) -> Callable[..., Any]:
     """Wrap a task's `retry`, because its message lacks the error, and `Retry` may never arrive."""
+    retry = task.retry
 
     @wraps(retry)
     def noting(*args: Any, **options: Any) -> Any:
         if (attempt := effects.RUNNING.get()) is not None:
             given = options.get("exc") or sys.exc_info()[1]
             attempt.cause = given if isinstance(given, BaseException) else attempt.cause
+            call = dict(zip(_RETRY_PARAMETERS, args, strict=False)) | options
+            attempt.wait = _chosen_wait(task, call, call.get("exc") or given)
         return retry(*args, **options)
 
     return noting
+
+
+def _chosen_wait(task: Any, call: Mapping[str, Any], cause: object) -> effects.Wait | None:
+    """Return the time in a call of `retry`, unless Celery's `retry_backoff` has computed it."""
+    retried = tuple(getattr(task, "autoretry_for", None) or ())
+    if getattr(task, "retry_backoff", False) and isinstance(cause, retried):
+        return None
+    seconds, eta = call.get("countdown"), call.get("eta")
+    if not seconds and eta:
+        eta = datetime.fromisoformat(eta) if isinstance(eta, str) else eta
+        seconds = (eta.replace(tzinfo=eta.tzinfo or UTC) - datetime.now(UTC)).total_seconds()
+    return effects.Wait(seconds, cause is None) if isinstance(seconds, int | float) else None
 
 
 def recall(attempt: Running) -> None:

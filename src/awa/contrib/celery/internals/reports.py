@@ -45,6 +45,17 @@ class Report(NamedTuple):
 
 def report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
     """Return the end of an attempt from what Celery's tracer has returned."""
+    report = _report_of(call, attempt, info, value)
+    if attempt.wait is None or report.error is None:
+        return report
+    # `awa.is_pacing` and `awa.note_failures` read this key.
+    error = report.error | {"wait": "pacing" if attempt.wait.is_pacing else "requested"}
+    # A probe is repeated even if it has no retries left, so there may be no message with the time.
+    delay_s = max(attempt.wait.seconds, 0.0) if report.delay_s is None else report.delay_s
+    return report._replace(error=error, delay_s=delay_s)
+
+
+def _report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
     if attempt.retry is not None:
         if info is not None and info.state == states.RETRY:
             return retried(call, attempt, error_of(info.retval.exc or info.retval))

@@ -311,7 +311,7 @@ class Tracer:
         # `replace` raises Ignore, so an `atomic` around it would roll back the replacement.
         task.replace = outside_transactions()(task.replace)
         task.add_to_chord = outside_transactions()(task.add_to_chord)
-        task.retry = hooks.noting_cause(task.retry)
+        task.retry = hooks.noting_cause(task)
         has_custom = trace.task_has_custom
         function = task if has_custom(task, "__call__") else task.run
 

@@ -1,0 +1,13 @@
+-- What a breaker needs to open in time, and to slow down nothing that works. See
+-- docs/adr/0085-breakers-open-on-missing-successes.md.
+ALTER TABLE awa.rule_failures
+    -- The task has chosen run_at, so the job isn't woken earlier.
+    ADD COLUMN is_requested boolean NOT NULL DEFAULT false,
+    -- The job has at most one attempt left.
+    ADD COLUMN is_urgent boolean NOT NULL DEFAULT false,
+    -- The attempt has passed its deadline, so its handler may still occupy a slot.
+    ADD COLUMN has_overrun boolean NOT NULL DEFAULT false;
+
+-- The size of the first wave, which doubles each time that a recovery fails. pause_s is no longer
+-- used, and for a breaker turn_at is the time of its last probes.
+ALTER TABLE awa.rule_values ADD COLUMN first_wave int NOT NULL DEFAULT 5;
