@@ -44,7 +44,7 @@ BEGIN
 END $$;
 
 -- As awa.sweep_lane for deferred jobs, by id. Those that aren't due yet, or are held already, only
--- concern rules that change jobs.
+-- concern rules that change jobs, and the first pass of a new or changed rule.
 -- index: deferred_jobs primary key
 CREATE OR REPLACE FUNCTION awa.sweep_deferred(p_from bigint, p_limit int,
                                               OUT walked int, OUT next_id bigint)
@@ -56,21 +56,26 @@ DECLARE
     holds constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r WHERE r.action = 'hold');
     breakers constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r
                                        WHERE r.action = 'breaker' AND r.swept_at IS NULL);
+    unswept constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r
+                                      WHERE r.name IS NOT NULL AND r.swept_at IS NULL);
     ids bigint[];
     sleeping bigint[];
+    doubtful bigint[];
 BEGIN
     walked := 0; next_id := p_from;
-    IF NOT changes AND holds = '{}' AND breakers = '{}' THEN RETURN; END IF;
+    IF NOT changes AND holds || breakers || unswept = '{}' THEN RETURN; END IF;
     SELECT count(*), coalesce(max(w.job_id) + 1, p_from),
            array_agg(w.job_id) FILTER (
                WHERE CASE WHEN changes THEN w.state <> 'waiting_external'
                           ELSE w.state = 'available' AND holds <> '{}'
                                AND (w.held_by = ANY (holds)) IS NOT TRUE END),
-           array_agg(w.job_id) FILTER (WHERE w.state = 'retryable' AND breakers <> '{}')
-      INTO walked, next_id, ids, sleeping
+           array_agg(w.job_id) FILTER (WHERE w.state = 'retryable' AND breakers <> '{}'),
+           array_agg(w.job_id) FILTER (WHERE w.held_by = ANY (unswept) AND w.held_by <> ALL (holds))
+      INTO walked, next_id, ids, sleeping, doubtful
       FROM (SELECT d.job_id, d.state, d.held_by FROM awa.deferred_jobs d WHERE d.job_id >= p_from
              ORDER BY d.job_id LIMIT p_limit) w;
     IF sleeping IS NOT NULL THEN PERFORM awa.note_earlier_failures(breakers, sleeping); END IF;
+    IF doubtful IS NOT NULL THEN PERFORM awa.release_unmatched(unswept, doubtful); END IF;
     IF ids IS NULL THEN RETURN; END IF;
     ids := ARRAY(
         SELECT k.job_id FROM (SELECT DISTINCT m.job_id FROM awa.match_rules(NULL, NULL, ids) m
@@ -80,6 +85,24 @@ BEGIN
                               WHERE d.job_id = u.job_id FOR UPDATE SKIP LOCKED) k
          WHERE k.state <> 'waiting_external');
     IF ids <> '{}' THEN PERFORM awa.apply_rules(NULL, NULL, ids, NULL); END IF;
+END $$;
+
+-- Releases those of the jobs that no longer match the rule that holds them.
+-- index: deferred_jobs primary key, those of awa.rule_verdicts
+-- bound: the given jobs
+CREATE OR REPLACE FUNCTION awa.release_unmatched(p_rules uuid[], p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
+DECLARE
+    ids constant bigint[] := ARRAY(
+        SELECT k.job_id
+          FROM (SELECT d.job_id, d.held_by FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids)
+                EXCEPT SELECT v.job_id, v.rule_id
+                         FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) v) u
+         CROSS JOIN LATERAL (SELECT d.job_id FROM awa.deferred_jobs d
+                              WHERE d.job_id = u.job_id AND (d.held_by = ANY (p_rules)) IS TRUE
+                                FOR UPDATE SKIP LOCKED) k);
+BEGIN
+    IF ids <> '{}' THEN PERFORM awa.release_jobs(ids); END IF;
 END $$;
 
 -- Continues the sweep, and returns how many rows it has read. After a pass it follows the jobs that

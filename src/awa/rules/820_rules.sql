@@ -91,7 +91,7 @@ BEGIN
     ELSIF tg_op = 'UPDATE' AND new.spec -> 'per' IS DISTINCT FROM old.spec -> 'per' THEN
         RAISE EXCEPTION 'can''t be changed' USING ERRCODE = '22023', COLUMN = 'per',
             HINT = 'Create a new rule instead.';
-    ELSIF tg_op = 'UPDATE' THEN
+    ELSIF new.filter = old.filter THEN
         RETURN new;
     ELSIF jsonb_typeof(new.filter) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'expected a JSON object' USING ERRCODE = '22023', COLUMN = 'filter';
@@ -120,19 +120,19 @@ BEGIN
     IF wrong IS NOT NULL THEN
         RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(wrong)
             USING ERRCODE = '22023', COLUMN = 'filter';
-    ELSIF (SELECT count(*) FROM awa.active_rules r WHERE r.guards_up_to IS NULL) >= rules_max THEN
+    ELSIF (SELECT count(*) FROM awa.active_rules r
+            WHERE r.guards_up_to IS NULL AND r.id IS DISTINCT FROM old.id) >= rules_max THEN
         RAISE EXCEPTION 'there are % active rules, which is the maximum', rules_max
             USING ERRCODE = '55006', HINT = 'End one first: awa rule list';
     END IF;
     RETURN new;
 END $$;
 
-CREATE OR REPLACE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules
-    FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+CREATE OR REPLACE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, filter, expires_at
+    ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
 
 CREATE OR REPLACE TRIGGER append_only
-    BEFORE UPDATE OF id, action, filter, queues, reason, created_by, created_at, guards_up_to,
-                     job_ids
+    BEFORE UPDATE OF id, action, queues, reason, created_by, created_at, guards_up_to, job_ids
     ON awa.rules EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules
@@ -151,11 +151,13 @@ BEGIN
         INSERT INTO awa.rule_events (rule_id, event, actor, reason)
         VALUES (new.id, CASE WHEN new.ended_by IS NULL THEN 'expired' ELSE 'ended' END,
                 coalesce(new.ended_by, session_user), new.ended_reason);
-    ELSIF (new.spec, new.expires_at) IS DISTINCT FROM (old.spec, old.expires_at) THEN
+    ELSIF (new.spec, new.filter, new.expires_at)
+          IS DISTINCT FROM (old.spec, old.filter, old.expires_at) THEN
         INSERT INTO awa.rule_events (rule_id, event, actor, reason, changes)
         SELECT new.id, 'changed',
                coalesce(nullif(current_setting('awa.actor', true), ''), session_user),
-               nullif(current_setting('awa.reason', true), ''),
+               CASE WHEN new.filter <> old.filter THEN 'its declaration has another filter'
+                    ELSE nullif(current_setting('awa.reason', true), '') END,
                jsonb_object_agg(c.name, jsonb_build_array(to_jsonb(old) -> c.name,
                                                           to_jsonb(new) -> c.name))
           FROM unnest('{spec,expires_at}'::text[]) c(name)

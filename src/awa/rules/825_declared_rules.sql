@@ -50,48 +50,102 @@ SELECT DISTINCT ON (d.app, d.name) d.* FROM awa.rule_declarations d
                   AND E'\t' || d.version = ANY (t.schedules))
  ORDER BY d.app, d.name, d.first_declared_at DESC;
 
+-- Returns whether a rule has a declared filter, and an action whose state must survive a deploy.
+CREATE OR REPLACE FUNCTION awa.may_follow_filter(p_rule awa.rules) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT EXISTS (SELECT FROM awa.rule_declarations d JOIN awa.rule_actions a USING (action)
+                    WHERE (d.app, d.name, d.version, d.action, d.filter)
+                          = (p_rule.app, p_rule.name, p_rule.version, p_rule.action, p_rule.filter)
+                      AND a.admits AND p_rule.ended_at IS NULL);
+$$;
+
+CREATE OR REPLACE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules
+    FOR EACH ROW WHEN (NOT awa.may_follow_filter(new)) EXECUTE FUNCTION awa.refuse_change();
+
+-- Opens the other breakers of an app for the jobs that its changed breakers no longer cover, and
+-- hands over their failures, so that they are woken after the outage.
+-- index: deferred_jobs_held_by_value, those of awa.failures_of_outage and awa.rule_verdicts
+-- bound: 5,000 held jobs of each open value and its failures; 50,000 jobs of a rule
+-- params: rules that a deploy has changed or ended in this transaction
+CREATE OR REPLACE FUNCTION awa.hand_over_outages(p_rules uuid[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    changed awa.rules;
+    heirs uuid[];
+    ids bigint[];
+BEGIN
+    FOR changed IN SELECT * FROM awa.rules r
+                    WHERE r.id = ANY (p_rules) AND r.action = 'breaker' LOOP
+        heirs := ARRAY(SELECT r.id FROM awa.active_rules r
+                        WHERE r.app = changed.app AND r.action = 'breaker' AND r.id <> changed.id);
+        CONTINUE WHEN heirs = '{}';
+        ids := ARRAY(SELECT k.job_id FROM awa.rule_values v, LATERAL (
+                         (SELECT h.job_id FROM awa.held_by_value h
+                           WHERE h.rule_id = v.rule_id AND h.value_key = v.value_key LIMIT 5000)
+                         UNION ALL SELECT f.job_id FROM awa.failures_of_outage(v) f) k
+                      WHERE v.rule_id = changed.id AND awa.is_tripped(v.state) LIMIT 50000);
+        ids := ARRAY(SELECT unnest(ids) EXCEPT
+                     SELECT m.job_id FROM awa.rule_verdicts(NULL, NULL, ids, ARRAY[changed.id]) m);
+        PERFORM awa.open_value(m.rule_id, m.value_key, min(m.value), '-infinity')
+           FROM awa.rule_verdicts(NULL, NULL, ids, heirs) m
+          WHERE m.verdict GROUP BY m.rule_id, m.value_key;
+        INSERT INTO awa.rule_failures (rule_id, value_key, at, job_id, value, run_at, is_requested)
+        SELECT m.rule_id, m.value_key, f.at, f.job_id, left(m.value, 200), f.run_at, f.is_requested
+          FROM awa.rule_verdicts(NULL, NULL, ids, heirs) m
+          JOIN awa.rule_failures f ON f.job_id = m.job_id AND f.rule_id = changed.id
+         WHERE m.verdict;
+    END LOOP;
+END $$;
+
 -- Creates, changes and ends declared rules as live workers declare them, and returns how many.
 -- index: seq scan of rule_declarations and runtimes, small tables
--- While no worker of an app runs, its rules stay. A rule whose numbers change keeps its state. One
--- that an operator has ended stays ended until the next worker that declares it starts.
+-- While no worker of an app runs, its rules stay. A rule that admits jobs keeps its state if its
+-- action and `per` stay the same. One that an operator has ended stays ended until the next worker
+-- that declares it starts.
 CREATE OR REPLACE FUNCTION awa.follow_declared_rules() RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     rule record;
-    changed int := 0;
+    changed uuid[] := '{}';
+    created int;
 BEGIN
     PERFORM awa.require_read_committed();
     IF NOT EXISTS (SELECT FROM awa.rule_declarations) THEN RETURN 0; END IF;
     PERFORM pg_advisory_xact_lock(4732, 0);
     FOR rule IN
-        SELECT r.id, w.version, w.spec,
-               (r.action, r.filter, r.spec -> 'per') IS NOT DISTINCT FROM
-               (w.action, w.filter, w.spec -> 'per') AND a.admits AS is_adjusted
+        SELECT r.id, w.version, w.spec, w.filter, a.admits AND (r.action, r.spec -> 'per')
+               IS NOT DISTINCT FROM (w.action, w.spec -> 'per') AS is_adjusted
           FROM awa.active_rules r JOIN awa.rule_actions a USING (action)
           LEFT JOIN awa.wanted_rules w ON (w.app, w.name) = (r.app, r.name)
          WHERE r.name IS NOT NULL AND r.version IS DISTINCT FROM w.version
            AND EXISTS (SELECT FROM awa.runtimes t
                         WHERE t.state = 'alive' AND t.app = r.app AND t.schedules IS NOT NULL)
     LOOP
+        -- This waits for the watcher. The next pass releases the jobs that no longer match.
+        UPDATE awa.rule_sweep s SET rules = array_remove(s.rules, rule.id);
         IF rule.is_adjusted THEN
-            UPDATE awa.active_rules r SET spec = rule.spec, version = rule.version
+            UPDATE awa.active_rules r
+               SET spec = rule.spec, filter = rule.filter, version = rule.version,
+                   swept_at = CASE WHEN r.filter = rule.filter THEN r.swept_at END
              WHERE r.id = rule.id;
         ELSE
             UPDATE awa.rules r SET version = NULL WHERE r.id = rule.id;
             PERFORM awa.end_rule(rule.id, reason => CASE WHEN rule.version IS NULL
                 THEN 'no running worker declares it' ELSE 'its declaration has changed' END);
         END IF;
-        changed := changed + 1;
+        changed := changed || rule.id;
     END LOOP;
     DELETE FROM awa.rule_declarations d
      WHERE d.last_declared_at < now() - interval '1 day'
        AND NOT EXISTS (SELECT FROM awa.active_rules r WHERE (r.app, r.version) = (d.app, d.version))
        AND NOT EXISTS (SELECT FROM awa.runtimes t
                         WHERE t.app = d.app AND E'\t' || d.version = ANY (t.schedules));
-    RETURN changed + (
+    created := (
         SELECT count(*) FILTER (WHERE awa.create_declared_rule(d))
           FROM awa.wanted_rules w JOIN awa.rule_declarations d USING (app, name, version)
          WHERE NOT EXISTS (SELECT FROM awa.rules r
                             WHERE (r.app, r.version) = (d.app, d.version)
                               AND coalesce(r.ended_at, 'infinity') > d.last_declared_at));
+    PERFORM awa.hand_over_outages(changed);
+    RETURN cardinality(changed) + created;
 END $$;
