@@ -4,6 +4,7 @@ from collections import Counter
 
 from awa.rules import holding, service
 from tests.rules.kit import (
+    attempt,
     create,
     get,
     held,
@@ -154,6 +155,17 @@ async def test_jobs_with_concurrency_keys_take_turns_and_keep_their_limit(world)
         await world.finish(jobs)
         done += [job.job_id for job in jobs]
     assert sorted(done) == flood
+    await world.audit()
+
+
+async def test_turns_of_jobs_that_a_breaker_holds_go_to_the_tenants_other_jobs(world):
+    await create(world, "breaker", kind="k")
+    await world.enqueue(10, **tenant("a"))
+    mails = await world.enqueue(10, kind="mail", **tenant("a"))
+    await fair(world)
+    await attempt(world, 5, **tenant("b"))
+    assert await states(world) == {"a": "noisy", None: "open"}
+    assert await take_ids(world) == mails
     await world.audit()
 
 

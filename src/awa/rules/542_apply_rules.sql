@@ -31,7 +31,9 @@ BEGIN
             CONTINUE WHEN p_lane IS NULL;
             IF rules IS NOT NULL THEN  -- another rule may have held some of these jobs
                 SELECT array_agg(u.id), array_agg(u.seq), array_agg(u.slot), array_agg(u.key),
-                       array_agg(u.text) INTO k.ids, k.seqs, k.slots, k.keys, k.texts
+                       array_agg(u.text),
+                       array_agg(u.id) FILTER (WHERE u.id IN (SELECT unnest(k.turns)))
+                  INTO k.ids, k.seqs, k.slots, k.keys, k.texts, k.turns
                   FROM unnest(k.ids, k.seqs, k.slots, k.keys, k.texts) u(id, seq, slot, key, text)
                  WHERE NOT diverted @> u.seq;
                 CONTINUE WHEN k.ids IS NULL;
