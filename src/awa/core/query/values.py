@@ -101,4 +101,9 @@ def outage_words(details: Mapping[str, Any], subject: str) -> str:
         return f"Would have held {subject} {period}: {failed}"
     lost = [f"{details[name]:,} {name}" for name in _LOSSES if details.get(name)]
     fates = ", ".join([f"{quantity(details['delayed'])} delayed", failed, *lost])
+    if waiting := details.get("waiting"):
+        fates += (
+            f". Of the delayed jobs, {details['completed']:,} had completed and {waiting:,} "
+            f"{'was' if waiting == 1 else 'were'} still waiting or running"
+        )
     return f"Held {subject} {period}: {fates}"
