@@ -7,7 +7,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.fleet.gather import SOLE
+from awa.core.fleet.gather import is_fleet
 from awa.core.query.values import effect_words, hide_value, subject_of, value_event_words
 from awa.toolkit import merge
 
@@ -60,7 +60,7 @@ async def of_rule(conn: Connection, rule_id: UUID) -> Row:
 
 def of_fleet(rule: R, parts: Mapping[str, list[Row]]) -> R:
     """Return a rule with the values of all databases, and with their events."""
-    if SOLE in parts:
+    if not is_fleet(parts):
         return rule
     found = {name: rows[0] for name, rows in parts.items() if rows}
     states = merge.labelled({name: part["values"] for name, part in found.items()})
