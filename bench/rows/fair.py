@@ -11,6 +11,7 @@ from bench.arena import Arena
 from bench.figures import in_turns, median, percentile, rate
 from bench.peers import AWA, BenchError, System, released, run, running
 from bench.rows.steps import fill_and_drain
+from bench.rows.turns import RELEASE, RELEASE_COMMIT
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_least, at_most
 
@@ -52,6 +53,13 @@ LINES = (
         "fair-unruled",
         "drain without rules",
         (at_least(0.97, of="Awa 0.3"),),
+        ratio_only=True,
+    ),
+    Line(
+        "unprotected-drain",
+        "unprotected",
+        "drain without rules or crashes",
+        (at_least(0.97, of=RELEASE),),
         ratio_only=True,
     ),
 )
@@ -115,8 +123,17 @@ def measure_fair_drain(arena: Arena) -> dict[str, Figure]:
 
 def measure_fair_unruled(arena: Arena) -> dict[str, Figure]:
     """Drain jobs with this checkout and with the release before these rules, in turns."""
+    return {"unruled-drain": _drain_beside(arena, BEFORE_RULES)}
+
+
+def measure_unprotected(arena: Arena) -> dict[str, Figure]:
+    """Measure the same against the release before kinds that crash were contained."""
+    return {"unprotected-drain": _drain_beside(arena, RELEASE_COMMIT)}
+
+
+def _drain_beside(arena: Arena, commit: str) -> Figure:
     jobs = arena.scaled(200_000, 2_000)
-    with released(BEFORE_RULES) as release:
+    with released(commit) as release:
         seen = in_turns(
             arena.rounds * arena.scaled(PAIRS_PER_ROUND, 1),
             {
@@ -125,7 +142,7 @@ def measure_fair_unruled(arena: Arena) -> dict[str, Figure]:
             },
         )
     now, before = (median([one.drained for one in seen[name]]) for name in ("now", "before"))
-    return {"unruled-drain": Figure(now, "jobs/s", before)}
+    return Figure(now, "jobs/s", before)
 
 
 def _extra_wait(arena: Arena, *, floods: int, backlog: int) -> Figure:

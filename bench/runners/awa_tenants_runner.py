@@ -4,6 +4,7 @@ import asyncio
 import json
 import random
 import time
+from collections import Counter
 from typing import Any
 
 import awa_runner
@@ -18,21 +19,28 @@ ATTEMPTS = 3
 
 async def work(order: words.Order) -> dict[str, Any]:
     """Run one worker until standard input is closed. Returns the tenant, start and end of each job,
-    and when it was sent. A job fails within the period `down` of its arguments.
+    and when it was sent. A job fails within the period `down` of its arguments, and asks to be
+    retried if more than `quota` jobs start in one second.
     """
     runs: list[tuple[int, float, float, float | None]] = []
     failures = 0
+    calls = Counter[int]()
     client = awa.AsyncClient(order.url, prepare=True)
 
     @client.task(dict, kind="sleep", queue=order.queue)
-    async def sleep(job: awa.Job[dict[str, Any]]) -> None:
+    async def sleep(job: awa.Job[dict[str, Any]]) -> awa.RetryAfter | None:
         nonlocal failures
         began_s, down = time.monotonic(), job.args.get("down")
+        if "quota" in job.args:
+            calls[int(began_s)] += 1
+            if calls[int(began_s)] > job.args["quota"]:
+                return awa.RetryAfter(1)
         await asyncio.sleep(job.args["seconds"])
         if down and down[0] <= began_s < down[1]:
             failures += 1
             raise ConnectionError("the service is down")
         runs.append((job.args["tenant"], began_s, time.monotonic(), job.args.get("sent")))
+        return None
 
     await client.start([(order.queue, order.concurrency)])
     words.say("ready")
