@@ -72,7 +72,7 @@ def incidents_name_their_cause(night, played, unprotected):
     causes = Counter(
         ("kind_crashes" if isinstance(trouble, Crashes) else "breaker_open", trouble.kind)
         for trouble in night.troubles
-        if not isinstance(trouble, Limits)
+        if not (isinstance(trouble, Limits) and trouble.names_time)
     )
     unfounded = {
         cause: times for cause, times in (reported - causes).items() if "flood" not in cause

@@ -93,18 +93,19 @@ class Fails(Trouble):
 @dataclass(frozen=True)
 class Limits(Trouble):
     """Only `calls` succeed in each period. For the others, handlers return RetryAfter ("later"), or
-    call Celery's `retry(exc=…, countdown=…)` ("error").
+    raise an error. With `names_time`, they pass it to Celery's `retry(exc=…, countdown=…)`.
     """
 
     calls: int = 10
     period_s: float = 2
     result: Literal["later", "error"] = "later"
+    names_time: bool = True
 
     def answer(self, call, earlier):
         since_s = call.began_s // self.period_s * self.period_s
         accepted = [c for c in earlier if c.began_s >= since_s and c.result == "ok"]
         if sum(other.kind == call.kind for other in accepted) >= self.calls:
-            call.result, call.asked_s = self.result, self.period_s
+            call.result, call.asked_s = self.result, self.period_s if self.names_time else None
 
 
 @dataclass(frozen=True)
@@ -162,7 +163,7 @@ class Night:
     @property
     def jobs(self):
         """The time and the traffic of each job, in the order of arrival."""
-        jobs = [(at_s, one) for one in self.traffic for at_s in one.arrivals(self.length_s)]
+        jobs = [(at_s, kind) for kind in self.traffic for at_s in kind.arrivals(self.length_s)]
         return sorted(jobs, key=lambda job: job[0])
 
     @property

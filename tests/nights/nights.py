@@ -59,6 +59,12 @@ LONG_NIGHTS = [
         incidents=[],
     ),
     Night(
+        "quota-with-plain-errors",
+        40,
+        [Traffic("charge", backlog=150)],
+        [Limits("charge", 0, 40, calls=6, period_s=2, result="error", names_time=False)],
+    ),
+    Night(
         "outage-with-countdowns",
         60,
         [Traffic("charge", every_s=1, max_attempts=4)],
@@ -178,7 +184,7 @@ def _troubles(random, kind):
             [Hangs(*period, timeout_s=random.choice([2, 10]))],
             [Fails(*period, share=random.choice([0.2, 0.5, 0.8]))],
             [Limits(*period, **quota)],
-            [Limits(*period, **quota, result="error")],
+            [Limits(*period, **quota, result="error", names_time=random.random() < 0.5)],
             flaps(kind, from_s, times=3, down_s=down_s, up_s=up_s),
         ]
     )
