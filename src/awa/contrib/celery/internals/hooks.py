@@ -118,7 +118,7 @@ def _chosen_wait(task: Any, call: Mapping[str, Any], cause: object) -> effects.W
     if not seconds and eta:
         eta = datetime.fromisoformat(eta) if isinstance(eta, str) else eta
         seconds = (eta.replace(tzinfo=eta.tzinfo or UTC) - datetime.now(UTC)).total_seconds()
-    return effects.Wait(seconds, cause is None) if isinstance(seconds, int | float) else None
+    return effects.Wait(float(seconds), cause is None) if isinstance(seconds, int | float) else None
 
 
 def recall(attempt: Running) -> None:
