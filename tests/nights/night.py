@@ -83,11 +83,13 @@ class Fails(Trouble):
     """A share of the calls fails. A job has the same luck with and without protection."""
 
     share: float = 0.5
+    at_once: bool = False  # otherwise a failure takes as long as a success
 
     def answer(self, call, earlier):
         tried = sum(other.job == call.job for other in earlier)
         if Random(f"{call.job} {tried}").random() < self.share:
             call.result = "error"
+            call.ended_s = call.began_s if self.at_once else call.ended_s
 
 
 @dataclass(frozen=True)

@@ -152,7 +152,7 @@ def ending_of(job, call):
     """Return what a worker reports for a call."""
     if call.result == "error" and call.asked_s is not None:  # as contrib/celery reports it
         error = {"kind": "ConnectionError", "error": "refused", "wait": "requested"}
-        result = AttemptResult("retried", call.asked_s, error)
+        result = AttemptResult("retried", float(call.asked_s), error)
     else:
         returned = {
             "ok": None,

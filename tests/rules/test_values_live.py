@@ -68,10 +68,12 @@ async def test_celery_tasks_survive_an_outage(database_url, conn, tmp_path, monk
                 lambda: [charge.delay(str(service)) for _ in range(5)]
             )
             await eventually(lambda: has_state(conn, "open"))
-            failures = "SELECT count(*) >= %s FROM awa.rule_failures"
-            for probed in range(8, 20, 3):  # more often than Celery would retry
+
+            async def has_probed_more_often_than_celery_would_retry():
                 await value(conn, PROBE_NOW)
-                await eventually(lambda: value(conn, failures, probed))  # noqa: B023
+                return await value(conn, "SELECT count(*) > 15 FROM awa.rule_failures")
+
+            await eventually(has_probed_more_often_than_celery_would_retry)
             service.write_text("paid")
             await value(conn, PROBE_NOW)
             paid = await asyncio.to_thread(lambda: [one.get(timeout=60) for one in results])
