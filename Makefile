@@ -127,7 +127,7 @@ screenshots: $(STAMP) ## Renew the screenshots in docs/images; needs Chromium
 	$(BIN)/python -m docs.tools.screenshots
 
 .PHONY: bench
-bench: $(STAMP) ## Run the benchmarks and compare them with the budgets; PUBLISH=1 updates the docs
+bench: $(STAMP) ## Run the benchmarks and compare them with the last release; PUBLISH=1 updates the docs
 	$(BIN)/python -m bench
 
 .PHONY: soak

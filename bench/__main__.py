@@ -1,6 +1,10 @@
-"""`make bench`: run measurements and print the budget table.
+"""`make bench`: run measurements, print their table, and compare them with the last release.
 
-ROWS=drain,wal selects rows, QUICK=1 uses small sizes, and ROUNDS=5 repeats more often.
+ROWS=drain,wal selects rows, and ROWS=headline those of the README. QUICK=1 uses small sizes, and
+ROUNDS=5 repeats more often. LZ4_PG_BIN is the bin folder of a PostgreSQL with lz4.
+
+AGAINST is the commit to compare with, or `none`. Quick and published runs compare only if it is set.
+
 PUBLISH=1 replaces these rows in the documentation. FROM="a.json b.json" adds the rows of runs that
 were kept in bench/results, and measures only the rows in ROWS.
 """
@@ -9,54 +13,101 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
-import psycopg
 from rich.console import Console
 
-from awa.core.errors import AwaError
 from awa.embedded.temporary import temporary_server
 from bench import table
-from bench.arena import SERVER_SETTINGS, Arena
-from bench.peers import BenchError
-from bench.publish import BUDGETS, DOCS, publish, read_runs
+from bench.arena import LZ4_PG_BIN, SERVER_SETTINGS, Arena, lz4_binaries
+from bench.peers import BenchError, node_systems, released
+from bench.publish import BUDGETS, ROOT, check_headline, publish, read_runs
+from bench.published import HEADLINE
+from bench.regressions import Figures, measure_with, regressions
 from bench.rows import LINES, ROWS
 from bench.wanted import Figure, Verdict
+from tests.upgrades.releases import OLDER_COMMIT
 
-PIPED_COLUMNS = 170
+PIPED_COLUMNS = 190
 ROUNDS = 3
+NO_RELEASE = "none"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the selected rows. Returns 1 if a budget is missed, and 2 if nothing can be published."""
+    """Run the selected rows.
+
+    Returns 1 if a row has failed or is worse than the release, and 2 if nothing can be published.
+    """
     asked = _arguments(argv)
-    console = Console() if sys.stdout.isatty() else Console(width=PIPED_COLUMNS)
+    console = Console(width=None if sys.stdout.isatty() else PIPED_COLUMNS, markup=False)
     try:
-        read_runs(asked.kept)  # before a long run
-        kept, status = _run(asked, console) if asked.rows else ([], 0)
         if asked.publish:
-            publish([*asked.kept, *kept])
-            console.print(f"published in {DOCS / BUDGETS}", soft_wrap=True)
+            _check_before_publishing(asked)
+        status = _run(asked, console) if asked.rows else 0
+        if asked.publish:
+            publish([*asked.kept, *([asked.keep] if asked.rows else [])])
+            console.print(f"published in {ROOT / BUDGETS}", soft_wrap=True)
     except BenchError as problem:
         print(problem, file=sys.stderr)
         return 2
     return status
 
 
-def _run(asked: argparse.Namespace, console: Console) -> tuple[list[Path], int]:
-    """Measure, print and keep the selected rows. Returns the kept file and the exit code."""
-    rounds = 1 if asked.quick else asked.rounds
-    with temporary_server() as server, psycopg.connect(server.url()) as conn:
-        version = str(conn.info.parameter_status("server_version")).split()[0]
-    verdicts = measure(asked.rows, quick=asked.quick, rounds=rounds, console=console)
-    scale = "scaled down, for a look whether all rows run" if asked.quick else "full size"
-    selected = [verdict for verdict in verdicts if verdict.line.row in asked.rows]
-    table.show(console, selected, title=f"Budgets, {scale}")
-    path = table.keep(verdicts, quick=asked.quick, rounds=rounds, server=version)
-    console.print(f"kept in {path}", soft_wrap=True)
-    wanted = {"met", "shown", "not run"}
-    return [path], 0 if all(verdict.word in wanted for verdict in verdicts) else 1
+def _check_before_publishing(asked: argparse.Namespace) -> None:
+    """Raise BenchError now, instead of after a long run."""
+    read_runs(asked.kept)
+    check_headline(asked.rows, asked.rounds)
+    if set(HEADLINE) <= set(asked.rows) and not (lz4_binaries() and node_systems()):
+        raise BenchError(f"publishing the headline rows needs {LZ4_PG_BIN} and Node.js 22.18")
+
+
+def _run(asked: argparse.Namespace, console: Console) -> int:
+    """Measure, print and compare the selected rows. Returns the exit code."""
+    conditions = {"quick": asked.quick, "rounds": 1 if asked.quick else asked.rounds}
+    console.print(f"keeping the results in {asked.keep}", soft_wrap=True)
+    keep = partial(table.keep, asked.keep, **conditions)
+    verdicts = measure(asked.rows, console=console, keep=keep, **conditions)
+    scale = "scaled down, only to check that the rows run" if asked.quick else "full size"
+    table.show(console, verdicts, title=f"Budgets, {scale}")
+    worse = 0
+    if asked.against != NO_RELEASE:
+        with released(asked.against) as release:
+            assert release.source is not None
+            for row in asked.rows:
+                figures = {v.line.key: v.figure for v in verdicts if v.line.row == row and v.figure}
+                run_with = partial(measure_with, row=row, **conditions)
+                console.print(f"{row}, compared with {asked.against[:8]}", style="bold")
+                worse += _compare(figures, run_with, release.source, console) if figures else 0
+    return 1 if worse or any(verdict.word == "failed" for verdict in verdicts) else 0
+
+
+def _compare(
+    figures: Figures,
+    run_with: Callable[[Path], tuple[Figures, str]],
+    source: Path,
+    console: Console,
+) -> int:
+    """Print the lines of a row that are worse than with the release, and return their number."""
+
+    def again() -> tuple[Figures, Figures]:
+        (now, problem), (earlier, old_problem) = run_with(ROOT / "src"), run_with(source)
+        if problem or old_problem:
+            raise BenchError(f"the row has failed when it was repeated: {problem or old_problem}")
+        return now, earlier
+
+    before, problem = run_with(source)
+    if problem:
+        console.print(f"  not compared, because the release can't run it: {problem}")
+        return 0
+    worse = regressions(figures, before, again)
+    for key, turns in worse.items():
+        pairs = "; ".join(f"{table.amount(now)} against {table.amount(old)}" for now, old in turns)
+        console.print(f"  {key} is worse: {pairs}", style="red", soft_wrap=True)
+    if not worse:
+        console.print(f"  none of {len(figures.keys() & before.keys())} lines is worse")
+    return len(worse)
 
 
 def measure(
@@ -66,35 +117,45 @@ def measure(
     rounds: int,
     console: Console,
     base: Path | None = None,
+    keep: Callable[..., object] = lambda *_, **__: None,
 ) -> list[Verdict]:
-    """Run the rows on one server, and return a result for every line of the budget.
+    """Run the rows on one server, and return a result for each of their lines.
 
-    `base` is the folder for the server's data. For valid results it must be on a real disk.
+    `base` is the folder for the server's data. For valid results it must be on a real disk. `keep`
+    gets the results after each row, so that an interrupted run loses only one.
     """
     figures: dict[str, Figure] = {}
-    problems: dict[str, str] = {}
+    problems = dict.fromkeys(rows, "the run has ended before this row did")
+    lines = [line for line in LINES if line.row in rows]
+    verdicts: list[Verdict] = []
     with temporary_server(settings=SERVER_SETTINGS, base=base) as server:
         arena = Arena(
             server, quick=quick, rounds=rounds, say=lambda what: console.print(f"  {what}")
         )
         for row in rows:
             began = time.monotonic()
-            console.print(f"[bold]{row}[/bold]")
+            console.print(row, style="bold")
             try:
                 figures |= ROWS[row](arena)
-            except (BenchError, AwaError) as problem:
-                problems[row] = str(problem)
-                console.print(f"  [red]failed:[/red] {problem}")
+                problems[row] = ""
+            except Exception as error:  # reported, and the other rows still run
+                problems[row] = str(error) if isinstance(error, BenchError) else repr(error)
+                console.print(f"  failed: {problems[row]}", style="red")
             console.print(f"  {time.monotonic() - began:.0f} s", style="dim")
-    return [Verdict(line, figures.get(line.key), problems.get(line.row, "")) for line in LINES]
+            verdicts = [Verdict(line, figures.get(line.key), problems[line.row]) for line in lines]
+            lz4 = lz4_binaries()
+            keep(verdicts, server=arena.version, lz4_server=lz4.version if lz4 else None)
+    return verdicts
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--rows", type=_rows, default=_rows(os.environ.get("ROWS", "")))
+    parser.add_argument("--rows", type=_rows, default=os.environ.get("ROWS", ""))
     parser.add_argument("--rounds", type=int, default=int(os.environ.get("ROUNDS") or ROUNDS))
     parser.add_argument("--quick", action="store_true", default=bool(os.environ.get("QUICK")))
     parser.add_argument("--publish", action="store_true", default=bool(os.environ.get("PUBLISH")))
+    parser.add_argument("--against", default=os.environ.get("AGAINST"))
+    parser.add_argument("--keep", type=Path, default=table.new_path())
     kept = [Path(name) for name in os.environ.get("FROM", "").split()]
     parser.add_argument("--from", dest="kept", type=Path, nargs="+", default=kept)
     asked = parser.parse_args(argv)
@@ -104,17 +165,19 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
         parser.error("FROM needs PUBLISH=1")
     if not asked.rows and not asked.kept:
         asked.rows = list(ROWS)
+    asked.against = asked.against or (NO_RELEASE if asked.publish or asked.quick else OLDER_COMMIT)
     return asked
 
 
 def _rows(names: str) -> list[str]:
     """Return the selected rows."""
-    rows = [name.strip() for name in names.split(",") if name.strip()]
-    for name in rows:
-        if name not in ROWS:
-            known = ", ".join(ROWS)
+    rows: list[str] = []
+    for name in filter(None, map(str.strip, names.split(","))):
+        if name != "headline" and name not in ROWS:
+            known = ", ".join(("headline", *ROWS))
             raise argparse.ArgumentTypeError(f"unknown row {name!r}; there are: {known}")
-    return rows
+        rows += HEADLINE if name == "headline" else [name]
+    return list(dict.fromkeys(rows))
 
 
 if __name__ == "__main__":

@@ -8,15 +8,18 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import psycopg
 from psycopg import sql
 
+from awa.core.errors import AwaError
+from awa.embedded.binaries import PostgresBinaries, binaries_in
 from awa.embedded.postgres import Server
 from awa.embedded.temporary import temporary_server
 from bench.cpu import process_cpu_s
-from bench.peers import System, run
+from bench.peers import BenchError, System, run
 from bench.statements import statement
 
 # The same for every system. No checkpoint happens during a measurement. WAL files are reused, as on
@@ -41,6 +44,16 @@ POSTGRES_DEFAULTS = {
 }
 SETTLE_S = 0.1
 SETTLE_TIMEOUT_S = 10.0
+LZ4_PG_BIN = "LZ4_PG_BIN"
+
+
+def lz4_binaries() -> PostgresBinaries | None:
+    """Return the PostgreSQL with lz4 that the environment names. The embedded one has no lz4."""
+    folder = os.environ.get(LZ4_PG_BIN)
+    try:
+        return binaries_in(Path(folder)) if folder else None
+    except AwaError as error:
+        raise BenchError(f"{LZ4_PG_BIN} must be a bin folder of PostgreSQL: {error}") from error
 
 
 class Arena:
@@ -54,6 +67,7 @@ class Arena:
         self.quick = quick
         self.rounds = rounds
         self.say = say
+        self.version = server.binaries.version
         self._server = server
         self._templates: set[str] = set()
 
@@ -122,6 +136,16 @@ class Arena:
             return
         with temporary_server(settings=POSTGRES_DEFAULTS) as server:
             yield Arena(server, quick=False, rounds=self.rounds, say=self.say)
+
+    @contextmanager
+    def with_lz4(self) -> Iterator["Arena | None"]:
+        """Yield an arena whose server has lz4. Without one, only a quick run gets an arena."""
+        if binaries := lz4_binaries():
+            with temporary_server(settings=SERVER_SETTINGS, binaries=binaries) as server:
+                yield Arena(server, quick=self.quick, rounds=self.rounds, say=self.say)
+        else:
+            self.say(f"{LZ4_PG_BIN} doesn't name a PostgreSQL with lz4")
+            yield self if self.quick else None
 
     def url(self, database: str) -> str:
         """Return the URL of a database on this server."""

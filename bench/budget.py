@@ -11,39 +11,6 @@ from bench.workflow_lines import WORKFLOW_LINES
 FASTEST = "fastest other queue"
 
 LINES: tuple[Line, ...] = (
-    Line(
-        "drain-pgqueuer",
-        "drain",
-        "drain of jobs without work by one worker process",
-        (at_least(4, of="PgQueuer"),),
-    ),
-    Line(
-        "drain-awa-pg",
-        "drain",
-        "drain of jobs without work by one worker process",
-        (at_least(12, of="awa-pg"),),
-    ),
-    Line("drain-cpu", "drain", "CPU time of worker and server per drained job", of="PgQueuer"),
-    *(
-        Line(f"defaults-{key}", "defaults", f"default settings: {what}", of="PgQueuer")
-        for key, what in (
-            ("async", "drain of async functions"),
-            ("plain", "drain of plain functions"),
-            ("async-real", "drain of async functions, real payloads"),
-        )
-    ),
-    Line(
-        "defaults-plain-real",
-        "defaults",
-        "default settings: drain of plain functions, real payloads",
-        (at_least(2.5, of="PgQueuer"),),
-    ),
-    Line(
-        "defaults-threads",
-        "defaults",
-        "default settings: drain of plain functions",
-        (at_least(0.4, of="async functions"),),
-    ),
     *(
         Line(
             f"defaults-{key}",
@@ -57,14 +24,6 @@ LINES: tuple[Line, ...] = (
             ("asyncpg", "their own of asyncpg"),
         )
     ),
-    Line(
-        "release-drain",
-        "release",
-        "drain in turns with an older release",
-        (at_least(0.97, of="Awa 0.2"),),
-        ratio_only=True,
-    ),
-    Line("release-cpu", "release", "CPU time per drained job", of="Awa 0.2", ratio_only=True),
     Line("export-ndjson", "export", "export as JSON lines", (at_least(0.33, of="COPY"),)),
     Line("export-csv", "export", "export as CSV", of="COPY"),
     Line(
@@ -75,14 +34,14 @@ LINES: tuple[Line, ...] = (
     ),
     Line("startup-help", "startup", "CPU time of --help", (at_most(1, of="Procrastinate"),)),
     Line("results-cpu", "results", "CPU time per drained job with a result", of="no result"),
-    Line("bulk-pgqueuer", "enqueue", "bulk enqueue", of="PgQueuer"),
     Line("bulk-cpu", "enqueue", "CPU time of client and server per enqueued job", of="awa-pg"),
-    Line("bulk-awa-pg", "enqueue", "bulk enqueue", (at_least(2, of="awa-pg"),)),
+    Line("bulk-awa-pg", "enqueue", "bulk enqueue", (at_least(2, of="awa-pg"),), ratio_only=True),
     Line(
         "bulk-insert",
         "enqueue",
         "bulk enqueue compared with one plain INSERT … SELECT",
         of="plain INSERT",
+        ratio_only=True,
     ),
     Line(
         "singles-notify",
@@ -108,8 +67,6 @@ LINES: tuple[Line, ...] = (
         "samples in which a session waited for a lock meanwhile",
         (at_most(0, "of 100 samples"),),
     ),
-    Line("real-enqueue", "payloads", "enqueue of the real payloads", (at_least(2, of=FASTEST),)),
-    Line("real-drain", "payloads", "drain of the real payloads", (at_least(2.5, of=FASTEST),)),
     Line(
         "pickup-p50",
         "latency",
@@ -272,14 +229,8 @@ LINES: tuple[Line, ...] = (
         (at_least(2_000, "rows/s"),),
         of="local",
     ),
-    Line(
-        "wait-set_priority",
-        "wait",
-        "reprioritise 100,000 jobs",
-        (at_most(3, "s"),),
-        "Oban's cancel",
-    ),
-    Line("wait-cancel", "wait", "cancel 100,000 jobs", (at_most(3, "s"),), "Oban's cancel"),
+    Line("wait-set_priority", "wait", "reprioritise 100,000 jobs", (at_most(3, "s"),)),
+    Line("cancel", "cancel", "cancel 100,000 jobs", (at_most(3, "s"),), "Oban"),
     Line("scan-1000", "wait", "scan 1,000 queues", (at_most(2, "s"),)),
     Line("scan-10000", "wait", "scan 10,000 queues", (at_most(10, "s"),)),
     Line(
@@ -318,29 +269,15 @@ LINES: tuple[Line, ...] = (
         "the same database: the query, page, preview or prune that grows most",
         (at_most(12, of="a tenth of the history"),),
     ),
-    Line(
-        "canonical-drain-pgqueuer",
-        "canonical",
-        "drain on the canonical storage by one worker process",
-        (at_least(1, of="PgQueuer"),),
-    ),
-    Line(
-        "canonical-drain-procrastinate",
-        "canonical",
-        "drain on the canonical storage by one worker process",
-        (at_least(1, of="procrastinate"),),
-    ),
-    Line(
-        "canonical-bulk-pgqueuer",
-        "canonical",
-        "bulk enqueue on the canonical storage",
-        (at_least(1, of="PgQueuer"),),
-    ),
-    Line(
-        "canonical-bulk-procrastinate",
-        "canonical",
-        "bulk enqueue on the canonical storage",
-        (at_least(1, of="procrastinate"),),
+    *(
+        Line(
+            f"canonical-{key}-procrastinate",
+            "canonical",
+            f"{what} on the canonical storage",
+            (at_least(1, of="procrastinate"),),
+            ratio_only=True,
+        )
+        for key, what in (("drain", "drain"), ("bulk", "bulk enqueue"))
     ),
     *(
         Line(

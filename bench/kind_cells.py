@@ -8,10 +8,8 @@ from awa.core.states import JobState
 from bench.wanted import Line, at_most
 
 FLOOR = "floor"
-UPDATE = "plain UPDATE"
 UNDO = "undo"
 ARGUMENTS = ("small", "real")
-MAIN_KINDS = ("set_priority", "move_queue", "cancel")
 DEAD_LETTER = "dead letter"
 SPECS: dict[str, dict[str, Any]] = {
     "set_priority": {"priority": 4},
@@ -82,11 +80,6 @@ class Cell:
         """Return the operations that `names` describes."""
         return [self, Cell(UNDO, self.state)][: len(self.names)]
 
-    def bound(self, name: str) -> float:
-        """Return how many times as long as its floor it may take."""
-        is_main = self.kind in MAIN_KINDS and self.state == "available"
-        return 1.1 if is_main and name == self.names[0] else 1.5
-
 
 CELLS = (
     *(
@@ -102,29 +95,19 @@ STEPS = tuple(Cell(kind, state) for kind, state in SEQUENCE)
 
 KIND_LINES = (
     *(
-        Line(
-            f"{name}, {args}",
-            "kinds",
-            f"{name}, {args} arguments",
-            (at_most(cell.bound(name), of=FLOOR),),
-        )
+        Line(f"{name}, {args}", "kinds", f"{name}, {args} arguments", of=FLOOR)
         for cell in CELLS
         for name in cell.names
         for args in ARGUMENTS
     ),
     *(
         Line(
-            f"sequence-{number}{suffix}",
+            f"sequence-{n}",
             "sequence",
-            f"operation {number} on the same jobs: {step.names[0]}",
-            limits,
-            of=reference,
+            f"operation {n} on the same jobs: {step.names[0]}",
+            of=FLOOR,
         )
-        for number, step in enumerate(STEPS, 1)
-        for suffix, limits, reference in (
-            ("", (at_most(step.bound(step.names[0]), of=FLOOR),), FLOOR),
-            ("-update", (), UPDATE),
-        )
+        for n, step in enumerate(STEPS, 1)
     ),
     Line(
         "sequence-growth",

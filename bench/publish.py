@@ -1,66 +1,104 @@
 """Write the results that runs have kept into the documentation."""
 
-import json
 import re
+import textwrap
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
 from bench import summary, table
+from bench.kind_cells import ARGUMENTS
 from bench.peers import BenchError
-from bench.published import CELL, CELLS_ROW, Published, Shown, markdown_table
+from bench.published import (
+    CELL,
+    CELLS_ROW,
+    HEADLINE,
+    HEADLINE_RUN,
+    Published,
+    Shown,
+    markdown_table,
+)
 from bench.rows import LINES
 from bench.wanted import Figure, Verdict
 
-DOCS = Path(__file__).parents[1] / "docs"
-BUDGETS, NUMBERS, CHART = "explain/budgets.md", "explain/numbers.md", "images/drain.svg"
-RESULTS = re.compile(r"(?<=<!-- results -->\n).*(?=<!-- end of results -->)", re.S)
+ROOT = Path(__file__).parents[1]
+BUDGETS, NUMBERS = "docs/explain/budgets.md", "docs/explain/numbers.md"
+CHART, README = "docs/images/drain.svg", "README.md"
+RESULTS = re.compile(r"(?<=<!-- results -->\n\n).*(?=\n\n<!-- end of results -->)", re.S)
+SPEED = re.compile(rf"^{re.escape(summary.README_OPENING)}.*(?:\n.+)*", re.M)
+HEADLINE_MIN_ROUNDS = 5
 
 
-def publish(paths: Sequence[Path], docs: Path = DOCS) -> None:
+def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     """Replace the rows that these runs have measured. If several have, the newest counts.
 
-    Other rows stay, unless they are from another machine.
+    Other rows stay, unless they are from another machine. A row that has failed is removed, so
+    headline figures of different runs never stand side by side.
     """
     runs = read_runs(paths)
-    published = Published.read((docs / BUDGETS).read_text("utf-8"), _machine(runs[0]["machine"]))
-    run_of = {
-        one["row"]: run for run in runs for one in run["lines"] if one["verdict"] != "not run"
-    }
-    if not any(one["value"] is not None for run in runs for one in run["lines"]):
+    if not any(table.figures_of(run) for run in runs):
         raise BenchError("these runs have measured nothing")
+    published = Published.read((root / BUDGETS).read_text("utf-8"), _machine(runs[0]["machine"]))
+    run_of = {line["row"]: run for run in runs for line in run["lines"]}
     if published.rounds.keys() <= run_of.keys():
         published.days.clear()
     for row, run in run_of.items():
         _replace(published, row, run)
-    pages = {BUDGETS: published.write(), NUMBERS: summary.figures(published)}
-    texts = {name: _with_results(docs / name, results) for name, results in pages.items()}
-    for name, text in (texts | {CHART: summary.chart(published)}).items():
-        (docs / name).write_text(text, encoding="utf-8")
+    if run := run_of.get(HEADLINE[0], {}):
+        published.headline_run = _headline_run(run)
+    for name, text in pages(published, root).items():
+        (root / name).write_text(text, encoding="utf-8")
+
+
+def pages(published: Published, root: Path) -> dict[str, str]:
+    """Return the text of each file that shows results."""
+    return {
+        BUDGETS: _with(root / BUDGETS, RESULTS, published.write()),
+        NUMBERS: _with(root / NUMBERS, RESULTS, summary.figures(published)),
+        README: _with(root / README, SPEED, summary.readme_paragraph(published)),
+        CHART: summary.chart(published),
+    }
 
 
 def read_runs(paths: Sequence[Path]) -> list[dict[str, Any]]:
     """Return kept runs, oldest first. Raises BenchError unless they can be published together."""
-    runs = []
+    runs: list[dict[str, Any]] = []
     for path in paths:
-        try:
-            run = json.loads(path.read_text(encoding="utf-8"))
-            quick, _, _ = run["quick"], run["rounds"], run["machine"]["server"]
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            raise BenchError(f"can't read a run from {path}: {error!r}") from error
-        if quick:
+        run = table.read(path)
+        if run["quick"]:
             raise BenchError(f"{path} is a quick run, whose sizes are too small to publish")
         if runs and run["machine"] != runs[0]["machine"]:
             raise BenchError(f"{path} is from another machine or server than {paths[0]}")
+        check_headline({line["row"] for line in run["lines"]}, run["rounds"])
         runs.append(run)
     return sorted(runs, key=lambda run: run["at"])
 
 
-def _with_results(page: Path, results: str) -> str:
-    text, found = RESULTS.subn(lambda _: f"\n{results}\n\n", page.read_text("utf-8"))
-    if not found:
-        raise BenchError(f"{page} has no markers for the results")
+def check_headline(rows: Collection[str], rounds: int) -> None:
+    """Raise BenchError unless a run has no headline row, or all of them with enough rounds."""
+    chosen = [row for row in HEADLINE if row in rows]
+    if chosen and (len(chosen) < len(HEADLINE) or rounds < HEADLINE_MIN_ROUNDS):
+        raise BenchError(
+            f"the headline rows are published only together, with at least {HEADLINE_MIN_ROUNDS} "
+            f"rounds, but this run has {','.join(chosen)} with {rounds}; "
+            f"use ROWS=headline ROUNDS={HEADLINE_MIN_ROUNDS}"
+        )
+
+
+def _headline_run(run: dict[str, Any]) -> str:
+    lz4 = f" The server with lz4 is PostgreSQL {run['lz4_server']}." if run["lz4_server"] else ""
+    return textwrap.fill(
+        f"{HEADLINE_RUN} on {run['at'][:10]}. Each is the median of {run['rounds']} rounds, with "
+        f"the lowest and the highest round in parentheses.{lz4}",
+        summary.COLUMNS,
+    )
+
+
+def _with(page: Path, place: re.Pattern[str], results: str) -> str:
+    text, replaced = place.subn(lambda _: results, page.read_text("utf-8"))
+    if not replaced:
+        raise BenchError(f"{page} has no place for the results: {place.pattern}")
     return text
 
 
@@ -73,18 +111,12 @@ def _machine(machine: dict[str, Any]) -> str:
 
 
 def _replace(published: Published, row: str, run: dict[str, Any]) -> None:
-    figures = {
-        one["line"]: Figure(one["value"], one["unit"], one["reference"])
-        for one in run["lines"]
-        if one["value"] is not None
-    }
+    figures = table.figures_of(run)
     verdicts = [Verdict(line, figures.get(line.key)) for line in LINES if line.row == row]
     published.rounds[row] = run["rounds"]
     published.days.add(run["at"][:10])
     if row == CELLS_ROW:
-        published.cells = _cells(
-            [verdict for verdict in verdicts if verdict.figure], published.cells
-        )
+        published.cells = floor_table(_all_cells(verdicts))
     for verdict in verdicts:
         published.lines.pop(verdict.line.key, None)
         if verdict.figure and not CELL.fullmatch(verdict.line.key):
@@ -101,32 +133,32 @@ def _shown(verdict: Verdict) -> Shown:
     )
 
 
-def _cells(verdicts: Sequence[Verdict], earlier: str) -> str:
-    """Return a table with a row for each kind of operation, and its ratios for each state.
-
-    The other cells of the `earlier` table stay, if it is about the same numbers of jobs.
-    """
-    measured: dict[tuple[str, ...], list[str]] = defaultdict(list)
-    for verdict in verdicts:
-        if cell := CELL.fullmatch(verdict.line.key):
-            ratio = table.ratio(verdict.figure)
-            measured[cell.groups()].append(f"**{ratio}**" if verdict.word == "missed" else ratio)
-    cells = (one.figure for one in verdicts if one.figure and CELL.fullmatch(one.line.key))
-    sizes = "/".join(dict.fromkeys(figure.unit.removeprefix("ms for ") for figure in cells))
-    title = f"ratio to its floor, {sizes} jobs with small/real arguments (bold: missed)"
-    ratios = (_read_cells(earlier) if title in earlier else {}) | measured
-    states: dict[str, list[str]] = defaultdict(list)
-    for line in LINES:
-        if (cell := CELL.fullmatch(line.key)) and (both := ratios.pop(cell.groups(), None)):
-            states[cell["operation"]].append(f"{cell['state']} {'/'.join(both)}")
-    rows = [(operation, ", ".join(shown)) for operation, shown in states.items()]
-    return markdown_table(("operation", title), rows) if rows else ""
+def _all_cells(verdicts: Sequence[Verdict]) -> dict[str, Figure]:
+    figures = {verdict.line.key: verdict.figure for verdict in verdicts if verdict.figure}
+    if 0 < len(figures) < len(verdicts):
+        raise BenchError(f"the row {CELLS_ROW} is published only whole, so leave out CELLS")
+    return figures
 
 
-def _read_cells(text: str) -> dict[tuple[str, ...], list[str]]:
-    """Return the ratios in a table of `_cells`, by operation and state."""
-    return {
-        (operation, state): both.split("/")
-        for operation, cells in re.findall(r"^\| (.+) \| (.+) \|$", text, re.M)[2:]
-        for state, both in (cell.rsplit(" ", 1) for cell in cells.split(", "))
-    }
+def floor_table(figures: dict[str, Figure]) -> str:
+    """Return a table with the ratios of each kind of operation to its floor, over all states."""
+    ratios: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    jobs = {}
+    for key, figure in figures.items():
+        if (cell := CELL.fullmatch(key)) and figure.ratio is not None:
+            kind = cell["operation"].removeprefix("undo of ")
+            ratios[kind][cell["args"] if kind == cell["operation"] else "undo"].append(figure.ratio)
+            jobs[cell["args"]] = figure.unit.removeprefix("ms for ")
+    if not ratios:
+        return ""
+    head = [f"ratio to the floor, {jobs[args]} {args} jobs" for args in ARGUMENTS]
+    rows = [
+        (kind, *(_span(columns[column]) for column in (*ARGUMENTS, "undo")))
+        for kind, columns in ratios.items()
+    ]
+    return markdown_table(("operation", *head, "its undo, both sizes"), rows)
+
+
+def _span(ratios: Sequence[float]) -> str:
+    ends = (f"{ratio:.1f}" for ratio in (min(ratios), max(ratios))) if ratios else ()
+    return " to ".join(dict.fromkeys(ends))

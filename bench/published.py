@@ -12,10 +12,12 @@ from typing import NamedTuple, Self
 from bench.rows import LINES, SECTION_OF
 from bench.wanted import Line
 
+# The rows that the README and numbers.md quote. They are published only together, from one run.
+HEADLINE = ("payloads", "payloads-lz4", "drain", "cancel", "why")
 SECTIONS = {
-    "Default settings": ("defaults", "startup"),
-    "Running jobs": ("drain", "payloads", "latency", "idle", "wal", "release", "profile"),
-    "Enqueueing jobs": ("enqueue", "singles"),
+    "Headline figures": HEADLINE,
+    "Running jobs": ("latency", "idle", "wal", "profile", "startup"),
+    "Enqueueing jobs": ("enqueue", "singles", "defaults"),
     "Difficult conditions": ("open-writer", "idle-poll", "dead-rows", "reader", "backlog"),
     "Batch operations": ("move", "far", "wait", "export"),
     "Operations by kind and state": ("sequence", "kinds"),
@@ -27,8 +29,9 @@ SECTIONS = {
     "Canonical storage": ("canonical",),
 }
 # The lines of the row `kinds`, which share a table of their own.
-CELL = re.compile(r"(?P<operation>.+) of (?P<state>[\w ]+) jobs, (?:small|real)")
+CELL = re.compile(r"(?P<operation>.+) of (?P<state>[\w ]+) jobs, (?P<args>small|real)")
 CELLS_ROW = "kinds"
+HEADLINE_RUN = "These figures come from one run"
 HEAD = ("measurement", "Awa", "compared with", "ratio", "budget")
 
 
@@ -50,6 +53,7 @@ class Published:
     rounds: dict[str, int] = field(default_factory=dict)  # by row
     lines: dict[str, Shown] = field(default_factory=dict)  # by key
     cells: str = ""
+    headline_run: str = ""  # a paragraph that describes it
 
     @classmethod
     def read(cls, text: str, machine: str) -> Self:
@@ -67,6 +71,8 @@ class Published:
                     found.lines[line.key] = Shown(amount, *cells[2:])
         if table := re.search(r"^\| operation \|.*(?:\n\|.*)*", text, re.M):
             found.cells = table[0]
+        if run := re.search(rf"^{HEADLINE_RUN}.*(?:\n.+)*", text, re.M):
+            found.headline_run = run[0]
         usual = int(re.findall(r"Rounds: (\d+)", text)[0])
         found.rounds = {line.row: usual for line in LINES if found.has(line)}
         for rounds, rows in re.findall(r", and (\d+) for `([^`]+)`", text):
@@ -86,6 +92,7 @@ class Published:
             if lines := [one for row in rows for one in LINES if one.row == row and self.has(one)]:
                 names = ",".join(dict.fromkeys(line.row for line in lines))
                 parts += [f"### {title}", f"`make bench ROWS={names}`", self._table(lines)]
+                parts.append(self.headline_run if HEADLINE[0] in rows else "")
                 parts.append(self.cells if CELLS_ROW in rows else "")
         return "\n\n".join(filter(None, parts))
 

@@ -4,17 +4,21 @@ import json
 import os
 import platform
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 from rich.console import Console
 from rich.table import Table
+from rich.text import Text
 
+from bench.peers import BenchError
 from bench.wanted import Figure, Verdict
 
 RESULTS = Path(__file__).parent / "results"
-COLOURS = {"met": "green", "missed": "red", "failed": "red", "not run": "yellow", "shown": "dim"}
+COLOURS = {"met": "green", "missed": "yellow", "failed": "red", "not run": "yellow", "shown": "dim"}
 
 
 def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
@@ -23,7 +27,6 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
     for name in ("row", "what", "measured", "against", "ratio", "wanted", ""):
         table.add_column(name, justify="right" if name in ("measured", "ratio") else "left")
     for verdict in verdicts:
-        colour = COLOURS[verdict.word]
         table.add_row(
             verdict.line.row,
             verdict.line.what,
@@ -31,7 +34,7 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
             reference(verdict),
             ratio(verdict.figure),
             verdict.line.wanted,
-            f"[{colour}]{verdict.word}[/{colour}]",
+            Text(verdict.word, COLOURS[verdict.word]),
         )
     console.print(table)
     for verdict in verdicts:
@@ -39,31 +42,50 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
             console.print(f"{verdict.line.key}: {note}", highlight=False, soft_wrap=True)
 
 
-def keep(verdicts: Sequence[Verdict], *, quick: bool, rounds: int, server: str) -> Path:
-    """Write the results to a new file in bench/results."""
-    RESULTS.mkdir(exist_ok=True)
-    now = datetime.now(UTC)
-    path = RESULTS / f"{now:%Y%m%d-%H%M%S}.json"
+def new_path() -> Path:
+    """Return the path of a new file in bench/results."""
+    return RESULTS / f"{datetime.now(UTC):%Y%m%d-%H%M%S}.json"
+
+
+def keep(
+    path: Path,
+    verdicts: Sequence[Verdict],
+    *,
+    quick: bool,
+    rounds: int,
+    server: str,
+    lz4_server: str | None,
+) -> None:
+    """Write the results of a run to a file."""
     lines = [
         {
             "line": v.line.key,
             "row": v.line.row,
-            "what": v.line.what,
-            "wanted": v.line.wanted,
             "verdict": v.word,
             "problem": v.problem,
-            "value": v.figure and v.figure.value,
-            "unit": v.figure and v.figure.unit,
-            "reference": v.figure and v.figure.reference,
-            "ratio": v.figure and v.figure.ratio,
-            "note": v.figure and v.figure.note,
+            "figure": v.figure and asdict(v.figure),
         }
         for v in verdicts
     ]
-    run = {"at": now.isoformat(), "quick": quick, "rounds": rounds}
-    document = run | {"machine": _machine(server), "lines": lines}
+    run = {"at": datetime.now(UTC).isoformat(), "quick": quick, "rounds": rounds}
+    document = run | {"machine": _machine(server), "lz4_server": lz4_server, "lines": lines}
+    path.parent.mkdir(exist_ok=True)
     path.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    return path
+
+
+def read(path: Path) -> dict[str, Any]:
+    """Return a run that `keep` has written. Raises BenchError."""
+    try:
+        run: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
+        _ = run["quick"], run["rounds"], run["machine"]["server"], run["lz4_server"]
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise BenchError(f"can't read a run from {path}: {error!r}") from error
+    return run
+
+
+def figures_of(run: dict[str, Any]) -> dict[str, Figure]:
+    """Return the figures of a kept run, by line."""
+    return {line["line"]: Figure(**line["figure"]) for line in run["lines"] if line["figure"]}
 
 
 def _machine(server: str) -> dict[str, str | int | None]:
@@ -81,8 +103,10 @@ def _machine(server: str) -> dict[str, str | int | None]:
 
 
 def amount(figure: Figure | None) -> str:
-    """Return a value with its unit."""
-    return "" if figure is None else f"{_number(figure.value)} {figure.unit}"
+    """Return a value with its unit, and the range of the rounds."""
+    if figure is None:
+        return ""
+    return f"{_number(figure.value)} {figure.unit}{_range(figure.samples, _number)}"
 
 
 def reference(verdict: Verdict) -> str:
@@ -94,8 +118,14 @@ def reference(verdict: Verdict) -> str:
 
 
 def ratio(figure: Figure | None) -> str:
-    """Return the ratio of a value to its reference."""
-    return "" if figure is None or figure.ratio is None else f"{figure.ratio:.2f}"
+    """Return the ratio of a value to its reference, and the range of the rounds."""
+    if figure is None or figure.ratio is None:
+        return ""
+    return f"{figure.ratio:.2f}{_range(figure.ratios, '{:.2f}'.format)}"
+
+
+def _range(values: Sequence[float], shown: Callable[[float], str]) -> str:
+    return f" ({shown(min(values))} to {shown(max(values))})" if len(values) > 1 else ""
 
 
 def _number(value: float) -> str:

@@ -1,7 +1,9 @@
 """The limits of the budget, and whether a value meets them."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal
+from statistics import median
+from typing import Literal, Self
 
 Sense = Literal["at least", "at most"]
 SIGNS: dict[Sense, str] = {"at least": "≥", "at most": "≤"}
@@ -56,12 +58,31 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A measured median with its unit, the median of its reference, and a note."""
+    """A measured median with its unit, the median of its reference, and a note.
+
+    `samples` and `reference_samples` are the values of each round, if the row keeps them.
+    """
 
     value: float
     unit: str
     reference: float | None = None
     note: str = ""
+    samples: Sequence[float] = ()
+    reference_samples: Sequence[float] = ()
+
+    @classmethod
+    def of(
+        cls, samples: Sequence[float], unit: str, references: Sequence[float] = (), note: str = ""
+    ) -> Self:
+        """Return the medians of the values of each round."""
+        reference = median(references) if references else None
+        return cls(median(samples), unit, reference, note, samples, references)
+
+    @property
+    def ratios(self) -> list[float]:
+        """Return the ratio within each round."""
+        pairs = zip(self.samples, self.reference_samples, strict=False)
+        return [value / reference for value, reference in pairs if reference]
 
     @property
     def ratio(self) -> float | None:

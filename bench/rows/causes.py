@@ -18,7 +18,7 @@ import psycopg
 
 import awa
 from bench.arena import Arena
-from bench.figures import median
+from bench.figures import in_turns, median
 from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
 from bench.statements import statement
@@ -27,9 +27,10 @@ from bench.wanted import Figure, Line, at_most
 SECTION = "Finding the cause"
 LINES = (
     Line("causes-count", "causes", "count a million jobs by a value", (at_most(2, "s"),)),
-    Line("causes-why", "causes", "`awa why` among them, as a program", (at_most(2, "s"),)),
+    Line("why", "why", "`awa why` among a million jobs, as a program", (at_most(2, "s"),)),
 )
 
+JOBS, QUICK_JOBS = 1_000_000, 20_000
 CHUNK_JOBS = 10_000
 CLAIM_JOBS = 200
 QUEUES = ("billing", "email")
@@ -43,21 +44,27 @@ SEARCHES: dict[str, dict[str, Any]] = {
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Return the median time of the slowest count, and of the slowest explanation."""
-    with arena.fresh(AWA) as url:
-        fill(arena, url, arena.scaled(1_000_000, 20_000))
-        with awa.Client(url) as client:
-            counts: dict[str, Callable[[], Any]] = {
-                f"{name} by {by}": partial(client.count_jobs, search, by=by)
-                for name, search in SEARCHES.items()
-                for by in ("kind", "tag:tenant", "arg:customer.plan", "release", "cause")
-            }
-            cause = client.count_jobs({"state": "failed"}, by="cause")[0]["value"]
-            searches = {"all jobs": "", "a kind": "kind:kind_1", "a cause": f"cause:{cause}"}
-            whys: dict[str, Callable[[], Any]] = {
-                name: partial(_explain, url, search) for name, search in searches.items()
-            }
-            return {"causes-count": _slowest(arena, counts), "causes-why": _slowest(arena, whys)}
+    """Return the median time of the slowest count."""
+    with arena.fresh(AWA) as url, awa.Client(url) as client:
+        fill(arena, url, arena.scaled(JOBS, QUICK_JOBS))
+        counts: dict[str, Callable[[], Any]] = {
+            f"{name} by {by}": partial(client.count_jobs, search, by=by)
+            for name, search in SEARCHES.items()
+            for by in ("kind", "tag:tenant", "arg:customer.plan", "release", "cause")
+        }
+        return {"causes-count": _slowest(arena, counts)}
+
+
+def measure_why(arena: Arena) -> dict[str, Figure]:
+    """Return the median time of the slowest explanation."""
+    with arena.fresh(AWA) as url, awa.Client(url) as client:
+        fill(arena, url, arena.scaled(JOBS, QUICK_JOBS))
+        cause = client.count_jobs({"state": "failed"}, by="cause")[0]["value"]
+        searches = {"all jobs": "", "a kind": "kind:kind_1", "a cause": f"cause:{cause}"}
+        whys: dict[str, Callable[[], Any]] = {
+            name: partial(_explain, url, search) for name, search in searches.items()
+        }
+        return {"why": _slowest(arena, whys)}
 
 
 def fill(arena: Arena, url: str, jobs: int) -> None:
@@ -110,14 +117,14 @@ def _explain(url: str, search: str) -> None:
 
 
 def _slowest(arena: Arena, calls: dict[str, Callable[[], Any]]) -> Figure:
-    took_s = {}
-    for name, call in calls.items():
-        times = []
-        for _ in range(arena.rounds):
-            began_s = perf_counter()
-            call()
-            times.append(perf_counter() - began_s)
-        took_s[name] = median(times)
-        arena.say(f"{name}: {took_s[name]:.2f} s")
-    slowest = max(took_s, key=took_s.__getitem__)
-    return Figure(took_s[slowest], "s", note=f"the slowest is: {slowest}")
+    took_s = in_turns(arena.rounds, {name: partial(_seconds, call) for name, call in calls.items()})
+    for name, times in took_s.items():
+        arena.say(f"{name}: {median(times):.2f} s")
+    slowest = max(took_s, key=lambda name: median(took_s[name]))
+    return Figure.of(took_s[slowest], "s", note=f"the slowest is: {slowest}")
+
+
+def _seconds(call: Callable[[], Any]) -> float:
+    began_s = perf_counter()
+    call()
+    return perf_counter() - began_s

@@ -6,16 +6,16 @@ from functools import partial
 
 from bench.arena import Arena
 from bench.figures import in_turns, median, rate
-from bench.peers import AWA, AWA_PG, PGQUEUER, System
+from bench.peers import AWA, AWA_PG, System
 from bench.rows.steps import fill
 from bench.statements import statement
 from bench.wanted import Figure
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Compare Awa, both other queues and plain SQL."""
+    """Compare Awa, awa-pg and plain SQL."""
     count = arena.scaled(100_000, 2_000)
-    systems = (AWA, AWA_PG, PGQUEUER)
+    systems = (AWA, AWA_PG)
     measurements = {s.name: partial(_through_client, arena, s, count) for s in systems}
     measurements["plain"] = partial(_plain_insert, arena, count)
     seen = in_turns(arena.rounds, measurements)
@@ -24,7 +24,6 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return {
         "bulk-cpu": Figure(cpu_us["awa"], "µs/job", cpu_us["awa-pg"]),
         "bulk-awa-pg": Figure(rates["awa"], "jobs/s", rates["awa-pg"]),
-        "bulk-pgqueuer": Figure(rates["awa"], "jobs/s", rates["PgQueuer"]),
         "bulk-insert": Figure(rates["awa"], "jobs/s", rates["plain"]),
     }
 

@@ -9,15 +9,12 @@ JOBS=5000 sets the number of jobs. Cells with real arguments have half as many.
 """
 
 import asyncio
-import gzip
-import json
 import os
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from functools import cache
 from itertools import product
 from typing import Any
 from uuid import uuid4
@@ -37,7 +34,7 @@ from bench.floor import floors_ms, update_ms
 from bench.kind_cells import ARGUMENTS, CELLS, DEAD_LETTER, FLOOR, STEPS, UNDO, Cell
 from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
-from bench.rows.steps import real_payloads
+from bench.rows.steps import real_arguments
 from bench.statements import statement
 from bench.wanted import Figure
 
@@ -106,9 +103,10 @@ def measure_sequence(arena: Arena) -> dict[str, Figure]:
     worst = max(range(len(STEPS)), key=lambda n: large[n] / small[n])
     growth = Figure(large[worst], _unit(many), small[worst], STEPS[worst].names[0])
     return {"sequence-growth": growth} | {
-        f"sequence-{number}{suffix}": Figure(ms, _unit(many), reference)
+        f"sequence-{number}": Figure(
+            ms, _unit(many), floor_ms, f"{ms / plain_ms:.1f} times a plain UPDATE"
+        )
         for number, (ms, floor_ms) in enumerate(zip(large, floors, strict=True), 1)
-        for suffix, reference in (("", floor_ms), ("-update", plain_ms))
     }
 
 
@@ -178,7 +176,8 @@ def _database(arena: Arena, args: str) -> Iterator[tuple[str, psycopg.Connection
     with arena.fresh(AWA) as url, arena.connect(url) as conn:
         conn.execute(statement("keep_statistics").encode())
         conn.execute(statement("payloads").encode())
-        conn.execute(statement("payloads_fill").encode(), {"args": _arguments(args)})
+        texts = ['{"n": 1}'] if args == "small" else real_arguments()
+        conn.execute(statement("payloads_fill").encode(), {"args": texts})
         yield url, conn
 
 
@@ -212,14 +211,6 @@ def _add(conn: psycopg.Connection[Any], queue: str, jobs: Jobs) -> None:
             params = {"lanes": lanes, "claims": claims, "seqs": seqs}
             params |= {"runtime_id": runtime_id, "outcome": OUTCOMES[state]}
             conn.execute(statement("end_alike").encode(), params)
-
-
-@cache
-def _arguments(args: str) -> list[str]:
-    if args == "small":
-        return ['{"n": 1}']
-    with gzip.open(real_payloads(), "rt", encoding="utf-8") as lines:
-        return [json.dumps(json.loads(line)["args"], separators=(",", ":")) for line in lines]
 
 
 @asynccontextmanager

@@ -1,44 +1,204 @@
-"""Enqueue and drain real webhook deliveries of 1 to 27 KB.
+"""Enqueue and drain real webhook deliveries of 1 to 27 KB, on a server without lz4 and one with it.
 
-There are enough jobs for several seconds. Otherwise the start of the worker dominates.
+Both servers compress with pglz by default. Awa chooses lz4 where it can, and the other queues don't,
+so one line gives them lz4 too. Each system gets enough jobs for a few seconds. Otherwise the start
+of its worker dominates.
+
+The limit is the CPU time in which psycopg receives the claimed rows and pydantic parses their
+arguments. A worker on one core can't be faster.
 """
 
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
+from typing import Any
+
+from psycopg.pq import Format
+from pydantic_core import from_json
 
 from bench.arena import Arena
-from bench.figures import in_turns, median
-from bench.peers import AWA, AWA_PG, GRAPHILE, PGQUEUER, node_systems
-from bench.rows.steps import fill_and_drain, real_payloads
-from bench.wanted import Figure, Line
-
-LINES = (
-    Line("real-drain-graphile", "payloads", "drain of the real payloads", of=GRAPHILE.name),
-    Line("real-drain-pgqueuer", "payloads", "drain of the real payloads", of=PGQUEUER.name),
+from bench.figures import in_turns, median, rate
+from bench.peers import (
+    AWA,
+    AWA_PG,
+    GRAPHILE,
+    PGQUEUER,
+    BenchError,
+    System,
+    node_systems,
+    released,
+    run,
 )
+from bench.rows.engine import claim, register
+from bench.rows.steps import (
+    drain_defaults,
+    fill,
+    fill_and_drain,
+    real_arguments,
+    real_payloads,
+    reported,
+)
+from bench.rows.turns import RELEASE, RELEASE_COMMIT
+from bench.statements import statement
+from bench.wanted import Figure, Limit, Line, at_least, at_most
+
+PAYLOADS = 255
+# How often each payload is repeated.
+MANY, FEW = 80, 20
+TUNED = {AWA: MANY, GRAPHILE: MANY, PGQUEUER: 40}
+QUEUE = "bench"
+FASTEST = "fastest other queue"
+ROW_OF = {"pglz": "payloads", "lz4": "payloads-lz4"}
+
+
+def _lines(compression: str) -> Iterator[Line]:
+    def line(key: str, what: str, *limits: Limit, of: str = "") -> Line:
+        what = f"real payloads, {compression}: {what}"
+        return Line(f"real-{key}-{compression}", ROW_OF[compression], what, limits, of)
+
+    yield line("graphile", "drain, tuned", at_least(1.5, of=GRAPHILE.name))
+    yield line("pgqueuer", "drain, tuned", of=PGQUEUER.name)
+    yield line("limit", "drain, tuned", of="the limit")
+    yield line("async", "drain of async functions, defaults", at_least(2.5, of=PGQUEUER.name))
+    yield line("plain", "drain of plain functions, defaults", at_least(2, of=PGQUEUER.name))
+    yield line("memory", "peak memory of the tuned worker", at_most(1.05, of=RELEASE))
+    if compression == "lz4":
+        yield line("enqueue", "enqueue", at_least(1.7, of=FASTEST))
+        yield line("enqueue-alike", "enqueue", of="the same if it uses lz4 too")
+    else:
+        yield line("enqueue", "enqueue", of=FASTEST)
+
+
+LINES = (*_lines("pglz"), *_lines("lz4"))
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Compare Awa with the best of the other queues, separately for enqueue and drain."""
-    count = arena.scaled(255 * 80, 255)
-    payloads = real_payloads()
-    seen = in_turns(
-        arena.rounds,
-        {
-            s.name: partial(fill_and_drain, arena, s, count, payloads)
-            for s in (AWA, PGQUEUER, AWA_PG, *node_systems())
-        },
+    """Measure on the embedded server, which has no lz4."""
+    return _figures(arena, "pglz")
+
+
+def measure_payloads_lz4(arena: Arena) -> dict[str, Figure]:
+    """Measure on the server with lz4, if there is one."""
+    with arena.with_lz4() as other:
+        return {} if other is None else _figures(other, "lz4")
+
+
+def _figures(arena: Arena, compression: str) -> dict[str, Figure]:
+    with _copies(arena, AWA, PAYLOADS) as url:
+        used = arena.value(url, "compression")
+    arena.say(f"PostgreSQL {arena.version} compresses Awa's arguments with {used}")
+    if used != compression and not arena.quick:
+        raise BenchError(f"this row needs a server on which Awa uses {compression}, not {used}")
+    peers = (*node_systems(), PGQUEUER)
+    with released(RELEASE_COMMIT) as release:
+        seen = in_turns(arena.rounds, _measurements(arena, peers, release, compression))
+    own = seen[AWA.name]
+    drained, enqueued = [one.drained for one in own], [one.enqueued for one in own]
+    others = {peer.name: [one.enqueued for one in seen[peer.name]] for peer in peers}
+    figures = {
+        "limit": Figure.of(drained, "jobs/s", seen["limit"]),
+        "memory": Figure.of([one.peak_mb for one in own], "MB", seen[RELEASE]),
+        "enqueue": _against_fastest(enqueued, others | {AWA_PG.name: seen[AWA_PG.name]}),
+    }
+    for peer in peers:
+        rates = [one.drained for one in seen[peer.name]]
+        figures[peer.runner.removesuffix("_runner")] = Figure.of(drained, "jobs/s", rates)
+    for kind in ("async", "plain"):
+        figures[kind] = Figure.of(seen[f"awa {kind}"], "jobs/s", seen[f"PgQueuer {kind}"])
+    if compression == "lz4":
+        alike = {peer.name: seen[f"{peer.name} alike"] for peer in (*peers, AWA_PG)}
+        figures["enqueue-alike"] = _against_fastest(enqueued, alike)
+    return {f"real-{key}-{compression}": figure for key, figure in figures.items()}
+
+
+def _measurements(
+    arena: Arena, peers: tuple[System, ...], release: System, compression: str
+) -> dict[str, Callable[[], Any]]:
+    """Return the measurements of a round. Those that are compared follow each other."""
+
+    def jobs(repeats: int) -> int:
+        return PAYLOADS * arena.scaled(repeats, 1)
+
+    steps: dict[str, Callable[[], Any]] = {"limit": partial(_limit, arena, jobs(MANY))}
+    for system in (AWA, *peers):
+        count = jobs(TUNED[system])
+        steps[system.name] = partial(fill_and_drain, arena, system, count, real_payloads())
+    steps[AWA_PG.name] = partial(_enqueue, arena, AWA_PG, jobs(FEW))
+    if compression == "lz4":
+        for peer in (*peers, AWA_PG):
+            steps[f"{peer.name} alike"] = partial(_enqueue, arena, peer, jobs(FEW), lz4=True)
+    for kind, plain in (("async", False), ("plain", True)):
+        steps[f"awa {kind}"] = partial(_own_defaults, arena, jobs(MANY), plain)
+        steps[f"PgQueuer {kind}"] = partial(
+            drain_defaults, arena, PGQUEUER, jobs(FEW), real_payloads(), plain=plain
+        )
+    return steps | {RELEASE: partial(_peak_mb, arena, release, jobs(MANY))}
+
+
+@contextmanager
+def _copies(arena: Arena, system: System, count: int) -> Iterator[str]:
+    """Yield a database with waiting calls. Copying compressed payloads is faster than enqueueing."""
+    calls = [f'{{"payload":{args}}}' for args in real_arguments()]
+    with arena.fresh(system) as url:
+        with arena.connect(url) as conn:
+            conn.execute(statement("payloads").encode())
+            conn.execute(statement("payloads_fill").encode(), {"args": calls})
+            params = {"queue": QUEUE, "jobs": PAYLOADS, "state": "available"}
+            for _ in range(count // PAYLOADS):
+                conn.execute(statement("enqueue_tagged").encode(), params)
+        yield url
+
+
+def _limit(arena: Arena, count: int) -> float:
+    """Return the jobs per CPU second that only the driver and the parser allow."""
+    with _copies(arena, AWA, PAYLOADS) as url, arena.connect(url) as conn:
+        runtime_id = register(conn)
+        # The parser takes bytes, so decoding the text would be a needless copy.
+        bytea = conn.adapters.get_loader(conn.adapters.types["bytea"].oid, Format.BINARY)
+        assert bytea is not None
+        conn.adapters.register_loader("text", bytea)
+        receive_s = parse_s = 0.0
+        for _ in range(count // PAYLOADS):
+            with conn.transaction(force_rollback=True):
+                began_s = time.thread_time()
+                rows, _ = claim(conn, QUEUE, PAYLOADS, runtime_id)
+                received_s = time.thread_time()
+                for row in rows:
+                    from_json(row[-1], cache_strings="keys")
+                receive_s += received_s - began_s
+                parse_s += time.thread_time() - received_s
+            if len(rows) != PAYLOADS:
+                raise BenchError(f"a claim returned {len(rows)} of {PAYLOADS} jobs")
+    arena.say(
+        f"limit: {receive_s / count * 1e6:.1f} µs to receive, {parse_s / count * 1e6:.1f} to parse"
     )
-    enqueued = {name: median([run.enqueued for run in runs]) for name, runs in seen.items()}
-    drained = {name: median([run.drained for run in runs]) for name, runs in seen.items()}
-    figures = {"real-enqueue": _against_best(enqueued), "real-drain": _against_best(drained)}
-    figures["real-drain-pgqueuer"] = Figure(drained["awa"], "jobs/s", drained[PGQUEUER.name])
-    if GRAPHILE.name in drained:
-        figures["real-drain-graphile"] = Figure(drained["awa"], "jobs/s", drained[GRAPHILE.name])
-    return figures
+    return rate(count, receive_s + parse_s)
 
 
-def _against_best(rates: dict[str, float]) -> Figure:
-    own, rates = rates["awa"], {name: rate for name, rate in rates.items() if name != "awa"}
-    best = max(rates, key=lambda name: rates[name])
-    others = ", ".join(f"{name} {value:,.0f}" for name, value in rates.items())
-    return Figure(own, "jobs/s", rates[best], note=others)
+def _enqueue(arena: Arena, system: System, count: int, *, lz4: bool = False) -> float:
+    with arena.fresh(system) as url:
+        if lz4 and not arena.quick:
+            with arena.connect(url) as conn:
+                conn.execute(statement("default_to_lz4").encode())
+        enqueued = rate(count, fill(url, system, count, real_payloads())["seconds"])
+    arena.say(f"{system.name}{' with lz4' if lz4 else ''}: {enqueued:,.0f} enqueued a second")
+    return enqueued
+
+
+def _own_defaults(arena: Arena, count: int, plain: bool) -> float:
+    with _copies(arena, AWA, count) as url:
+        done = run(AWA, "drain_defaults", url, count=count, plain=plain)
+    return reported(arena, f"awa, {'plain' if plain else 'async'} functions", count, done)
+
+
+def _peak_mb(arena: Arena, release: System, count: int) -> float:
+    with _copies(arena, release, count) as url:
+        done = run(release, "drain", url, count=count)
+    reported(arena, f"awa {RELEASE}, {done['peak_mb']:.0f} MB", count, done)
+    return float(done["peak_mb"])
+
+
+def _against_fastest(own: list[float], others: dict[str, list[float]]) -> Figure:
+    note = ", ".join(f"{name} {median(rates):,.0f}" for name, rates in others.items())
+    return Figure.of(own, "jobs/s", max(others.values(), key=median), note)

@@ -1,6 +1,9 @@
 """Shared steps: fill a queue, drain it, and return the speed."""
 
+import gzip
+import json
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +30,13 @@ def real_payloads() -> str:
     return str(Path(awa.__file__).parent / "apps" / "demo" / "data" / "github-webhooks.ndjson.gz")
 
 
+@cache
+def real_arguments() -> list[str]:
+    """Return the arguments in that file, as JSON."""
+    with gzip.open(real_payloads(), "rt", encoding="utf-8") as lines:
+        return [json.dumps(json.loads(line)["args"], separators=(",", ":")) for line in lines]
+
+
 def fill(url: str, system: System, count: int, payloads: str | None = None) -> dict[str, Any]:
     """Enqueue in bulk in a separate process."""
     batch = (BATCHES if payloads is None else REAL_BATCHES)[system.name]
@@ -41,6 +51,8 @@ class Drained:
     drained: float
     cpu_us: float
     """CPU time of the worker and the server together, which other programs hardly affect."""
+    peak_mb: float
+    """The worker's most resident memory. Only programs in Python report it."""
 
 
 def fill_and_drain(
@@ -56,9 +68,29 @@ def fill_and_drain(
         rate(count, filled["seconds"]),
         rate(count, drained["seconds"]),
         (server_s + drained["cpu_seconds"]) / count * 1e6,
+        drained.get("peak_mb", 0.0),
     )
     arena.say(
-        f"{system.name}: {seen.enqueued:,.0f} enqueued, {seen.drained:,.0f} drained a second,"
+        f"{system.name} {system.release[:8]}".rstrip()
+        + f": {seen.enqueued:,.0f} enqueued, {seen.drained:,.0f} drained a second,"
         f" {seen.cpu_us:.1f} µs of CPU a job (server {server_s / count * 1e6:.1f})"
     )
     return seen
+
+
+def drain_defaults(
+    arena: Arena, system: System, count: int, payloads: str | None = None, *, plain: bool
+) -> float:
+    """Return the jobs per second of a function task with the default settings, as in the README."""
+    batch = (BATCHES if payloads is None else REAL_BATCHES)[system.name]
+    with arena.fresh(system) as url:
+        run(system, "enqueue_calls", url, count=count, batch=batch, payloads=payloads)
+        done = run(system, "drain_defaults", url, count=count, plain=plain)
+    return reported(arena, f"{system.name}, {'plain' if plain else 'async'} functions", count, done)
+
+
+def reported(arena: Arena, what: str, count: int, done: dict[str, float]) -> float:
+    """Print the result of a program, and return its jobs per second."""
+    per_s, cpu_us = rate(count, done["seconds"]), done["cpu_seconds"] / count * 1e6
+    arena.say(f"{what}: {per_s:,.0f} a second, {cpu_us:.1f} µs of the program's CPU a job")
+    return per_s

@@ -5,7 +5,7 @@ from typing import Any
 
 import awa
 from bench.arena import Arena
-from bench.figures import median
+from bench.figures import in_turns
 from bench.peers import AWA, OBAN, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.wanted import Figure
@@ -17,10 +17,11 @@ def measure(arena: Arena) -> dict[str, Figure]:
     """Measure from submission to end in one queue, and the scan over many queues."""
     figures, jobs = {}, arena.scaled(100_000, 100)
     with arena.with_defaults() as plain:
-        peer_s = None if arena.quick else _peer_s(plain, jobs)
-        for kind, spec in (("set_priority", {"priority": 1}), ("cancel", {})):
-            waits = [_operate(plain, kind, spec, 1, jobs)[0] for _ in range(arena.rounds)]
-            figures[f"wait-{kind}"] = Figure(median(waits), "s", peer_s)
+        waits = [
+            _operate(plain, "set_priority", {"priority": 1}, 1, jobs)[0]
+            for _ in range(arena.rounds)
+        ]
+        figures["wait-set_priority"] = Figure.of(waits, "s")
         for queues in (1_000, 10_000):
             size = arena.scaled(queues, 10)
             whole_s, scan_s = _operate(plain, "set_priority", {"priority": 1}, size, 5)
@@ -28,14 +29,23 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return figures
 
 
-def _peer_s(arena: Arena, jobs: int) -> float | None:
-    """Return how long Oban takes to cancel as many jobs. The limits don't depend on it."""
-    try:
-        with arena.fresh(OBAN) as url:
-            return float(run(OBAN, "cancel", url, count=jobs, batch=1_000)["seconds"])
-    except BenchError as problem:
-        arena.say(f"no comparison: {problem}")
-        return None
+def measure_cancel(arena: Arena) -> dict[str, Figure]:
+    """Cancel the jobs of a queue, in turns with Oban, whose single UPDATE records nothing."""
+    jobs = arena.scaled(100_000, 100)
+    with arena.with_defaults() as plain:
+        steps = {
+            "awa": lambda: _operate(plain, "cancel", {}, 1, jobs)[0],
+            "peer": lambda: _peer_s(plain, jobs),
+        }
+        seen = in_turns(arena.rounds, steps)
+    return {"cancel": Figure.of(seen["awa"], "s", seen["peer"])}
+
+
+def _peer_s(arena: Arena, jobs: int) -> float:
+    with arena.fresh(OBAN) as url:
+        seconds = float(run(OBAN, "cancel", url, count=jobs, batch=1_000)["seconds"])
+    arena.say(f"Oban cancels {jobs:,} jobs in {seconds:.2f} s")
+    return seconds
 
 
 def _operate(

@@ -193,7 +193,7 @@ def run(commands: dict[str, Callable[[Order], Awaitable[dict[str, Any]]]]) -> No
     async def carry_out() -> dict[str, Any]:
         return await commands[order.command](order)
 
-    say("result", **asyncio.run(carry_out()))
+    say("result", **asyncio.run(carry_out()), peak_mb=peak_mb())
     sys.stdout.flush()
     os._exit(0)  # threads of some packages would delay the exit by seconds
 
@@ -201,6 +201,14 @@ def run(commands: dict[str, Callable[[Order], Awaitable[dict[str, Any]]]]) -> No
 def statement(name: str) -> str:
     """Return a statement from bench/sql."""
     return (Path(__file__).parent.parent / "sql" / f"{name}.sql").read_text(encoding="utf-8")
+
+
+def peak_mb() -> float:
+    """Return the most resident memory that this process has had."""
+    status = Path("/proc/self/status")
+    if not status.exists():  # macOS counts bytes. On Linux, this would include the parent's peak.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
+    return int(status.read_text().split("VmHWM:")[1].split()[0]) * 1024 / 1e6
 
 
 def _cpu_s() -> float:
