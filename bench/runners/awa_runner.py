@@ -1,6 +1,7 @@
 """Awa through its public client."""
 
 import asyncio
+import os
 import time
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -195,7 +196,7 @@ async def attend(order: words.Order) -> dict[str, Any]:
 
     await client.start([(order.queue, 50)])
     await asyncio.sleep(1)
-    words.say("ready")
+    words.say("ready", pid=os.getpid())
     await words.until_input_ends()
     return {}
 
@@ -307,6 +308,7 @@ COMMANDS = {
     "listen": listen,
     "produce": produce,
     "attend": attend,
+    "attend_defaults": attend,
     "maintain": maintain,
     "move": move,
     "cancel": cancel,

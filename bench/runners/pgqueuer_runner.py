@@ -6,6 +6,7 @@ crash.
 
 import asyncio
 import json
+import os
 from datetime import timedelta
 from typing import Any
 
@@ -150,6 +151,21 @@ async def attend(order: words.Order) -> dict[str, Any]:
     return {}
 
 
+async def attend_defaults(order: words.Order) -> dict[str, Any]:
+    """Run a worker with one connection and `count` entrypoints until standard input is closed."""
+    pgq = PgQueuer.from_asyncpg_connection(await asyncpg.connect(order.url))
+
+    async def handle(job: Job) -> None: ...
+
+    for number in range(order.count):
+        pgq.entrypoint(f"queue{number}")(handle)
+    worker = asyncio.create_task(pgq.run())
+    words.say("ready", pid=os.getpid())
+    await words.until_input_ends()
+    worker.cancel()
+    return {}
+
+
 async def produce(order: words.Order) -> dict[str, Any]:
     """Enqueue single jobs at a constant rate."""
     queries = Queries.from_asyncpg_pool(await _pool(order, 4))
@@ -179,6 +195,7 @@ if __name__ == "__main__":
             "listen": listen,
             "produce": produce,
             "attend": attend,
+            "attend_defaults": attend_defaults,
             "cancel": cancel,
         }
     )

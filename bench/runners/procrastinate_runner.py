@@ -4,6 +4,7 @@ Completed jobs are kept, which is its default and faster.
 """
 
 import asyncio
+import os
 from typing import Any
 
 import procrastinate
@@ -67,6 +68,20 @@ async def drain(order: words.Order) -> dict[str, Any]:
     return seen
 
 
+async def attend_defaults(order: words.Order) -> dict[str, Any]:
+    """Run a worker with default settings and `count` queues until standard input is closed."""
+    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=order.url))
+    queues = [f"queue{number}" for number in range(order.count)]
+    app.task(name="noop", queue=queues[0])(_nothing)
+    async with app.open_async():
+        running = app.run_worker_async(queues=queues, install_signal_handlers=False)
+        worker = asyncio.create_task(running)
+        words.say("ready", pid=os.getpid())
+        await words.until_input_ends()
+        worker.cancel()
+    return {}
+
+
 async def _nothing(**arguments: Any) -> None:
     assert arguments
 
@@ -77,4 +92,6 @@ async def _unfinished(app: procrastinate.App) -> int:
 
 
 if __name__ == "__main__":
-    words.run({"install": install, "enqueue": enqueue, "drain": drain})
+    words.run(
+        {"install": install, "enqueue": enqueue, "drain": drain, "attend_defaults": attend_defaults}
+    )

@@ -49,7 +49,12 @@ BOUNDED = {
         ),
     },
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},
-    "psycopg-pool": {"core/db/own_pool.py": "_connect _pool _waiting psycopg_pool.pool_async"},
+    "psycopg-pool": {
+        "core/db/own_pool.py": (
+            "_add_connection _add_to_pool _close_connection _connect _created_at _pool "
+            "psycopg_pool.pool_async"
+        )
+    },
 }
 
 

@@ -15,6 +15,7 @@ from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.runtime import Worker
 from awa.apps.worker.services import kept_alive
 from awa.core.db.migrate import check_schema
+from awa.core.db.pool import connection
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
@@ -60,6 +61,7 @@ class Node:
             roles=sorted(self.roles),
             max_workers=max_workers,
             connect=client.connect_listener,
+            listens_elsewhere=client._connector.has_listen_url,
             app=client.app,
             hooks=client.hooks,
             # A process with maintenance only doesn't know which schedules the program declares.
@@ -87,9 +89,10 @@ class Node:
                 raise
         if "maintenance" in self.roles:
             maintenance = Maintenance(
-                self._client.pool,
+                self.worker.pool,
                 lambda: self.worker.runtime_id,
                 self._client.settings,
+                lifeline=self.worker.lifeline.connection,
                 sleeper=self._sleeper,
                 operations_due=self._runner.signal,
             )
@@ -99,13 +102,14 @@ class Node:
     async def shutdown(self, timeout_s: float) -> int:
         """Stop, and return how many attempts were handed back."""
         self._stop_maintenance.set()
-        returned = await self.worker.shutdown(timeout_s)
+        return await self.worker.shutdown(timeout_s, self._hand_over)
+
+    async def _hand_over(self) -> None:
         if self._maintenance is not None:
             await end_tasks([self._maintenance], self.worker.end_s - monotonic())
         if self._declared:  # the leader may be of an older release, which doesn't do this
             updating = asyncio.create_task(self._update_schedules(declarations.follow_workers))
             await end_tasks([updating], min(HAND_OVER_MAX_S, self.worker.end_s - monotonic()))
-        return returned
 
     def hurry(self) -> None:
         """End the time that a shutdown gives to running handlers."""
@@ -113,7 +117,7 @@ class Node:
 
     async def _update_schedules(self, update: Callable[[Connection], Awaitable[object]]) -> None:
         try:
-            async with self._client.connection() as conn:
+            async with connection(self.worker.pool) as conn:
                 await update(conn)
                 await rules.follow_workers(conn)
         except AwaError as problem:

@@ -17,6 +17,8 @@ from awa.core import webhooks
 from awa.core.checks import check_release
 from awa.core.errors import FieldProblem, ValidationError
 
+BUDGET_MIN_CONNECTIONS: Final = 4
+
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
@@ -59,6 +61,13 @@ class Settings:
         metadata={"env": ("AWA_DATABASE_URL", "DATABASE_URL"), "about": "where PostgreSQL is"},
     )
     pool_max_size: int = _setting(10, 2, 1000, about="database connections of one client")
+    max_connections: int = _setting(
+        0,
+        0,
+        10_000,
+        about="connections that one `awa worker run` or `awa serve` opens to a database for "
+        "itself; at least 4, or 0 for no such bound",
+    )
     pool_timeout_s: float = _setting(
         30.0, 0.1, 3600, about="how long to wait for a free connection"
     )
@@ -228,6 +237,13 @@ class Settings:
                 check_release(self.release)
         except ValidationError as problem:
             problems.append(FieldProblem("release", f"AWA_RELEASE {problem.fields[0].message}"))
+        if self.max_connections in range(1, BUDGET_MIN_CONNECTIONS):
+            message = (
+                f"AWA_MAX_CONNECTIONS is {self.max_connections}, but must be at least "
+                f"{BUDGET_MIN_CONNECTIONS}: a worker and its maintenance each need one connection "
+                "for heartbeats, and one for their work"
+            )
+            problems.append(FieldProblem("max_connections", message))
         if self.poll_min_ms > self.poll_max_ms:
             problems.append(
                 FieldProblem(

@@ -8,6 +8,7 @@ from awa.core.fleet.gather import Target, as_databases, gather, is_fleet, only, 
 from awa.core.fleet.nodes import identity
 from awa.core.settings import Settings
 from awa.monitoring import diagnosis, installation
+from awa.monitoring.connection_findings import about_connections
 from awa.monitoring.findings import Finding
 from awa.monitoring.fleet import citus_findings, control_findings, node_findings
 
@@ -45,4 +46,6 @@ async def _examine(conn: Connection) -> tuple[list[Finding], list[Finding]]:
     installed = await installation.examine(conn)
     if installed[-1].code in {installation.OUTDATED, installation.UNREADABLE}:
         return installed, []
-    return installed, await diagnosis.examine(conn, stale_after_s=Settings.from_env().stale_after_s)
+    stale_after_s = Settings.from_env().stale_after_s
+    installed += await about_connections(conn, stale_after_s)
+    return installed, await diagnosis.examine(conn, stale_after_s=stale_after_s)

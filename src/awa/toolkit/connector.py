@@ -44,7 +44,7 @@ Scope: TypeAlias = Literal["plain", "atomic", "read"]
 """On a framework's connection: run as it is, in a transaction, or in one that is rolled back."""
 
 # Loaded with the first connection, so that `open` keeps the delay out of the first request.
-_FOR_ENQUEUES: Final = (
+FOR_ENQUEUES: Final = (
     "awa.core.engine.insert",
     "awa.core.arguments.call_json",
     "awa.core.interpreter.containers",
@@ -178,6 +178,11 @@ class Connector:
         url = self._listen_url or self.url
         return partial(pools.connect, url, application_name="awa listener", private=True)
 
+    @property
+    def has_listen_url(self) -> bool:
+        """True if notifications arrive through another URL than that of the pool."""
+        return self._listen_url is not None
+
     def per_loop(self, create: Callable[..., T], *args: Any) -> T:
         """Return the object that `create` makes for this event loop. It needs `async close()`."""
         attached = self._here().attached
@@ -189,7 +194,7 @@ class Connector:
 
         Without `wait`, the pool connects in the background, so the database may be down.
         """
-        for module in _FOR_ENQUEUES:
+        for module in FOR_ENQUEUES:
             lazy.load(module)
         state = self._here()
         async with state.opening:
@@ -275,15 +280,20 @@ class Connector:
     def _new_pool(self) -> Pool:
         if isinstance(self.database, psycopg_pool.AsyncConnectionPool):
             return pools.pool_like(self.database, self.database.max_size, private=False)
-        return pools.make_pool(
+        size = self.pool_max_size or self.settings.pool_max_size
+        budget = self.settings.max_connections if self.private else 0
+        pool = pools.make_pool(
             self.url,
-            max_size=self.pool_max_size or self.settings.pool_max_size,
+            max_size=min(size, budget or size),
             timeout_s=self.settings.pool_timeout_s,
             prepare=self.prepare,
             private=self.private,
             fail_fast=self.fail_fast,
             connect_timeout_s=self.settings.fleet_timeout_s if self.fail_fast else None,
         )
+        if budget == pool.max_size:
+            pool.probe = partial(pools.first_in_line, pool)
+        return pool
 
     def _of_this_process(self) -> list[tuple[AbstractEventLoop, _Loop]]:
         pid, known = os.getpid(), self._loops.copy()

@@ -13,6 +13,7 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import AsyncConnectionPool
 
+import awa
 from awa.apps.maintenance.leader import Timing
 from awa.apps.maintenance.maintenance import Maintenance
 from awa.batch.submitting.submit import submit
@@ -158,25 +159,20 @@ async def test_leader_declared_dead_is_replaced_and_runs_no_more_duties(
             assert acts[first] == acted
 
 
-async def test_leader_renews_its_lease_while_the_pool_of_the_program_is_exhausted(
-    database_url: str,
-    settings: Settings,
-    conn: AsyncConnection[Any],
-    monkeypatch: pytest.MonkeyPatch,
+async def test_leader_works_while_the_pool_of_the_program_is_exhausted(
+    database_url: str, settings: Settings, conn: AsyncConnection[Any]
 ) -> None:
-    monkeypatch.setattr(Timing, "of", lambda _: Timing(300, 0.01, 0.01, 0.01))
-    pool = make_pool(database_url, min_size=1, max_size=1, timeout_s=0.1)
-    await pool.open(wait=True, timeout=60)
-    leader = uuid4()
-    renewed = "SELECT count(DISTINCT expires_at) FROM seen"
-    async with pool.connection(), running(pool, settings, leader):
-        fence = await until_led_by(conn, leader)
-        await conn.execute("CREATE TEMP TABLE seen AS SELECT expires_at FROM awa.leases")
-        async with asyncio.timeout(60):
-            while (await (await conn.execute(renewed)).fetchone() or (0,))[0] < 4:
-                await conn.execute("INSERT INTO seen SELECT expires_at FROM awa.leases")
-        assert await until_led_by(conn, leader) == fence
-    await pool.close()
+    """The pool has its address and password in its arguments, not in the connection string."""
+    kwargs = {**conninfo_to_dict(database_url), "autocommit": True}
+    async with (
+        AsyncConnectionPool("", kwargs=kwargs, min_size=1, open=False) as pool,
+        awa.AsyncClient(pool, settings=settings) as client,
+    ):
+        await client.start([], roles={"maintenance"})
+        async with pool.connection():
+            await conn.execute("SELECT awa.enqueue('a', run_at => now() + interval '0.1 seconds')")
+            await until_value(conn, "SELECT state FROM awa.jobs", "available")
+        await client.shutdown(timeout=0)
 
 
 async def test_maintenance_waits_for_the_database_and_survives_its_restart(
@@ -193,7 +189,7 @@ async def test_maintenance_waits_for_the_database_and_survives_its_restart(
     url = own_server.url()
     async with await connect(url) as admin:
         await migrate(admin)
-    pool = make_pool(url, min_size=0, max_size=2)
+    pool = make_pool(url, min_size=0, max_size=2, timeout_s=2)
     await pool.open()
     own_server.halt()
     leader = uuid4()
@@ -208,14 +204,3 @@ async def test_maintenance_waits_for_the_database_and_survives_its_restart(
             await conn.execute("SELECT awa.enqueue('a', run_at => now() + interval '0.1 seconds')")
             await until_value(conn, "SELECT state FROM awa.jobs", "available")
     await pool.close()
-
-
-async def test_leader_connects_with_the_arguments_of_the_pool(
-    database_url: str, settings: Settings
-) -> None:
-    """A pool can have its address and password there instead of in the connection string."""
-    kwargs = {**conninfo_to_dict(database_url), "autocommit": True}
-    async with AsyncConnectionPool("", kwargs=kwargs, min_size=1, open=False) as pool:
-        runtime_id = uuid4()
-        async with running(pool, settings, runtime_id), pool.connection() as conn:
-            await until_led_by(conn, runtime_id)

@@ -57,7 +57,7 @@ async def assert_first_attempts_complete(client, jobs):
 
 @pytest.mark.parametrize("name", ["awa-runner", "awa finisher", "awa queue default"])
 async def test_queue_continues_after_one_of_its_tasks_was_cancelled(client, monkeypatch, name):
-    monkeypatch.setattr("awa.apps.worker.runtime.RESTART_S", 0.01)
+    monkeypatch.setattr("awa.apps.worker.services.RESTART_S", 0.01)
     monkeypatch.setattr("awa.apps.worker.services.RESTART_S", 0.01)
 
     @client.task

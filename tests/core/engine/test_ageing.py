@@ -4,7 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from awa.core.engine.duties import age_lanes
+from awa.core.engine.duties import age_lanes, duties
+from awa.core.settings import Settings
 from tests.fixtures.engine import World
 
 STEP_S = 60.0
@@ -155,3 +156,16 @@ async def test_ageing_does_not_read_completed_jobs(world: World) -> None:
             "SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'pass_tombstones'"
         )
     assert calls == 1
+
+
+async def test_duty_ages_many_lanes_in_parts(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("awa.core.engine.duties.AGE_MAX_LANES", 4)
+    for number in range(10):
+        await world.enqueue(queue=f"q{number}", priority=3)
+    (duty,) = [duty for duty in duties(Settings(ageing_step_s=STEP_S)) if duty.name == "ageing"]
+    now, aged = await world.now(later_s=61), []
+    for _ in range(3):
+        has_more = await duty.run_once(world.conn, now=now) >= duty.bound
+        raised = await world.fetch("SELECT count(*) FROM awa.lanes WHERE effective_priority = 2")
+        aged.append((*raised, has_more))
+    assert aged == [(4, True), (8, True), (10, False)]

@@ -9,19 +9,21 @@ import sys
 import traceback
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 import typer
 
+from awa.apps.supervisor.forks import fork_ahead
 from awa.apps.supervisor.health import serve_health
 from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
 from awa.core.errors import AwaError
 from awa.core.units.formatting import describe_exit, quantity
 from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe, report_error
-from awa.toolkit.cli.options import Options
+from awa.toolkit.cli.options import Options, take_options, without_passwords
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.signals import stop_on_hangup, until_stopped
 from awa.toolkit.sockets import address_of
@@ -30,6 +32,23 @@ Start: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 
 STOPPING: Final = "Stopping. Waiting for running jobs to finish."
 UNFINISHED: Final = "Interrupted. Running jobs will run again, unless they have max_attempts=1."
+# -P keeps files of the working directory from hiding installed modules.
+_PROGRAM: Final = (sys.executable, "-P", "-m", "awa")
+
+
+def fork_processes(options: Options, count: int) -> Options:
+    """Fork the first worker processes. Returns the options of the process that it returns in."""
+    is_program = Path(sys.argv[0]).name in {"awa", "__main__.py"}
+    if not is_program or tuple(take_options(sys.argv[1:])[1]) != options.arguments:
+        return options  # forks would also continue the code of whoever has called the command
+    if (url := options.database_url) and without_passwords(url) != url:
+        return options  # `ps` would show it for them too
+    if (command := fork_ahead(count)) is None:
+        return options
+    if not sys.flags.safe_path:
+        del sys.path[0]
+    sys.argv[1:] = command[len(_PROGRAM) :]
+    return replace(take_options(sys.argv[1:])[0], arguments=options.arguments)
 
 
 def supervise(
@@ -87,8 +106,7 @@ def _command(options: Options) -> Sequence[str]:
         given.append("--database-url=inherited")  # the URL would show its password in `ps`
     if options.database is not None:
         given.append(f"--database={options.database}")
-    # -P keeps files of the working directory from hiding installed modules.
-    return sys.executable, "-P", "-m", "awa", *given, *options.arguments
+    return *_PROGRAM, *given, *options.arguments
 
 
 def _reloading(supervisor: Supervisor, out: Output, options: Options) -> Start:

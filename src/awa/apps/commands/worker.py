@@ -4,6 +4,7 @@ import asyncio
 import atexit
 import gc
 import importlib
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -15,8 +16,15 @@ import typer
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
-from awa.apps.commands.supervise import STOPPING, report_errors, stopped_words, supervise
+from awa.apps.commands.supervise import (
+    STOPPING,
+    fork_processes,
+    report_errors,
+    stopped_words,
+    supervise,
+)
 from awa.apps.commands.worker_check import check
+from awa.apps.commands.worker_connections import run_within_budget
 from awa.apps.commands.worker_crashes import (
     prepare_for_crashes,
     replace_for_suspects,
@@ -27,8 +35,7 @@ from awa.apps.commands.worker_crashes import (
 from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
-from awa.apps.supervisor.link import STAND_IN, Place, SupervisorLink
-from awa.apps.worker.event_loop import run_worker_loop
+from awa.apps.supervisor.link import PLACE_VARIABLE, STAND_IN, Place, SupervisorLink
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.stacks import line_of_import_error
 from awa.core.checks import QUEUE_DEFAULT, check_queue
@@ -220,12 +227,14 @@ def run(
     wanted = _roles(roles)
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
+    has_both = set(wanted) == set(ROLES)
+    if PLACE_VARIABLE not in os.environ:
+        context.obj = options = fork_processes(options, processes + has_both)
     link = SupervisorLink.from_environment()
     if link is None:
         with exported_url(options):
             configure_logging(log_format, debug=options.debug)
             health = None if health_port is None else listen(health_host, health_port)
-            has_both = set(wanted) == set(ROLES)
             supervise(options, processes, health, reload=reload, maintenance_apart=has_both)
         return
     wanted = link.place.roles(wanted)
@@ -243,7 +252,7 @@ def run(
             options,
             lambda session: work(session, queues, wanted, max_workers, link, limits=limits),
             must_fit=False,
-            run_loop=run_worker_loop,
+            run_loop=partial(run_within_budget, found, link),
         )
 
 

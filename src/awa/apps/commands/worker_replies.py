@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from concurrent.futures import CancelledError
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import asdict
 from functools import partial
 from time import monotonic
@@ -12,6 +13,7 @@ from typing import Any, Final
 
 from awa.apps.client.client import RunMethods
 from awa.apps.fleet.fleet import Fleet
+from awa.apps.fleet.member import Member
 from awa.apps.fleet.node import FleetNode
 from awa.apps.node import Node
 from awa.apps.supervisor.link import SupervisorLink
@@ -19,9 +21,9 @@ from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.runtime import Worker
 from awa.core.db import disk
 from awa.core.db.errors import lacks_credentials, mapped_errors
-from awa.core.db.pool import connect_like
+from awa.core.db.pool import connect_like, connection
 from awa.core.db.run import Connection
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, DatabaseError
 from awa.core.fleet.gather import TimedBorrow, with_name
 from awa.core.logs import Log
 from awa.core.telemetry.metrics import Family, read_metrics
@@ -56,8 +58,11 @@ def replies(client: RunMethods) -> Mapping[str, Callable[[], Any]]:
 
     def database() -> list[Family] | None:
         try:
-            return asyncio.run(_database_gauges(client))
-        except (AwaError, TimeoutError) as problem:
+            if not client.settings.max_connections:
+                return asyncio.run(_database_gauges(client, _connected))
+            reading = _database_gauges(client, partial(_borrowed, workers()))
+            return asyncio.run_coroutine_threadsafe(reading, loop).result(DATABASE_TIMEOUT_S)
+        except (AwaError, TimeoutError, CancelledError) as problem:
             log.debug("the metrics of the database can't be read: %s", problem)
             return None
 
@@ -111,14 +116,16 @@ async def _hand_back_if_blocked(workers: Mapping[str, Worker]) -> int:
     return sum(await asyncio.gather(*map(hand_back, workers)))
 
 
-async def _database_gauges(client: RunMethods) -> list[Family]:
+async def _database_gauges(
+    client: RunMethods, borrow: Callable[[RunMethods], AbstractAsyncContextManager[Connection]]
+) -> list[Family]:
     async with asyncio.timeout(DATABASE_TIMEOUT_S):
         if isinstance(client, Fleet):
-            direct = {name: partial(_connected, one) for name, one in client._served.items()}
+            direct = {name: partial(borrow, one) for name, one in client._served.items()}
             return await read_gauges(
-                {name: TimedBorrow(borrow, MEMBER_TIMEOUT_S) for name, borrow in direct.items()}
+                {name: TimedBorrow(one, MEMBER_TIMEOUT_S) for name, one in direct.items()}
             )
-        async with _connected(client) as conn:
+        async with borrow(client) as conn:
             await monitoring.update_gauges(conn)
     return read_metrics(of_database=True)
 
@@ -128,3 +135,12 @@ async def _connected(client: RunMethods) -> AsyncIterator[Connection]:
     with mapped_errors():
         async with await connect_like(client.pool) as conn:
             yield conn
+
+
+def _borrowed(
+    workers: Mapping[str, Worker], client: RunMethods
+) -> AbstractAsyncContextManager[Connection]:
+    """Borrow a connection of the worker, because a budget has no room for a further one."""
+    if (worker := workers.get(client.name if isinstance(client, Member) else "")) is None:
+        raise DatabaseError("the worker hasn't reached this database yet")
+    return connection(worker.pool)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
 from time import monotonic
@@ -18,10 +19,11 @@ from awa.apps.worker.runtime import FINAL_REPORT_S, Worker
 from awa.apps.worker.status import WorkerStatus
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
+from awa.core.db.run import Connection
 from awa.core.engine.outage import MEMBER_OUTAGE, Outage
 from awa.core.errors import AwaError, SchemaNotMigrated
 from awa.core.fleet import controls, nodes
-from awa.core.fleet.gather import TimedBorrow, gather, responsive
+from awa.core.fleet.gather import Databases, TimedBorrow, gather, responsive
 from awa.core.support.waiting import Backoff, end_tasks
 from awa.core.telemetry.metrics import MEMBER_GAUGES
 
@@ -120,7 +122,7 @@ class FleetNode:
     async def _start(self, name: str) -> None:
         MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit these
         MEMBER_GAUGES.set((name, self._gauges))
-        batch.FLEET.set(self._members.databases)
+        batch.FLEET.set(self._own_databases())
         async with responsive(self._members.databases[name]) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)
@@ -141,6 +143,18 @@ class FleetNode:
         self.workers = self.workers | {name: node.worker}  # other threads iterate over it
         if number is None and len(self._nodes) > 1:
             log.warning("database %s hasn't joined the fleet; run: awa migrate", name)
+
+    def _own_databases(self) -> Databases:
+        """Return the databases as a leader reaches them: within a budget, by the workers' pools."""
+
+        def borrow(name: str) -> AbstractAsyncContextManager[Connection]:
+            worker = self.workers.get(name) if self._fleet.settings.max_connections else None
+            return self._members.databases[name]() if worker is None else connection(worker.pool)
+
+        timeout_s = self._fleet.settings.fleet_timeout_s
+        return {
+            one: TimedBorrow(partial(borrow, one), timeout_s) for one in self._members.databases
+        }
 
     async def _wait_for_controls(self, name: str) -> None:
         """Keep a database that hasn't joined from running jobs against the fleet's controls."""

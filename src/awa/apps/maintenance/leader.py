@@ -14,12 +14,13 @@ import random
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Self
 from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
-from awa.core.db.run import Connection, Row, Statement
+from awa.core.db.run import Borrow, Connection, Row, Statement
 from awa.core.engine import leases, metrics
 from awa.core.engine.leases import LEASE_NAME, LeaseGuard, LeaseLost
 from awa.core.engine.locks import LockCheck
@@ -91,8 +92,8 @@ class Leader:
     its term ends.
     """
 
-    def __init__(self, pool: Pool, identity: Callable[[], UUID], timing: Timing) -> None:
-        self._pool = pool
+    def __init__(self, source: Pool | Borrow, identity: Callable[[], UUID], timing: Timing) -> None:
+        self._borrow: Borrow = source if callable(source) else partial(connection, source)
         self._identity = identity
         self._timing = timing
         self._locks = LockCheck()
@@ -117,7 +118,7 @@ class Leader:
         or after this runtime was declared dead.
         """
         asked_at, holder = time.monotonic(), self._identity()
-        async with connection(self._pool) as conn:
+        async with self._borrow() as conn:
             seen = await run.row(conn, "maintenance/lease_left", {"name": LEASE_NAME})
             if seen and seen["left_s"] > 0 and seen["holder"] != holder:
                 return None
@@ -129,7 +130,7 @@ class Leader:
                     ttl_s = self._timing.lease_ttl_s
                     lease = await leases.take(conn, LEASE_NAME, holder, ttl_s=ttl_s)
                     return Term(holder, lease.fence, asked_at + ttl_s) if lease.held else None
-        await self._locks.run(self._pool)
+        await self._locks.run(self._borrow)
         return None
 
     async def keep(self, term: Term) -> None:
@@ -156,19 +157,19 @@ class Leader:
         asked_at = time.monotonic()
         ttl_s = self._timing.lease_ttl_s
         mine = {"name": LEASE_NAME, "holder": term.holder, "fence": term.fence, "ttl_s": ttl_s}
-        async with connection(self._pool) as conn:
+        async with self._borrow() as conn:
             check_locks = await run.value(conn, "maintenance/renew_lease", mine)
         if check_locks is None:
             term.end()
         else:
             term.valid_until_s = asked_at + ttl_s
         if check_locks:
-            await self._locks.run(self._pool)
+            await self._locks.run(self._borrow)
 
     async def give_back(self, term: Term) -> None:
         """Release the lease, so that the next leader doesn't have to wait."""
         try:
-            async with connection(self._pool) as conn:
+            async with self._borrow() as conn:
                 await leases.release(conn, LEASE_NAME, term.holder)
         except AwaError as problem:
             metrics.trouble("maintenance lease release", problem, 0)

@@ -1,8 +1,4 @@
-"""Run maintenance: become the leader, then run the duties and the batch operations.
-
-The pool is separate from the worker's, whose connections may all be in use. Maintenance needs no
-worker.
-"""
+"""Run maintenance: become the leader, then run the duties and the batch operations."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -14,7 +10,8 @@ from awa.batch import duties as batch
 from awa.batch.running.runner import Runner
 from awa.batch.watching import webhook
 from awa.callbacks import duties as callbacks
-from awa.core.db.pool import Pool, pool_like
+from awa.core.db.pool import Pool
+from awa.core.db.run import Borrow
 from awa.core.engine import duties as engine
 from awa.core.engine import metrics
 from awa.core.engine.idle import Sleeper
@@ -28,8 +25,6 @@ from awa.monitoring.notices import Notifier
 from awa.rules import duties as rules
 from awa.workflows import duties as workflows
 
-# For the lease, for batch operations, for notices, and a spare one.
-OTHER_CONNECTIONS = 4
 CELERY_MAX_ROWS = 2_000
 
 
@@ -62,7 +57,10 @@ async def keep_operations(term: Term, pool: Pool, settings: Settings, due: async
 
 
 class Maintenance:
-    """The maintenance role of a node. `identity` returns the current runtime id."""
+    """The maintenance role of a node.
+
+    `identity` returns the current runtime id, and `lifeline` lends the connection for the lease.
+    """
 
     def __init__(
         self,
@@ -70,11 +68,13 @@ class Maintenance:
         identity: Callable[[], UUID],
         settings: Settings,
         *,
+        lifeline: Borrow | None = None,
         table: Sequence[Duty] | None = None,
         sleeper: Sleeper | None = None,
         operations_due: asyncio.Event | None = None,
     ) -> None:
         self._pool = pool
+        self._lifeline = lifeline
         self._identity = identity
         self._settings = settings
         self._timing = Timing.of(settings)
@@ -84,14 +84,9 @@ class Maintenance:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run maintenance whenever this process is the leader, until `stop` is set."""
-        pool = pool_like(self._pool, len(self._duties) + OTHER_CONNECTIONS)
-        try:
-            await pool.open(wait=False)  # if the database is down, the election waits for it
-            leader = Leader(pool, self._identity, self._timing)
-            while term := await leader.wait_for_term(stop):
-                await self._lead(leader, term, pool, stop)
-        finally:
-            await pool.close()
+        leader = Leader(self._lifeline or self._pool, self._identity, self._timing)
+        while term := await leader.wait_for_term(stop):
+            await self._lead(leader, term, self._pool, stop)
 
     async def _lead(self, leader: Leader, term: Term, pool: Pool, stop: asyncio.Event) -> None:
         """Run the duties until the term ends or `stop` is set."""

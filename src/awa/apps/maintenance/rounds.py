@@ -147,6 +147,7 @@ class Rounds:
     async def _round(self) -> float:
         """Run the duties that are due, and return when the next one is."""
         current: Plan | None = None
+        alone: list[Plan] = []
         try:
             async with connection(self._pool) as conn, conn.transaction():
                 await self._term.enter(conn)
@@ -155,7 +156,7 @@ class Rounds:
                 operations_s = self._follow(agenda)
                 for plan in self._due():
                     if plan.alone:
-                        plan.task = asyncio.create_task(self._run_alone(plan))
+                        alone.append(plan)
                         continue
                     current = plan
                     if await _run_shared(plan, conn):
@@ -167,6 +168,9 @@ class Rounds:
                 raise
             current.failed(problem)
             return time.monotonic()
+        finally:
+            for plan in alone:  # only now, so that an idle leader needs one connection
+                plan.task = asyncio.create_task(self._run_alone(plan))
         return min([operations_s, *(plan.next_s for plan in self._plans if plan.task is None)])
 
     def _follow(self, agenda: Row) -> float:

@@ -16,6 +16,7 @@ from uuid import UUID
 
 from pydantic import TypeAdapter
 
+from awa.apps.supervisor.forks import Fork, start_process
 from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, Place
 from awa.apps.worker.starts import new_file, read_runtimes, read_starts
 from awa.apps.worker.status import WorkerStatus
@@ -36,7 +37,7 @@ class WorkerProcess:
     def __init__(
         self,
         place: Place,
-        process: asyncio.subprocess.Process,
+        process: asyncio.subprocess.Process | Fork,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         starts_file: IO[bytes],
@@ -64,7 +65,7 @@ class WorkerProcess:
         starts = new_file()
         with theirs, _ctrl_c_blocked():
             place = replace(place, socket_fd=theirs.fileno(), starts_fd=starts.fileno())
-            process = await asyncio.create_subprocess_exec(
+            process = await start_process(
                 *command,
                 env={**os.environ, **place.to_environment()},
                 pass_fds=(theirs.fileno(), starts.fileno()),

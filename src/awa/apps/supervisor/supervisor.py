@@ -91,6 +91,7 @@ class Supervisor:
         self._policy = policy or Policy()
         self._wants_apart = self._is_apart = maintenance_apart
         self._crashes = CrashReports(self.processes)
+        self._overlapping: set[WorkerProcess] = set()
         self._totals = metrics.Totals()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -169,6 +170,12 @@ class Supervisor:
         while True:
             self.current[process.number] = process
             if await self._must_be_replaced(process, retiring):
+                if not self._may_overlap(process):
+                    _count_replacement(process)
+                    await self._retire(process)
+                    process = await self._launch(process.number)
+                    continue
+                self._overlapping.add(process)
                 replacement = await self._launch(process.number)
                 if await replacement.start():
                     _count_replacement(process)
@@ -176,6 +183,7 @@ class Supervisor:
                     retiring = [one for one in (*retiring, process) if not one.exited.done()]
                     process = replacement
                 else:
+                    self._overlapping.discard(process)
                     log.error("%s %s", replacement, _reason(replacement))
                     await asyncio.wait((process.exited,), timeout=self._policy.check_interval_s)
                 continue
@@ -199,6 +207,12 @@ class Supervisor:
             await asyncio.sleep(wait_s)
             is_unannounced = process.announces and "started" not in process.received
             process = await self._launch(process.number, announce=is_unannounced)
+
+    def _may_overlap(self, process: WorkerProcess) -> bool:
+        """Return whether AWA_MAX_CONNECTIONS leaves room for a process beside its replacement."""
+        self._overlapping &= self.processes
+        overlaps = process.received.get("overlaps")
+        return overlaps is None or len(self._overlapping) < overlaps
 
     async def _must_be_replaced(
         self, process: WorkerProcess, retiring: Sequence[WorkerProcess]

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from uuid import UUID
 
-from awa.apps.worker.pacing import Retry
+from awa.apps.worker.pacing import Retry, patiently
 from awa.apps.worker.threads import from_thread
 from awa.callbacks import service as callbacks
 from awa.core.callback import (
@@ -57,13 +57,10 @@ class CallbackClient:
         """Register a callback. Raises Conflict if this process no longer owns the attempt."""
         timeout_s = check_timeout(timeout_seconds)
         row = attempt.row
-        async with connection(self._pool) as conn:
-            found = await callbacks.register(
-                conn,
-                attempt.ledger.runtime_id,
-                (row.lane_id, row.claim_no, row.lane_seq),
-                timeout_s,
-            )
+        runtime_id, place = attempt.ledger.runtime_id, (row.lane_id, row.claim_no, row.lane_seq)
+        found = await patiently(
+            self._pool, lambda conn: callbacks.register(conn, runtime_id, place, timeout_s)
+        )
         if found is None:
             raise Conflict(
                 f"this attempt of job {row.job_id} has already ended and can't register a callback",

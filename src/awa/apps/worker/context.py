@@ -11,6 +11,7 @@ from awa.apps.worker.lifetime import Lifetime
 from awa.apps.worker.pacing import Gate
 from awa.apps.worker.suspects import Suspects
 from awa.apps.worker.threads import Threads
+from awa.core.db.lifeline import Lifeline
 from awa.core.db.own_pool import OwnPool
 from awa.core.engine.runtimes import Trouble
 from awa.core.settings import Settings
@@ -21,6 +22,7 @@ class WorkerContext(Protocol):
     """The worker, as its heartbeat, queue loops and pending follow-ups see it."""
 
     pool: OwnPool
+    lifeline: Lifeline
     tasks: Tasks
     settings: Settings
     threads: Threads

@@ -12,22 +12,23 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from time import monotonic
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from psycopg.errors import LockNotAvailable
 from psycopg.types.json import Jsonb
 
 from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.cancellation import drop
 from awa.apps.worker.context import WorkerContext
-from awa.apps.worker.pacing import Retry
+from awa.apps.worker.pacing import Retry, patiently
 from awa.apps.worker.stacks import stack_of_handler
 from awa.apps.worker.starts import uptime_s
 from awa.apps.worker.workflows import note_unwanted
 from awa.core.db import run
 from awa.core.db.errors import is_unstorable
-from awa.core.db.pool import connection
 from awa.core.db.run import Connection
 from awa.core.engine import metrics
 from awa.core.engine.finish import Ending, finish
@@ -46,6 +47,10 @@ LOGGED_MAX_IDS: Final = 20
 UNANSWERED_WATCH_S: Final = 30.0
 # Jobs may start during this part of the time until the worker would be declared dead.
 START_SHARE: Final = 0.9
+# The lease and notifications share the heartbeat's connection, so it doesn't wait long for the
+# claim of an attempt. An application that cancels the job locks that until it commits.
+LOCK_MAX_MS: Final = 250
+LOCKED_PAUSE_S: Final = 0.5
 
 
 def allow_starts(ledger: HeldAttempts, sent_s: float, settings: Settings) -> None:
@@ -89,11 +94,26 @@ class Heartbeat:
             try:
                 await self.beat()
             except AwaError as problem:
-                metrics.HEARTBEATS.add(1, "failed")
-                await self._retry.after(problem)
+                if isinstance(problem.__cause__, LockNotAvailable):
+                    await self._beat_without_attempts()
+                else:
+                    metrics.HEARTBEATS.add(1, "failed")
+                    await self._retry.after(problem)
                 self._soon.set()
             else:
                 self._retry.succeeded()
+
+    async def _beat_without_attempts(self) -> None:
+        """Only report that this runtime is alive, and pause before the next full heartbeat."""
+        ledger, sent_s = self._worker.ledger, uptime_s()
+        try:
+            async with self._worker.lifeline.connection() as conn:
+                if (await heartbeat(conn, ledger.runtime_id, None, lock_ms=LOCK_MAX_MS)).alive:
+                    allow_starts(ledger, sent_s, self._worker.settings)
+                    ledger.confirmed_s = monotonic()
+        except AwaError as problem:  # if heartbeats become late, the watchdog waits for the lock
+            log.debug("the heartbeat is postponed: %s", problem)
+        await asyncio.sleep(min(LOCKED_PAUSE_S, self._worker.settings.heartbeat_interval_s))
 
     async def close(self, timeout_s: float) -> None:
         """Hand back the jobs of claims without a response. If that fails, they are rescued."""
@@ -120,11 +140,13 @@ class Heartbeat:
         ]
         open_since = ledger.beat_begins(older)
         reports, sent_s = _Reports.by(older), uptime_s()
-        async with connection(self._worker.pool) as conn:
+        lock_ms = LOCK_MAX_MS if older else None
+        async with self._worker.lifeline.connection() as conn:
             try:
-                response = await reports.send(conn, ledger.runtime_id, open_since)
+                response = await reports.send(conn, ledger.runtime_id, open_since, lock_ms)
             except AwaError as problem:
                 if reports.without_data() == reports or not is_unstorable(problem):
+                    self._to_verify |= to_verify
                     raise
                 # Invalid data of one attempt must not prevent the heartbeat of the others. The
                 # data is stored when the attempts end.
@@ -132,7 +154,7 @@ class Heartbeat:
                     "the progress of some attempts can't be stored and is skipped: %s", problem
                 )
                 reports = reports.without_data()
-                response = await reports.send(conn, ledger.runtime_id, open_since)
+                response = await reports.send(conn, ledger.runtime_id, open_since, lock_ms)
             if response.alive:
                 allow_starts(ledger, sent_s, self._worker.settings)
             if ledger.stopping and self._reported_stopping != ledger.runtime_id:
@@ -165,12 +187,14 @@ class Heartbeat:
         """Store the requested stacks. A job whose handler isn't running gets an empty one."""
         self._stacks_wanted = False
         own = {"runtime": runtime_id}
-        async with connection(self._worker.pool) as conn:
-            if requests := await run.tuples(conn, "worker/stack_requests", own):
-                running = {a.row.job_id: a for a in self._worker.running() if not a.ended}
-                ids = [job_id for (job_id,) in requests]
-                taken = await asyncio.gather(*(stack_of_handler(running.get(i)) for i in ids))
-                stacks = {str(i): s for i, s in zip(ids, taken, strict=True) if s is not None}
+        async with self._worker.lifeline.connection() as conn:
+            requests = await run.tuples(conn, "worker/stack_requests", own)
+        if requests:
+            running = {a.row.job_id: a for a in self._worker.running() if not a.ended}
+            ids = [job_id for (job_id,) in requests]
+            taken = await asyncio.gather(*(stack_of_handler(running.get(i)) for i in ids))
+            stacks = {str(i): s for i, s in zip(ids, taken, strict=True) if s is not None}
+            async with self._worker.lifeline.connection() as conn:
                 await run.rows(conn, "worker/store_stacks", {**own, "stacks": Jsonb(stacks)})
 
     async def _report_trouble(self, conn: Connection, runtime_id: UUID) -> None:
@@ -185,8 +209,8 @@ class Heartbeat:
         be reached.
         """
         reports = _Reports.by([attempt])
-        async with connection(self._worker.pool) as conn:
-            response = await reports.send(conn, attempt.ledger.runtime_id, None)
+        send = partial(reports.send, runtime_id=attempt.ledger.runtime_id, open_since=None)
+        response = await patiently(self._worker.pool, send)
         await self._answered(attempt.ledger, [attempt], reports, response)
 
     async def _answered(
@@ -223,7 +247,7 @@ class Heartbeat:
             since = ledger.unanswered_since
             if not quiet or since is None:
                 return
-            async with connection(self._worker.pool) as conn:
+            async with self._worker.lifeline.connection() as conn:
                 held = await run.tuples(
                     conn, "worker/open_attempts", {"runtime": ledger.runtime_id, "since": since}
                 )
@@ -257,7 +281,11 @@ class _Reports(NamedTuple):
         )
 
     async def send(
-        self, conn: Connection, runtime_id: UUID, open_since: datetime | None
+        self,
+        conn: Connection,
+        runtime_id: UUID,
+        open_since: datetime | None,
+        lock_ms: int | None = None,
     ) -> HeartbeatResult:
         return await heartbeat(
             conn,
@@ -267,4 +295,5 @@ class _Reports(NamedTuple):
             progress=self.progress,
             metadata=self.metadata,
             holds_no_others=True,
+            lock_ms=lock_ms,
         )

@@ -5,16 +5,24 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from time import monotonic
-from typing import Final
+from typing import Final, TypeVar
 
+from awa.core.db.errors import is_transient
+from awa.core.db.pool import Pool, connection, is_exhausted
+from awa.core.db.run import Connection
 from awa.core.engine import metrics
 from awa.core.engine.claim import Held
+from awa.core.errors import AwaError
 from awa.core.support.waiting import Backoff, wait
 
+T = TypeVar("T")
+
 EMPTYING_TIMEOUT_S: Final = 5.0
+# A claim that hangs delays those of other queues for at most this long.
+TURN_MAX_S: Final = 0.25
 
 
 class Gate:
@@ -23,10 +31,11 @@ class Gate:
     `async with gate:` surrounds a call. `async with gate.emptied() as quiet:` keeps new ones out.
     """
 
-    __slots__ = ("_empty", "_inside", "_open")
+    __slots__ = ("_empty", "_inside", "_open", "_turn")
 
     def __init__(self) -> None:
         self._inside = 0
+        self._turn = asyncio.Lock()
         self._open = asyncio.Event()
         self._open.set()
         self._empty = asyncio.Event()
@@ -42,6 +51,20 @@ class Gate:
         self._inside -= 1
         if self._inside == 0:
             self._empty.set()
+
+    @asynccontextmanager
+    async def in_turn(self) -> AsyncIterator[None]:
+        """Enter after the other calls that take turns, so that polls share one connection."""
+        has_turn = False
+        with suppress(TimeoutError):
+            async with asyncio.timeout(TURN_MAX_S):
+                has_turn = await self._turn.acquire()
+        try:
+            async with self:
+                yield
+        finally:
+            if has_turn:
+                self._turn.release()
 
     @asynccontextmanager
     async def emptied(self) -> AsyncIterator[bool]:
@@ -161,3 +184,34 @@ class Retry:
         """Start with the shortest wait again."""
         if self._backoff.reset():
             metrics.recovered()
+
+
+# How long a handler's call to its worker is repeated before the error costs an attempt.
+PATIENCE_MAX_S: Final = 60.0
+
+
+async def patiently(pool: Pool, call: Callable[[Connection], Awaitable[T]]) -> T:
+    """Run a call of a handler on a connection of the pool, with `repeat_while_busy`."""
+
+    async def borrowing() -> T:
+        async with connection(pool) as conn:
+            return await call(conn)
+
+    return await repeat_while_busy(pool, borrowing)
+
+
+async def repeat_while_busy(pool: Pool, call: Callable[[], Awaitable[T]]) -> T:
+    """Run a call of a handler, and repeat it if it only failed because the database was busy.
+
+    It may wait for its own worker's lock on the claim, for longer than the role's `lock_timeout`,
+    or for a connection of a small pool. Neither has changed anything.
+    """
+    pause, until_s = Backoff(FIRST_S, LONGEST_S), monotonic() + PATIENCE_MAX_S
+    while True:
+        try:
+            return await call()
+        except AwaError as problem:
+            is_busy = is_transient(problem) or is_exhausted(pool, problem)
+            if not is_busy or monotonic() > until_s:
+                raise
+        await asyncio.sleep(pause.advance() * random.uniform(0.5, 1.0))

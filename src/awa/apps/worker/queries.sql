@@ -66,3 +66,21 @@ SELECT ARRAY(SELECT a.lane_seq FROM unnest(%(rules)s::uuid[]) r(id),
 INSERT INTO awa.rule_confirmations (rule_id, runtime_id)
 SELECT r.id, %(runtime)s FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::uuid[])
 ON CONFLICT DO NOTHING
+
+
+-- name: record_connections
+-- Records how many connections a runtime may open.
+-- index: runtimes primary key
+-- params: runtime, max_connections, budget (or null), supervisor_pid (or null), pid (the server
+--         process as the driver knows it; behind a pooler, that is another one)
+UPDATE awa.runtimes
+   SET max_connections = %(max_connections)s, connection_budget = %(budget)s,
+       supervisor_pid = %(supervisor_pid)s,
+       connected_as = CASE WHEN pg_backend_pid() = %(pid)s THEN session_user END
+ WHERE id = %(runtime)s
+
+
+-- name: queues_to_wake
+-- Returns the sleeping queues that have work.
+-- params: queues, runtime
+SELECT ARRAY(SELECT awa.queues_to_wake(%(queues)s::text[], %(runtime)s))

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 from time import monotonic
 from typing import Final
 from uuid import UUID, uuid4
@@ -16,12 +17,15 @@ from uuid import UUID, uuid4
 from awa.apps.worker.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.callbacks import CallbackClient
 from awa.apps.worker.cancellation import drop, read_control, stop
+from awa.apps.worker.connections import Connections
 from awa.apps.worker.execution import past_deadline
 from awa.apps.worker.finisher import Finisher
 from awa.apps.worker.heartbeat import Heartbeat, allow_starts
 from awa.apps.worker.hooks import Hooks
+from awa.apps.worker.idle_check import check_idle_queues
+from awa.apps.worker.journals import Journals
 from awa.apps.worker.lifetime import Lifetime
-from awa.apps.worker.listening import Listening
+from awa.apps.worker.listening import Events, Listening
 from awa.apps.worker.options import QueueOptions
 from awa.apps.worker.pacing import Gate, Retry
 from awa.apps.worker.pending_follow_ups import (
@@ -32,17 +36,15 @@ from awa.apps.worker.pending_follow_ups import (
 from awa.apps.worker.processes import Processes
 from awa.apps.worker.queue_loop import QueueLoop
 from awa.apps.worker.rules import NewRules
-from awa.apps.worker.services import RESTART_S, kept_alive
+from awa.apps.worker.services import spawn
 from awa.apps.worker.slots import SharedSlots
 from awa.apps.worker.starts import StartPage, uptime_s
 from awa.apps.worker.status import WorkerStatus
 from awa.apps.worker.suspects import Probation, Suspects
 from awa.apps.worker.threads import Threads
 from awa.apps.worker.watchdog import Watchdog
-from awa.apps.worker.workflows import journals_in
-from awa.core.db.errors import mapped_errors
 from awa.core.db.listener import Connect, Listener
-from awa.core.db.pool import Pool, connection, pool_like
+from awa.core.db.pool import Pool, connection
 from awa.core.engine import metrics, runtimes
 from awa.core.engine.idle import Sleeper
 from awa.core.engine.task_keys import publish_keys
@@ -56,9 +58,6 @@ from awa.core.tasks.task import Event, Hook, Tasks
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
 # after the default timeout.
 FINAL_REPORT_S: Final = 2.0
-# Connections for simultaneous claims, and for the finisher, the heartbeat and progress reports.
-CLAIM_CONNECTIONS: Final = 8
-CONNECTIONS_BESIDE: Final = 3
 
 log = Log("awa.worker")
 
@@ -81,13 +80,14 @@ class Worker:
         roles: Sequence[str] = ("worker",),
         max_workers: int | None = None,
         connect: Connect | None = None,
+        listens_elsewhere: bool = False,
         app: str | None = None,
         schedules: Sequence[str] | None = None,
         hooks: Mapping[Event, Sequence[Hook]] | None = None,
         sleepers: Sequence[Sleeper] = (),
     ) -> None:
-        # A separate pool, because handlers may use all connections of the client's pool.
-        self.pool = pool_like(pool, min(len(queues), CLAIM_CONNECTIONS) + CONNECTIONS_BESIDE)
+        self._connections = Connections(pool, settings, len(queues), roles)
+        self.pool, self.lifeline = self._connections.pool, self._connections.lifeline
         self.tasks = tasks
         self.settings = settings
         self.roles = tuple(roles)
@@ -97,7 +97,7 @@ class Worker:
         self.suspects = Suspects(self, Probation(), self._is_idle)
         self.gate = Gate()
         self.callbacks = CallbackClient(self.pool, settings)
-        self.journals = journals_in(pool, tasks)
+        self.journals = Journals(self.pool, pool, tasks)
         self.heartbeat = Heartbeat(self)
         self.watchdog = Watchdog(self)
         self.hooks = Hooks(hooks) if hooks and any(hooks.values()) else None
@@ -113,7 +113,8 @@ class Worker:
         self.ledger: HeldAttempts
         self.stopping = False
         self.end_s = math.inf  # monotonic clock, when a shutdown must be over
-        self._connect = connect
+        events = Events(self._ready, self._control, self._listening)
+        self._listener = Listening(connect, self.lifeline, events, is_elsewhere=listens_elsewhere)
         self._declares = app, schedules
         self._beating: list[asyncio.Task[None]] = []
         self._services: list[asyncio.Task[None]] = []
@@ -143,8 +144,7 @@ class Worker:
     async def start(self) -> None:
         """Register and begin. Raises AwaError if the database is unreachable or not migrated."""
         enable_loggers()
-        with mapped_errors():
-            await self.pool.open(wait=True, timeout=self.settings.pool_timeout_s)
+        await self._connections.open()
         runtime_id = uuid4()
         try:
             self.ledger = await self._register(runtime_id)
@@ -164,15 +164,9 @@ class Worker:
             self._spawn(self._services, "new rules", self._new_rules.run)
             self._spawn(self._services, "suspects", self.suspects.run)
             self._spawn(self._services, "crashing kinds", self.suspects.containment.run)
-        if self._connect is not None and self._sleepers:
-            listening = Listening(
-                self._connect,
-                self.pool,
-                on_ready=self._ready,
-                on_control=self._control,
-                on_change=self._listening,
-            )
-            self._spawn(self._services, "listening", listening.run)
+            sleepers = [loop.wake for loop in self.queues.values()]
+            self._spawn(self._beating, "idle queues", partial(check_idle_queues, self, sleepers))
+        self._spawn(self._services, "listening", self._listener.run)
         self._spawn(self._finishing, "finisher", self.finisher.run)
         if self.hooks is not None:
             self._spawn(self._calling_hooks, "hooks", self.hooks.run)
@@ -184,11 +178,13 @@ class Worker:
         for loop in self.queues.values():
             loop.stop()
 
-    async def shutdown(self, timeout_s: float) -> int:
+    async def shutdown(
+        self, timeout_s: float, last: Callable[[], Awaitable[None]] | None = None
+    ) -> int:
         """Stop, and return how many attempts were handed back.
 
         Handlers get `timeout_s` to finish, unless `hurry` is called. The whole shutdown takes
-        at most a few seconds longer.
+        at most a few seconds longer. `last` runs before the connections are closed.
         """
         until_s = monotonic() + timeout_s
         self.end_s = until_s + UNWIND_S + FINAL_REPORT_S
@@ -214,7 +210,10 @@ class Worker:
         self.watchdog.stop()
         await self._unregister(self.runtime_id, self.end_s - monotonic())
         self.ledger.leave_page()
-        await end_tasks([*self._beating, *self._services], 0.0)
+        await end_tasks(self._beating, 0.0)
+        if last is not None:
+            await last()
+        await end_tasks(self._services, 0.0)
         await self.pool.close(max(self.end_s - monotonic(), 0.0))
         await self._stop_executors()
         self.report_held()
@@ -302,6 +301,7 @@ class Worker:
                 isolates=True,
                 release=self.settings.release,
             )
+            await self._connections.record(conn, runtime_id)
             await publish_keys(conn, self.tasks)
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed, ledger.kinds, ledger.journals = on_failed, kinds, self.journals
@@ -340,7 +340,7 @@ class Worker:
     async def _unregister(self, runtime_id: UUID, timeout_s: float) -> None:
         """Unregister. If that fails, a rescue ends the runtime later."""
         with contextlib.suppress(AwaError, TimeoutError):
-            async with asyncio.timeout(timeout_s), connection(self.pool) as conn:
+            async with asyncio.timeout(timeout_s), self.lifeline.connection() as conn:
                 await runtimes.stop(conn, runtime_id)
 
     def _is_idle(self) -> bool:
@@ -385,15 +385,4 @@ class Worker:
     def _spawn(
         self, tasks: list[asyncio.Task[None]], name: str, run: Callable[[], Awaitable[None]]
     ) -> None:
-        def restart() -> None:
-            if not self.stopping:
-                log.error("%s was cancelled by the application, and is restarted", name)
-                self._spawn(tasks, name, run)
-
-        def ended(task: asyncio.Task[None]) -> None:
-            # Jobs depend on these tasks. The delay lets an event loop that is closing end first.
-            if task.cancelled() and not self.stopping and tasks is not self._services:
-                task.get_loop().call_later(RESTART_S, restart)
-
-        tasks.append(asyncio.create_task(kept_alive(name, run), name=f"awa {name}"))
-        tasks[-1].add_done_callback(ended)
+        spawn(tasks, name, run, lambda: not self.stopping and tasks is not self._services)

@@ -24,7 +24,6 @@ from awa.apps.worker.heartbeat import allow_starts
 from awa.apps.worker.stacks import line_of_thread
 from awa.apps.worker.starts import uptime_s
 from awa.apps.worker.trouble import TroubleWatch
-from awa.core.db.pool import connect_like
 from awa.core.engine import metrics, runtimes
 from awa.core.engine.finish import Ending, finish
 from awa.core.engine.runtimes import Trouble
@@ -100,7 +99,7 @@ class Watchdog:
         ledger = self._worker.ledger
         rows = [attempt.row for attempt in ledger]
         endings = [Ending(row.lane_id, row.claim_no, row.lane_seq, "returned") for row in rows]
-        async with await connect_like(self._worker.pool) as conn:
+        async with self._worker.lifeline.from_thread() as conn:
             return len(await finish(conn, ledger.runtime_id, endings))
 
     def _watch(self) -> None:
@@ -194,7 +193,7 @@ class Watchdog:
         runtime_id, sent_s = ledger.runtime_id, uptime_s()
         async with (
             asyncio.timeout(SIGN_TIMEOUT_S),
-            await connect_like(self._worker.pool) as conn,
+            self._worker.lifeline.from_thread() as conn,
         ):
             if (await runtimes.heartbeat(conn, runtime_id, None)).alive:
                 allow_starts(ledger, sent_s, self._worker.settings)

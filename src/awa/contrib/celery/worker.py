@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -30,6 +30,8 @@ from awa.contrib.celery.internals.other_backend import (
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.checks import APP_DEFAULT
 from awa.core.db import run
+from awa.core.db.pool import connection
+from awa.core.db.run import Connection
 from awa.core.errors import DatabaseError
 from awa.core.logs import Log
 from awa.core.settings import Settings
@@ -121,6 +123,13 @@ class CeleryClient(AsyncClient):
             self._handlers.threads = ThreadPool(1 if kind == "solo" else slots, is_served=is_served)
         return self._handlers.threads
 
+    def connection(self) -> AbstractAsyncContextManager[Connection]:
+        """Borrow a connection for Awa's own statements. Within a budget, it is the worker's."""
+        node = self._node or self._stopping_node
+        if self.settings.max_connections and isinstance(node, Node) and not node.worker.pool.closed:
+            return connection(node.worker.pool)
+        return super().connection()
+
     def _make_node(
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
     ) -> Any:
@@ -170,7 +179,7 @@ class CeleryClient(AsyncClient):
         self._reporting = [asyncio.create_task(self._report(await self._register(about), about))]
         if has_other_backend:
             self._reporting.append(asyncio.create_task(self._report_cancellations()))
-        async with self.connection() as conn:
+        async with connection(self._worker.pool) as conn:
             params = {"app": self.app, "notes": notes, "has_other_backend": has_other_backend}
             await run.count(conn, "celery/save_notes", params)
         log.info("%s %s", DIFFERENCES, SMALL_DIFFERENCES)
@@ -205,7 +214,7 @@ class CeleryClient(AsyncClient):
     async def _register(self, about: str) -> UUID:
         runtime_id = self._worker.runtime_id
         params = {"runtime_id": runtime_id, "name": self._celery.hostname, "about": about}
-        async with self.connection() as conn:
+        async with connection(self._worker.pool) as conn:
             await run.count(conn, "celery/save_worker", params)
         return runtime_id
 
@@ -232,7 +241,7 @@ class CeleryClient(AsyncClient):
                 if runtime_id != self._worker.runtime_id:
                     runtime_id, saved = await self._register(about), "{}"
                 if (totals := json.dumps(self._handlers.totals)) != saved:
-                    async with self.connection() as conn:
+                    async with connection(self._worker.pool) as conn:
                         params = {"runtime_id": runtime_id, "totals": totals}
                         await run.count(conn, "celery/save_totals", params)
                     saved = totals

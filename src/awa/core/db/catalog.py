@@ -102,7 +102,10 @@ def definitions_checksum(storage: Storage = LANES) -> str:
 
     If it changed, they must be applied again.
     """
-    return checksum("".join(source for _, source in definitions(storage)))
+    digest = sha256()  # in parts, because all sources together take megabytes
+    for _, source in definitions(storage):
+        digest.update(source.encode())
+    return digest.hexdigest()
 
 
 def checksum(source: str) -> str:

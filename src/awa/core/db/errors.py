@@ -49,6 +49,11 @@ _NO_CONNECTIONS: Final = re.compile(
     "too many clients|remaining connection slots|too many connections for|max_client_conn"
     "|client connections exceeded|query_wait_timeout"
 )
+NO_CONNECTION_HINT: Final = (
+    "set AWA_MAX_CONNECTIONS for workers and awa serve (awa doctor adds them up), lower "
+    "AWA_POOL_MAX_SIZE or the number of processes, raise the connection limit of the server, the "
+    "role or the pooler, or connect through PgBouncer"
+)
 _MIGRATE_HINT = "run: awa migrate"
 _HINTS: Final[dict[type[Exception], str]] = {
     pg.ReadOnlySqlTransaction: "connect to the primary server; awa doctor shows the cause",
@@ -113,6 +118,12 @@ def lacks_credentials(error: BaseException | None) -> bool:
     return isinstance(error, NoUrl) or (isinstance(error, psycopg.Error) and _login_failed(error))
 
 
+def is_refusal(error: BaseException) -> bool:
+    """Return whether connecting failed because of a limit on connections."""
+    cause = error if isinstance(error, psycopg.Error) else error.__cause__
+    return isinstance(cause, psycopg.OperationalError) and _lacks_connections(cause)
+
+
 def is_read_only(error: BaseException) -> bool:
     """Return whether the session can't write, such as one on a server that has become a standby."""
     return sqlstate(error) == pg.ReadOnlySqlTransaction.sqlstate
@@ -173,8 +184,7 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
         case psycopg.OperationalError() if _lacks_connections(error):
             return DatabaseError(
                 f"the database has no free connection: {_without_secrets(_first_line(error))}",
-                hint="lower AWA_POOL_MAX_SIZE or the number of processes, raise the connection "
-                "limit of the server, the role or the pooler, or connect through PgBouncer",
+                hint=NO_CONNECTION_HINT,
             )
         case pg.DiskFull() if is_disk_full(error) and not is_lost_connection(error):
             message = f"the database's disk is full: {_first_line(error)}"

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from time import monotonic
 from typing import Any, Final, TypeAlias
 
 import psycopg
@@ -35,6 +36,7 @@ class Listener:
         self._in_call: psycopg.AsyncConnection[Any] | None = None
         self._watched: int | None = None
         self._one_call = asyncio.Lock()
+        self._responded_s = 0.0
         self.lost = asyncio.Event()
 
     @property
@@ -42,7 +44,7 @@ class Listener:
         """Return whether the connection is open, as far as is known."""
         return self._connection is not None and not self.lost.is_set()
 
-    async def open(self, statement: str) -> None:
+    async def open(self, statement: str) -> psycopg.AsyncConnection[Any]:
         """Connect and run `statement`, which contains LISTEN. Raises psycopg.Error or AwaError."""
         connection = await self._connect()
         self.lost.clear()
@@ -54,10 +56,22 @@ class Listener:
         except BaseException:
             await self.close()
             raise
+        return connection
+
+    def is_connected_by(self, connection: psycopg.AsyncConnection[Any] | None) -> bool:
+        """Return whether this is the open connection."""
+        return self.connected and connection is self._connection
+
+    @property
+    def is_in_call(self) -> bool:
+        """True while the session runs a statement."""
+        return self._one_call.locked()
 
     async def wait_until_lost(self) -> None:
         """Wait until the connection is closed or no longer responds."""
         while not await wait(self.lost, PING_INTERVAL_S) and self._connection is not None:
+            if monotonic() - self._responded_s < PING_INTERVAL_S / 2:
+                continue
             try:
                 # The ping waits for a running call, so the limit also ends one that hangs.
                 with response_limit(self._connection):
@@ -69,6 +83,12 @@ class Listener:
         self, statement: str, params: Mapping[str, Any] | None = None
     ) -> list[run.Row]:
         """Run a named statement in the listener's session, and return its rows."""
+        async with self.session() as connection:
+            return await run.rows(connection, statement, params)
+
+    @contextlib.asynccontextmanager
+    async def session(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
+        """Borrow the connection. Notifications wait while a statement runs."""
         async with self._one_call:
             connection = self._connection
             if connection is None:
@@ -76,17 +96,22 @@ class Listener:
             self._unwatch()
             self._in_call = connection
             try:
-                rows = await run.rows(connection, statement, params)
+                yield connection
+                self._responded_s = monotonic()
             finally:
                 self._in_call = None
-                if connection is self._connection:
-                    self._check(connection)
-                else:
+                if connection is not self._connection:
                     await connection.close()
-            if connection is self._connection:
-                self._deliver(connection)
-                self._watch(connection)
-            return rows
+                elif run.in_transaction(connection):  # broken, or interrupted in a statement
+                    self.lost.set()
+                else:
+                    self._deliver(connection)
+                    self._watch(connection)
+
+    def interrupt(self) -> None:
+        """Break the connection. May be called from any thread."""
+        if (connection := self._connection) is not None:
+            disconnect(connection)
 
     async def close(self) -> None:
         """Close the connection, its session and its locks."""

@@ -1,4 +1,4 @@
-"""A connection pool that knows why it can't connect, and replaces silent connections.
+"""A connection pool that knows why it can't connect, replaces silent connections, and shrinks.
 
 psycopg's pool logs each failed attempt, and its error only says that no connection became available
 in time. The errors of Awa's pools name the cause, so these log messages become debug messages.
@@ -13,20 +13,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
-from contextvars import Context, copy_context
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from contextvars import Context, ContextVar, copy_context
 from functools import cached_property
 from time import monotonic
 from typing import Any, Final
-from weakref import WeakValueDictionary
+from weakref import WeakSet, WeakValueDictionary
 
 import psycopg
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 from psycopg_pool.pool_async import MaintenanceTask, Schedule
 
 from awa.core.db import silence
-from awa.core.db.errors import mapped_errors, translate
-from awa.core.db.run import Connection
+from awa.core.db.errors import NO_CONNECTION_HINT, is_refusal, mapped_errors, translate
+from awa.core.db.run import Borrow, Connection
 from awa.core.errors import AwaError
 from awa.core.support.waiting import end_tasks
 
@@ -35,9 +37,23 @@ Configure = Callable[[Connection], Awaitable[None]]
 # The first argument of these messages is the pool's name or the connection.
 _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding closed connection")
 RENEW_INTERVAL_S: Final = 1.0
+# Connections that weren't needed for this long are closed.
+UNUSED_MAX_S: Final = 5.0
+# After a refusal, a pool that makes room doesn't grow for this long.
+REFUSED_PAUSE_S: Final = 30.0
+REFUSED_LOG_INTERVAL_S: Final = 60.0
+
+IS_URGENT: Final = ContextVar("awa_urgent_borrower", default=False)
 
 _log = logging.getLogger("psycopg.pool")
 _own: Final[WeakValueDictionary[str, OwnPool]] = WeakValueDictionary()
+
+
+class _Line(deque[Any]):
+    """The callers that wait for a connection. Urgent ones go to the front."""
+
+    def append(self, caller: Any, /) -> None:
+        (super().appendleft if IS_URGENT.get() else super().append)(caller)
 
 
 class OwnPool(AsyncConnectionPool[Connection]):
@@ -47,6 +63,12 @@ class OwnPool(AsyncConnectionPool[Connection]):
     """Why the latest attempt to connect failed or hasn't ended yet. None after a success."""
     copied_configure: Configure | None = None
     """The `configure` of the application's pool, if this is a copy of one."""
+    probe: Borrow | None = None
+    """The connection that asks the server about silent ones. None opens a further connection."""
+    makes_room = False
+    """After a refusal, it closes a connection, so that a process without any can start."""
+    _full_size: int | None = None  # `max_size`, while a refusal has lowered it
+    _refusal_logged_s = -math.inf
     _first: Connection | None = None
     _address = "the server"  # host and port, which tell the databases of a fleet apart
     _renewed_s = -math.inf
@@ -74,6 +96,15 @@ class OwnPool(AsyncConnectionPool[Connection]):
         await super().close(timeout)
         await end_tasks(self._chores, timeout)
 
+    async def release(self) -> None:
+        """Close the idle connections, and keep none from now on unless they are in use."""
+        self._min_size, self.max_idle = 0, UNUSED_MAX_S
+        await self._close_idle(len(self._pool))
+
+    def watch(self, conn: Connection) -> None:
+        """Check another connection to the same server for silence, too."""
+        self._silence.connections.add(conn)
+
     def run_task(self, task: MaintenanceTask) -> None:
         """Run a maintenance task now, with the context variables of the pool's opener."""
         chore = self._loop.create_task(task.run(), context=self._context.copy())
@@ -86,6 +117,7 @@ class OwnPool(AsyncConnectionPool[Connection]):
 
     def _start_workers(self) -> None:
         self._loop, self._context = asyncio.get_running_loop(), copy_context()
+        self._waiting = _Line()
         self.run_task(Schedule(self, _CheckSilence(self), silence.CHECK_INTERVAL_S))
 
     def renew(self, borrowed: Connection) -> None:
@@ -97,8 +129,7 @@ class OwnPool(AsyncConnectionPool[Connection]):
 
     async def reconnect_failed(self) -> None:
         """Start again while callers wait. Otherwise they wouldn't notice the server's return."""
-        # A caller that has given up stays in the queue, with an error.
-        if not self.closed and any(caller.error is None for caller in self._waiting):
+        if not self.closed and self._is_awaited():
             await self.check()  # which also lets the pool grow
 
     async def _connect(
@@ -112,10 +143,66 @@ class OwnPool(AsyncConnectionPool[Connection]):
             conn = conn or await super()._connect(timeout)
         except Exception as problem:
             self.problem = problem
+            if is_refusal(problem):
+                await self._refused(problem)
             raise
         self.problem, self._address = None, f"{conn.info.host}:{conn.info.port}"
-        self._silence.connections.add(conn)
+        self._connections.add(conn)
+        self.watch(conn)
         return conn
+
+    async def _refused(self, problem: Exception) -> None:
+        """Carry on with the connections that are open."""
+        if monotonic() >= self._refusal_logged_s + REFUSED_LOG_INTERVAL_S:
+            self._refusal_logged_s = monotonic()
+            message = "%s. Carrying on with the open connections. To avoid this, %s"
+            silence.log.warning(message, translate(problem).message, NO_CONNECTION_HINT)
+        if self.makes_room and self._full_size is None:
+            self._full_size, self._max_size = self._max_size, max(self._open_count() - 1, 1)
+            await self.schedule_task(_GrowAgain(self), REFUSED_PAUSE_S)
+            await self._close_idle(self._open_count() - self._max_size)
+
+    def _grow_again(self) -> None:
+        self._max_size, self._full_size = self._full_size or self._max_size, None
+
+    async def _add_connection(self, attempt: Any, growing: bool = False) -> None:
+        if self._nconns <= self._max_size:  # unless a refusal has lowered the size
+            await super()._add_connection(attempt, growing)
+        else:
+            self._nconns -= 1
+            self._growing = self._growing and not growing
+
+    async def _add_to_pool(self, conn: Connection) -> None:
+        if self._full_size is not None and self._open_count() > self._max_size:
+            self._nconns -= 1
+            await self._close_connection(conn)
+        else:
+            await super()._add_to_pool(conn)
+
+    async def _shrink_pool(self) -> None:
+        """Close all connections that weren't needed, where psycopg's pool closes one."""
+        await self._close_idle(self._nconns_min)
+
+    async def _close_idle(self, count: int) -> None:
+        """Close the newest idle connections, because the others have their plans cached."""
+        count = max(min(count, self._open_count() - self._min_size), 0)
+        unused = sorted(self._pool, key=lambda conn: conn._created_at, reverse=True)[:count]
+        for conn in unused:
+            self._pool.remove(conn)
+        self._nconns, self._nconns_min = self._nconns - len(unused), len(self._pool)
+        for conn in unused:
+            await self._close_connection(conn)
+
+    def _open_count(self) -> int:
+        return sum(not conn.closed for conn in self._connections)
+
+    def _is_awaited(self) -> bool:
+        # A caller that has given up stays in the line, with an error.
+        return any(caller.error is None for caller in self._waiting)
+
+    @cached_property
+    def _connections(self) -> WeakSet[Connection]:
+        return WeakSet()
 
     @cached_property
     def _chores(self) -> set[asyncio.Task[None]]:
@@ -125,9 +212,18 @@ class OwnPool(AsyncConnectionPool[Connection]):
     def _silence(self) -> silence.SilenceCheck:
         return silence.SilenceCheck()
 
+    @asynccontextmanager
+    async def _further_connection(self) -> AsyncIterator[Connection]:
+        conn = await super()._connect()
+        conn._pool = None
+        try:
+            yield conn
+        finally:
+            await conn.close()
+
     async def _check_silence(self) -> None:
         try:
-            await self._silence.run(super()._connect, self._pool)
+            await self._silence.run(self.probe or self._further_connection, self._pool)
         except (AwaError, psycopg.Error) as problem:
             message = "a statement sent to %s has no response yet, and checking on it failed: %s"
             silence.log.warning(message, self._address, translate(problem))
@@ -147,6 +243,11 @@ class _CheckSilence(MaintenanceTask):
     async def _run(self, pool: Any) -> None:
         await pool._check_silence()
         await pool.schedule_task(self, silence.CHECK_INTERVAL_S)
+
+
+class _GrowAgain(MaintenanceTask):
+    async def _run(self, pool: Any) -> None:
+        pool._grow_again()
 
 
 class FailFastPool(OwnPool):

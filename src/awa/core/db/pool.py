@@ -18,9 +18,9 @@ from psycopg import IsolationLevel
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
-from awa.core.db import disk, run
+from awa.core.db import disk, own_pool, run
 from awa.core.db.arrays import register_dumpers
-from awa.core.db.errors import NoUrl, is_read_only, mapped_errors, translate
+from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
 from awa.core.db.silence import backend_start_s, has_input, response_limit
@@ -32,6 +32,8 @@ POOL_TIMEOUT_S = 30.0
 # The pool doubles its wait after each failed attempt. Starting again keeps it short after an
 # outage.
 RECONNECT_TIMEOUT_S = 3.0
+# An application's pool keeps unused connections for longer than Awa's own pools do.
+CLIENT_UNUSED_MAX_S = 30.0
 
 # Detects a network that drops packets after about half a minute, instead of two hours.
 SILENT_NETWORK = {
@@ -107,6 +109,7 @@ def make_pool(
         min_size=min_size,
         max_size=max_size,
         timeout=timeout_s,
+        max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=0.0 if fail_fast else RECONNECT_TIMEOUT_S,
         open=False,
         kwargs={"autocommit": True, "prepare_threshold": 5 if prepare else None},
@@ -179,6 +182,17 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
             self._conn.pgconn.finish()
 
 
+class first_in_line(connection):  # noqa: N801
+    """Borrow a connection ahead of the other callers that wait for one."""
+
+    async def __aenter__(self) -> psycopg.AsyncConnection[Any]:
+        token = own_pool.IS_URGENT.set(True)
+        try:
+            return await super().__aenter__()
+        finally:
+            own_pool.IS_URGENT.reset(token)
+
+
 async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnection[Any]:
     """Return a connection that the server hasn't closed. The pool replaces closed ones.
 
@@ -206,8 +220,14 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
             raise
 
 
+def is_exhausted(pool: Pool, error: BaseException) -> bool:
+    """Return whether a caller has waited in vain for a connection of a server that is running."""
+    problem = pool.problem if isinstance(pool, OwnPool) else None
+    return isinstance(error.__cause__, PoolTimeout) and (problem is None or is_refusal(problem))
+
+
 # A worker has a small pool of its own, because handlers may use all connections of the client's
-# pool while heartbeats and results must be sent in time.
+# pool while results must be sent in time.
 TIMEOUT_S: Final = 5.0
 
 
@@ -221,6 +241,7 @@ def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
         min_size=1,
         max_size=max_size,
         timeout=TIMEOUT_S if private else pool.timeout,
+        max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=RECONNECT_TIMEOUT_S,
         open=False,
         configure=partial(_configure, private=private, first=first),

@@ -1,6 +1,6 @@
 """Run named statements (see `awa.core.db.catalog`). The caller owns the transaction."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, cast
 from weakref import WeakSet
@@ -14,6 +14,7 @@ from awa.core.db import catalog
 from awa.core.db.errors import mapped_errors
 
 Connection = psycopg.AsyncConnection[Any]
+Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 Row = dict[str, Any]
 Params = Mapping[str, Any]
 Statement = tuple[sql.SQL | sql.Composed, Params | None]

@@ -12,7 +12,7 @@ import select
 import socket
 import struct
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic
 from typing import Any, Final
@@ -21,7 +21,7 @@ from weakref import WeakKeyDictionary, WeakSet
 import psycopg
 
 from awa.core.db import run
-from awa.core.db.run import Connection
+from awa.core.db.run import Borrow, Connection
 from awa.core.logs import Log
 
 CHECK_INTERVAL_S: Final = 5.0
@@ -44,9 +44,7 @@ class SilenceCheck:
         self.connections: WeakSet[Connection] = WeakSet()
         self._suspected_s: dict[Connection, float] = {}
 
-    async def run(
-        self, connect: Callable[[], Awaitable[Connection]], idle: Iterable[Connection]
-    ) -> None:
+    async def run(self, borrow_probe: Borrow, idle: Iterable[Connection]) -> None:
         """Disconnect those that wait for a statement that isn't running.
 
         The `idle` ones are then disconnected too, because each would probably delay another call.
@@ -57,8 +55,7 @@ class SilenceCheck:
         silent = [conn for conn in self.connections if _silent_s(conn) > SILENT_AFTER_S]
         if not silent:
             return
-        probe = await connect()
-        try:
+        async with borrow_probe() as probe:
             with response_limit(probe):
                 for conn in silent:
                     # Only the next check decides: a pooler may have queued the statement until now.
@@ -67,15 +64,15 @@ class SilenceCheck:
                         _give_up(conn, _silent_s(conn))
                         for other in idle:
                             disconnect(other)
-                        await run.rows(probe, "db/end_session", _session(conn))
-        finally:
-            await probe.close()
+                        await run.rows(probe, "db/end_session", session_of(conn))
 
 
 async def _is_lost(conn: Connection, probe: Connection, suspected_s: float) -> bool:
     return (
         not conn.closed
-        and not await run.value(probe, "db/is_working", _session(conn) | {"age_s": suspected_s / 2})
+        and not await run.value(
+            probe, "db/is_working", session_of(conn) | {"age_s": suspected_s / 2}
+        )
         and _silent_s(conn) > SILENT_AFTER_S
     )
 
@@ -120,7 +117,8 @@ def _is_waiting(conn: Connection) -> bool:
     return is_busy and not has_input(conn)
 
 
-def _session(conn: Connection) -> dict[str, float | None]:
+def session_of(conn: Connection) -> dict[str, float | None]:
+    """Return the parameters that identify the server process of a connection."""
     return {"pid": conn.info.backend_pid, "start_s": backend_start_s.get(conn)}
 
 

@@ -29,6 +29,7 @@ ADMIT_MAX_KEYS: Final = 1_000
 RESCUE_MAX_ATTEMPTS: Final = 1_000
 # Few lanes at a time, because claims skip them until the transaction has ended.
 ADVANCE_MAX_LANES: Final = 5
+AGE_MAX_LANES: Final = 500
 DELETE_MAX_JOBS: Final = 5_000
 DELETE_MAX_HOOKS: Final = 1_000
 COUNT_MAX: Final = 10_000
@@ -54,7 +55,7 @@ def duties(settings: Settings) -> list[Duty]:
         Duty("rescue", 1.0, RESCUE_MAX_ATTEMPTS, partial(rescue_and_log, clock, stale_s)),
         Duty("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
         Duty("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
-        Duty("ageing", 5.0, ONCE, partial(age_lanes, step_s=settings.ageing_step_s)),
+        Duty("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
         Duty("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
         Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
         Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
@@ -100,11 +101,27 @@ class Admission:
         return ADMIT_MAX_KEYS if found.jobs and found.more else 0
 
 
+class Ageing:
+    """Ages the lanes in parts. Each run continues where the last one has stopped."""
+
+    def __init__(self, step_s: float) -> None:
+        self._step_s, self._after = step_s, -1
+
+    async def __call__(self, conn: Connection, now: datetime | None = None) -> int:
+        """Return `AGE_MAX_LANES` if there may be more lanes, or else how many have changed."""
+        params = {"step_s": self._step_s, "now": now, "lanes_max": AGE_MAX_LANES}
+        (part,) = await run.rows(conn, "engine/age_next_lanes", {**params, "after": self._after})
+        has_more = part["lanes"] == AGE_MAX_LANES
+        self._after = part["last_lane"] if has_more else -1
+        return AGE_MAX_LANES if has_more else int(part["changed"])
+
+
 async def age_lanes(conn: Connection, *, step_s: float | None, now: datetime | None = None) -> int:
     """Raise the priority of lanes by one for every `step_s` seconds that their oldest job has
     waited. Returns the number of changed lanes.
     """
-    return int(await run.value(conn, "awa.age_lanes", {"step_s": step_s, "now": now}))
+    params = {"step_s": step_s, "now": now, "after": -1, "lanes_max": None}
+    return int((await run.rows(conn, "engine/age_next_lanes", params))[0]["changed"])
 
 
 async def advance_cursors(

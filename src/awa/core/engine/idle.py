@@ -7,7 +7,7 @@ sleep.
 
 A transaction that began before the lock was taken may have found no sleeper. So an idle sleeper
 polls until all these transactions have ended. After that, everything is announced, and it sleeps
-for `ANNOUNCED_SLEEP_S`.
+for `ANNOUNCED_SLEEP_S`. A worker then checks all its queues at once.
 
 Nothing depends on notifications. Without a listener, the sleeper polls at growing intervals.
 """
@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import math
 from dataclasses import dataclass
+from time import monotonic
 from typing import Final
 
 import psycopg
@@ -48,6 +49,8 @@ class Sleeper:
 
     def __init__(self, name: str, poll_min_s: float, poll_max_s: float, rhythm: Rhythm) -> None:
         self.name = name
+        self.is_checked = False  # its owner wakes it if a notification was lost
+        self.asleep_since_s = math.inf  # while it relies on that
         self.idle = False  # the listener's session holds this sleeper's lock
         self.poll = Backoff(poll_min_s, poll_max_s)
         self._rhythm = rhythm
@@ -56,6 +59,11 @@ class Sleeper:
         self._marked_by: int | None = None  # transactions up to it may have sent no notification
         self._streak = 0
         self._sleeps = 0
+
+    @property
+    def is_quiet(self) -> bool:
+        """True if no work was found since the start or the last sleep."""
+        return not self._streak
 
     def listen(self, listener: Listener | None) -> None:
         """Set the working listener, or None. The lock is lost with the old one."""
@@ -95,7 +103,7 @@ class Sleeper:
             await self._wait(min(at_most_s, self.poll.advance()))
         elif self.idle:
             if self._marked_by is None and not poll:
-                await self._wait(min(at_most_s, max(ANNOUNCED_SLEEP_S, self.poll.longest_s)))
+                await self._wait_for_notification(at_most_s)
             elif poll or not await self._is_announced():
                 await self._wait(min(at_most_s, self.poll.advance()))
         elif self._sleeps < self._rhythm.idle_after_sleeps:
@@ -115,6 +123,17 @@ class Sleeper:
         """Stop being idle, because this process stops looking for work."""
         if self.idle:
             await self._mark(idle=False)
+
+    async def _wait_for_notification(self, at_most_s: float) -> None:
+        if not self.is_checked or at_most_s < math.inf:
+            await self._wait(min(at_most_s, max(ANNOUNCED_SLEEP_S, self.poll.longest_s)))
+            return
+        self.asleep_since_s = monotonic()
+        try:
+            await self.signal.wait()
+        finally:
+            self.asleep_since_s = math.inf
+        self.poll.reset()
 
     async def _wait(self, seconds: float) -> None:
         if await wait(self.signal, seconds):

@@ -6,7 +6,7 @@ from typing import Final
 
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
-from awa.core.db.run import Row
+from awa.core.db.run import Borrow, Row
 from awa.core.engine import metrics
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -37,13 +37,13 @@ class LockCheck:
     def __init__(self) -> None:
         self._next_s = 0.0
 
-    async def run(self, pool: Pool) -> None:
+    async def run(self, source: Pool | Borrow) -> None:
         """Log the holders and bypass their locks. Errors are logged, too."""
         if monotonic() < self._next_s:
             return
         self._next_s = monotonic() + CHECK_INTERVAL_S
         try:
-            async with connection(pool) as conn:
+            async with source() if callable(source) else connection(source) as conn:
                 for holder in await run.rows(conn, "engine/lock_holders"):
                     _log_once(describe(holder), holder["remedy"], monotonic() // LOG_INTERVAL_S)
                 await run.value(conn, "awa.bypass_foreign_locks")

@@ -4,6 +4,7 @@ import os
 import socket
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any, Final, NamedTuple
 from uuid import UUID
@@ -149,6 +150,7 @@ async def register(
     return found
 
 
+@cache
 def installed_version() -> str:
     """Return the installed version, or "" for a source tree that isn't installed."""
     try:
@@ -166,6 +168,7 @@ async def heartbeat(
     progress: Sequence[dict[str, Any] | None] | None = None,
     metadata: Sequence[dict[str, Any] | None] | None = None,
     holds_no_others: bool = False,
+    lock_ms: int | None = None,
 ) -> HeartbeatResult:
     """Record that a runtime is alive. `attempts` are (lane_id, claim_no, lane_seq) of its older
     open attempts.
@@ -173,12 +176,13 @@ async def heartbeat(
     Everything that the runtime claimed before `open_since` must be closed, or be among the attempts
     given now or before. None keeps the old value. `progress` and changes of `metadata`, one per
     attempt, are stored with the jobs, however the attempts end. With `holds_no_others`, attempts
-    that were only given before count as stranded.
+    that were only given before count as stranded. `lock_ms` limits each wait for a lock.
     """
     found = await run.row(
         conn,
-        "awa.heartbeat",
+        "awa.heartbeat" if lock_ms is None else "engine/heartbeat_unless_locked",
         {
+            "lock_ms": lock_ms,
             "runtime": runtime_id,
             "open_since": open_since,
             "lanes": [a[0] for a in attempts],

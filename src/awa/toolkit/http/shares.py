@@ -2,7 +2,7 @@
 
 A request needs a place in each share that applies to it, from the narrowest to the widest. Three
 connections are in no common share: one for session checks, one for /readyz, and one for requests
-that stop work, such as "hold all".
+that stop work, such as "hold all". In a small pool, these three share one or two connections.
 """
 
 import asyncio
@@ -16,6 +16,8 @@ from awa.core.errors import TooMany
 from awa.toolkit.http.tokens import Actor, Role
 
 RESERVED_CONNECTIONS: Final = 3
+# With fewer, one search would hold up all pages.
+COMMON_MIN_CONNECTIONS: Final = 3
 CROWDED_REQUESTS: Final = 4
 REST_MAX_S: Final = 10.0
 WAIT_MAX_S: Final = 5.0
@@ -46,7 +48,7 @@ class Share(NamedTuple):
 
 def shares_for(use: Use, actor: Actor | None, pool_size: int) -> list[Share]:
     """Return the shares of a request. Without an actor, its result serves all callers."""
-    common = pool_size - RESERVED_CONNECTIONS
+    common = max(pool_size - RESERVED_CONNECTIONS, min(COMMON_MIN_CONNECTIONS, pool_size - 1))
     is_viewer = actor is not None and actor.role is Role.VIEWER
     shares = []
     if use is Use.URGENT:

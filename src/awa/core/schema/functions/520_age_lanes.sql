@@ -1,30 +1,36 @@
+DROP FUNCTION IF EXISTS awa.age_lanes(float8, timestamptz);
+
 -- Raises the effective priority of lanes whose oldest job has waited long, and resets the others.
 -- Returns how many lanes changed.
--- index: lane_claims (lane_id, claim_no), ready_entries (lane_id, lane_seq)
+-- index: lanes primary key, lane_claims (lane_id, claim_no), ready_entries (lane_id, lane_seq)
 -- bound: one look-up per lane
 -- params: waiting time in seconds that raises a lane by one priority (null or 0: none), the time
---         (null: now)
+--         (null: now), the first and the last lane
 -- The time counts from when a job entered its current lane (ready_at), so that a demoted job isn't
--- raised again at once.
-CREATE OR REPLACE FUNCTION awa.age_lanes(p_step_s float8, p_now timestamptz DEFAULT NULL)
-    RETURNS int
+-- raised again at once. Each lane is updated by its key: a join, planned while there were few
+-- lanes, would take quadratic time.
+CREATE OR REPLACE FUNCTION awa.age_lanes(
+    p_step_s float8, p_now timestamptz DEFAULT NULL, p_first_lane int DEFAULT 0,
+    p_last_lane int DEFAULT 2147483647) RETURNS int
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
     SET jit = off AS $$
 DECLARE
-    changed int;
+    changed int := 0;
+    aged record;
 BEGIN
-    WITH aged AS MATERIALIZED (
-        SELECT h.lane_id,
-               CASE WHEN coalesce(p_step_s, 0) <= 0 OR o.ready_at IS NULL THEN h.priority
-                    ELSE greatest(1, h.priority - greatest(0, floor(
-                         extract(epoch FROM coalesce(p_now,
-                                                     clock_timestamp()) - o.ready_at) / p_step_s)))
+    FOR aged IN
+        SELECT h.lane_id, h.effective_priority AS before,
+               CASE WHEN coalesce(p_step_s, 0) <= 0 OR h.priority = 1 THEN h.priority
+                    -- greatest ignores the null of an empty lane
+                    ELSE greatest(1, h.priority - greatest(0, floor(extract(epoch FROM
+                         coalesce(p_now, clock_timestamp())
+                         - awa.oldest_waiting(h.lane_id, h.cursor, h.owed)) / p_step_s)))
                END::smallint AS effective
-          FROM awa.lane_heads h
-          LEFT JOIN LATERAL awa.oldest_waiting(h.lane_id, h.cursor, h.owed) o(ready_at) ON true
-    )
-    UPDATE awa.lanes l SET effective_priority = a.effective
-      FROM aged a WHERE a.lane_id = l.lane_id AND l.effective_priority <> a.effective;
-    GET DIAGNOSTICS changed = ROW_COUNT;
+          FROM awa.lane_heads h WHERE h.lane_id BETWEEN p_first_lane AND p_last_lane
+    LOOP
+        CONTINUE WHEN aged.effective = aged.before;
+        UPDATE awa.lanes l SET effective_priority = aged.effective WHERE l.lane_id = aged.lane_id;
+        changed := changed + 1;
+    END LOOP;
     RETURN changed;
 END $$;

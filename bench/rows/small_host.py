@@ -1,0 +1,195 @@
+"""A small host: the cost of an idle worker, its speed with four connections, and with defaults.
+
+Awa runs as `awa worker run`, with its supervisor and its maintenance process. Memory is the
+proportional set size, which counts a page that several processes share only once.
+"""
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import awa
+from bench.arena import Arena
+from bench.figures import in_turns, median, percentile
+from bench.peers import AWA, PGQUEUER, PROCRASTINATE, BenchError, System, released, running
+from bench.rows.busy_leader import HANDLER_S, WAIT_MAX_S, WORK_JOBS
+from bench.rows.latency import WARM_UP_JOBS, pickups
+from bench.rows.steps import fill, fill_and_drain
+from bench.statements import statement
+from bench.wanted import Figure, Line, at_least, at_most
+
+SECTION = "Running jobs"
+DATABASE = "bench"
+RELEASE = "4b4719a6"
+BUDGET = 4
+SETTLE_S = 20
+MINUTE_S = 60
+POLL_S = 0.05
+PAIRS_PER_ROUND = 3
+IDLE = (
+    ("connections", 3, "connections of an idle worker with 3 queues", 5, ""),
+    ("connections", 30, "connections of an idle worker with 30 queues", 5, ""),
+    ("transactions", 3, "transactions per minute of an idle worker with 3 queues", 60, ""),
+    ("transactions", 30, "transactions per minute of an idle worker with 30 queues", 90, ""),
+    ("memory", 3, "memory of an idle worker with all its processes", 100, "MB"),
+)
+LINES = (
+    *(
+        Line(f"small-{key}-{queues}", "small-idle", what, (at_most(most, unit),), "Procrastinate")
+        for key, queues, what, most, unit in IDLE
+    ),
+    Line(
+        "small-drain",
+        "small-budget",
+        f"drain with AWA_MAX_CONNECTIONS={BUDGET}",
+        (at_least(0.5, of="default settings"),),
+    ),
+    Line(
+        "small-operation",
+        "small-budget",
+        f"cancel 50,000 jobs beside handlers that compute, AWA_MAX_CONNECTIONS={BUDGET}",
+        of="default settings",
+    ),
+    Line("small-default-drain", "small-defaults", "drain", (at_least(0.95, of="0.4.0"),)),
+    Line(
+        "small-default-pickup",
+        "small-defaults",
+        "pickup latency at 100 jobs/s, median",
+        (at_most(1.05, of="0.4.0"),),
+    ),
+)
+
+
+class Cost(NamedTuple):
+    """The most connections, the transactions per minute, and the memory in MB."""
+
+    connections: float
+    transactions: float
+    memory: float
+
+
+def measure_small_idle(arena: Arena) -> dict[str, Figure]:
+    """Observe each idle worker for a minute. Once is enough, because little depends on chance."""
+    costs = {
+        queues: [_idle(arena, system, queues) for system in (AWA, PROCRASTINATE, PGQUEUER)]
+        for queues in (3, 30)
+    }
+    figures = {}
+    for key, queues, _, _, unit in IDLE:
+        own, procrastinate, pgqueuer = (getattr(cost, key) for cost in costs[queues])
+        note = f"PgQueuer {pgqueuer:.0f} {unit}".rstrip()
+        figures[f"small-{key}-{queues}"] = Figure(own, unit, procrastinate, note)
+    return figures
+
+
+def measure_small_budget(arena: Arena) -> dict[str, Figure]:
+    """Drain and cancel a backlog with the smallest budget and without one, in turns."""
+    figures = {}
+    for key, run, unit in (("small-drain", _drain, "jobs/s"), ("small-operation", _cancel, "s")):
+        runs = {"budget": partial(run, arena, BUDGET), "default": partial(run, arena, 0)}
+        seen = in_turns(arena.rounds, runs)
+        figures[key] = Figure(median(seen["budget"]), unit, median(seen["default"]))
+    return figures
+
+
+def measure_small_defaults(arena: Arena) -> dict[str, Figure]:
+    """Compare with the last release whose pools kept all their connections."""
+    jobs, singles = arena.scaled(200_000, 2_000), arena.scaled(1_000, 30) + WARM_UP_JOBS
+    with released(RELEASE) as release:
+        systems = {"now": AWA, "release": release}
+        drains = in_turns(
+            arena.rounds * arena.scaled(PAIRS_PER_ROUND, 1),
+            {name: partial(fill_and_drain, arena, one, jobs) for name, one in systems.items()},
+        )
+        rounds = [pickups(arena, singles, AWA, release) for _ in range(arena.rounds)]
+    rate, old_rate = (median([run.drained for run in runs]) for runs in drains.values())
+    pickup_ms, old_pickup_ms = (
+        median([percentile(run["latencies_ms"][WARM_UP_JOBS:], 0.5) for run in runs])
+        for runs in zip(*rounds, strict=True)
+    )
+    return {
+        "small-default-drain": Figure(rate, "jobs/s", old_rate),
+        "small-default-pickup": Figure(pickup_ms, "ms", old_pickup_ms),
+    }
+
+
+def _idle(arena: Arena, system: System, queues: int) -> Cost:
+    with arena.fresh(system, DATABASE) as url:
+        if system is AWA:
+            names = ["email", *(f"queue{number}" for number in range(1, queues))]
+            with _worker(url, "small_runner", names) as pid:
+                return _observe(arena, pid)
+        with running(system, "attend_defaults", url, count=queues) as worker:
+            return _observe(arena, worker.event("ready")["pid"])
+
+
+def _observe(arena: Arena, pid: int) -> Cost:
+    # From another database, so that the questions aren't counted.
+    read = partial(arena.value, arena.url("postgres"), params={"database": DATABASE})
+    time.sleep(arena.scaled(SETTLE_S, 1))
+    began_s, before, connections = time.monotonic(), read("transactions"), []
+    for _ in range(arena.scaled(MINUTE_S, 1)):
+        time.sleep(1)
+        connections.append(read("connections"))
+    per_minute = (read("transactions") - before) * MINUTE_S / (time.monotonic() - began_s)
+    return Cost(max(connections), per_minute, _memory_bytes(pid) / 1e6)
+
+
+def _memory_bytes(pid: int) -> int:
+    """Return the proportional set size of a process and its descendants."""
+    folder = Path(f"/proc/{pid}")
+    own_kib = int((folder / "smaps_rollup").read_text().split("\nPss:")[1].split()[0])
+    children = " ".join(file.read_text() for file in folder.glob("task/*/children")).split()
+    return own_kib * 1024 + sum(_memory_bytes(int(child)) for child in children)
+
+
+def _drain(arena: Arena, budget: int) -> float:
+    count = arena.scaled(200_000, 2_000)
+    with arena.fresh(AWA) as url:
+        fill(url, AWA, count)
+        with _worker(url, "small_runner", ["bench=500"], budget), arena.connect(url) as conn:
+            began_s = time.monotonic()
+            while conn.execute(statement("awa_completed").encode()).fetchall() < [(count,)]:
+                if time.monotonic() > began_s + WAIT_MAX_S:
+                    raise BenchError("the worker didn't drain its queue")
+                time.sleep(POLL_S)
+            return count / (time.monotonic() - began_s)
+
+
+def _cancel(arena: Arena, budget: int) -> float:
+    count = arena.scaled(50_000, 2_000)
+    with arena.fresh(AWA) as url, awa.Client(url) as client:
+        fill(url, AWA, count)
+        client.insert_many([{"seconds": HANDLER_S}] * WORK_JOBS, kind="plain", queue="work")
+        with _worker(url, "busy_runner", ["work"], budget):
+            began_s = time.monotonic()
+            operation = client.submit_batch_operation("cancel", {}, {"queue": "bench"})
+            operation = client.wait_batch_operation(operation["id"], timeout=WAIT_MAX_S)
+            assert operation["processed"] == count, operation
+            return time.monotonic() - began_s
+
+
+@contextmanager
+def _worker(url: str, runner: str, queues: Sequence[str], budget: int = 0) -> Iterator[int]:
+    """Yield the process id of a worker's supervisor, once the worker runs."""
+    command = [sys.executable, "-m", "awa", "worker", "run", f"bench.runners.{runner}:client"]
+    with subprocess.Popen(
+        [*command, *(f"--queue={queue}" for queue in queues)],
+        cwd=Path(__file__).parents[2],
+        env={**os.environ, "AWA_DATABASE_URL": url, "AWA_MAX_CONNECTIONS": str(budget)},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+    ) as worker:
+        try:
+            if worker.stdout is None or not worker.stdout.readline():
+                raise BenchError("awa worker run didn't start")
+            yield worker.pid
+        finally:
+            worker.terminate()
+            worker.communicate()

@@ -1,0 +1,67 @@
+"""The connections that a worker and its maintenance open for themselves."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+from uuid import UUID
+
+from psycopg_pool import PoolTimeout
+
+from awa.core.db import run
+from awa.core.db.budget import LAYOUT, Layout
+from awa.core.db.errors import translate
+from awa.core.db.lifeline import Lifeline
+from awa.core.db.own_pool import OwnPool
+from awa.core.db.pool import Pool, pool_like
+from awa.core.db.run import Connection
+from awa.core.settings import Settings
+
+# Simultaneous claims.
+CLAIM_CONNECTIONS: Final = 8
+# The finisher, progress reports and journals.
+RESULT_CONNECTIONS: Final = 4
+# The leader's rounds, duties that have left them, steps of operations, and notices.
+MAINTENANCE_CONNECTIONS: Final = 8
+
+
+class Connections:
+    """A pool and a lifeline. They are separate from the client's pool, which handlers may exhaust.
+
+    Raises ValidationError if AWA_MAX_CONNECTIONS is too low.
+    """
+
+    def __init__(
+        self, client_pool: Pool, settings: Settings, queues: int, roles: Collection[str]
+    ) -> None:
+        self._client_pool, self._settings, self._layout = client_pool, settings, LAYOUT.get()
+        size = min(queues, CLAIM_CONNECTIONS) + RESULT_CONNECTIONS if queues else 0
+        size += MAINTENANCE_CONNECTIONS if "maintenance" in roles else 0
+        share = (self._layout or Layout()).share(settings.max_connections)
+        self.pool = pool_like(client_pool, max(size if share is None else min(size, share - 1), 1))
+        self.pool.makes_room = True
+        if share is not None:  # waiting in line is normal now
+            self.pool.timeout = max(self.pool.timeout, settings.pool_timeout_s)
+        self.lifeline = Lifeline(self.pool, is_bounded=share is not None)
+        # The lifeline, and a short-lived connection of a thread.
+        self._max_connections = self.pool.max_size + (2 if share is None else 1)
+
+    async def open(self) -> None:
+        """Connect. Raises DatabaseError."""
+        is_only_for_handlers = self._layout is not None or self.lifeline.is_bounded
+        if is_only_for_handlers and isinstance(self._client_pool, OwnPool):
+            await self._client_pool.release()
+        try:
+            await self.pool.open(wait=True, timeout=self._settings.pool_timeout_s)
+        except PoolTimeout as timeout:
+            raise translate(self.pool.problem or timeout) from timeout
+
+    async def record(self, conn: Connection, runtime_id: UUID) -> None:
+        """Store the bounds, which `awa doctor` adds up."""
+        bounds = {
+            "max_connections": self._max_connections,
+            "budget": self._settings.max_connections or None,
+            "supervisor_pid": self._layout and self._layout.supervisor_pid,
+        }
+        params = {**bounds, "runtime": runtime_id, "pid": conn.info.backend_pid}
+        await run.count(conn, "worker/record_connections", params)

@@ -1,0 +1,63 @@
+"""The shares of AWA_MAX_CONNECTIONS, and pools that shrink."""
+
+from contextlib import AsyncExitStack
+from itertools import product
+
+import pytest
+
+import awa
+from awa.core.db.budget import Layout
+from awa.core.db.pool import connection
+from tests.fixtures.limits import limited_role
+from tests.fixtures.pools import open_pool
+from tests.fixtures.waiting import eventually
+
+
+def test_shares_of_all_processes_and_a_replacement_fit_the_budget():
+    for workers, apart in product(range(1, 9), (True, False)):
+        for budget in range(max(4, 2 * (workers + apart)), 60):
+            layout = Layout(workers, apart, supervisor_pid=1)
+            share = layout.share(budget)
+            of_maintenance = layout._replace(is_maintenance=True).share(budget) if apart else 0
+            assert share >= 2
+            assert share * (workers + layout.overlaps(budget)) + of_maintenance <= budget
+
+
+def test_process_without_a_supervisor_gets_the_whole_budget():
+    assert Layout().share(5) == 5
+
+
+def test_budget_that_is_too_low_for_the_processes_is_refused():
+    with pytest.raises(awa.ValidationError, match="need 8") as raised:
+        Layout(3, maintenance_apart=True, supervisor_pid=1).share(7)
+    assert "--processes" in raised.value.hint
+
+
+@pytest.mark.parametrize("budget", ["1", "3"])
+def test_budget_below_four_is_refused(budget):
+    with pytest.raises(awa.ValidationError, match=r"AWA_MAX_CONNECTIONS .* at least 4"):
+        awa.Settings.from_env({"AWA_MAX_CONNECTIONS": budget})
+
+
+async def test_pool_keeps_only_its_oldest_connection_after_a_peak(database_url, monkeypatch):
+    monkeypatch.setattr("awa.core.db.own_pool.UNUSED_MAX_S", 0.02)
+    async with open_pool(database_url, private=True) as pool:
+        async with AsyncExitStack() as peak:
+            oldest, *others = [await peak.enter_async_context(connection(pool)) for _ in range(4)]
+        await eventually(lambda: all(conn.closed for conn in others))
+        async with connection(pool) as conn:
+            assert conn is oldest
+
+
+async def test_refused_pool_leaves_a_connection_to_other_processes(database_url, caplog):
+    with limited_role(database_url, 3) as url:
+        async with open_pool(url) as pool:
+            pool.makes_room = True
+            async with AsyncExitStack() as peak:
+                borrowed = [await peak.enter_async_context(connection(pool)) for _ in range(3)]
+                with pytest.raises(awa.DatabaseError):
+                    await connection(pool, timeout_s=0.01).__aenter__()
+                await eventually(lambda: "AWA_MAX_CONNECTIONS" in caplog.text)
+            assert sum(not conn.closed for conn in borrowed) == 2
+            async with connection(pool) as conn:
+                assert conn in borrowed
