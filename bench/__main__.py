@@ -22,7 +22,7 @@ from rich.console import Console
 from awa.embedded.temporary import temporary_server
 from bench import table
 from bench.arena import LZ4_PG_BIN, SERVER_SETTINGS, Arena, lz4_binaries
-from bench.peers import BenchError, node_systems, released
+from bench.peers import BenchError, compile_source, node_systems, released
 from bench.publish import BUDGETS, ROOT, check_headline, publish, read_runs
 from bench.published import HEADLINE
 from bench.regressions import Figures, measure_with, regressions
@@ -67,6 +67,7 @@ def _run(asked: argparse.Namespace, console: Console) -> int:
     """Measure, print and compare the selected rows. Returns the exit code."""
     conditions = {"quick": asked.quick, "rounds": 1 if asked.quick else asked.rounds}
     console.print(f"keeping the results in {asked.keep}", soft_wrap=True)
+    compile_source(ROOT / "src")
     keep = partial(table.keep, asked.keep, **conditions)
     verdicts = measure(asked.rows, console=console, keep=keep, **conditions)
     scale = "scaled down, only to check that the rows run" if asked.quick else "full size"

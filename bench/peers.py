@@ -4,6 +4,7 @@ Other queues are installed in fixed versions into environments in `bench/.envs`.
 depend on them. Graphile Worker is left out unless `node` is Node.js 22.18 or newer.
 """
 
+import compileall
 import json
 import os
 import re
@@ -29,6 +30,7 @@ STOP_TIMEOUT_S = 10
 NODE = "node"
 NODE_MIN_VERSION = (22, 18)
 STAND_INS = "BENCH_STAND_INS"
+OTHER_SOURCE = "BENCH_OTHER_SOURCE"
 
 
 class BenchError(Exception):
@@ -108,7 +110,16 @@ def released(commit: str) -> Iterator[System]:
         raise BenchError(f"the release {commit[:8]} isn't in a git repository here")
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        compile_source(Path(folder, "src"))
         yield replace(AWA, source=Path(folder, "src"), release=commit)
+
+
+def compile_source(folder: Path) -> None:
+    """Write the bytecode, as pip has done for the other queues.
+
+    Otherwise Awa's worker compiles its modules in the first drain, or in each if it can't cache them.
+    """
+    compileall.compile_dir(folder, quiet=1)
 
 
 class Running:

@@ -13,11 +13,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench import table
-from bench.peers import BenchError
+from bench.peers import OTHER_SOURCE, BenchError
 from bench.wanted import Figure
 
 TOLERANCE = 0.1
 TURNS = 3
+UNKNOWN_ROW_STATUS = 2  # of argparse
 ROOT = Path(__file__).parents[1]
 
 Figures = Mapping[str, Figure]
@@ -63,11 +64,13 @@ def measure_with(source: Path, row: str, *, quick: bool, rounds: int) -> tuple[F
         ran = subprocess.run(
             [sys.executable, "-m", "bench", *options, *(["--quick"] if quick else [])],
             cwd=ROOT,
-            env=inherited | {"PYTHONPATH": str(source)},
+            env=inherited | {"PYTHONPATH": str(source), OTHER_SOURCE: "1"},
             capture_output=True,
             text=True,
             check=False,
         )
+        if ran.returncode == UNKNOWN_ROW_STATUS:
+            return {}, "it lacks a module that the row imports"
         if not kept.exists():
             last_words = ran.stderr.strip().rpartition("\n")[2]
             raise BenchError(f"the benchmark doesn't start with {source}: {last_words}")

@@ -5,17 +5,31 @@ hyphens, and `measure_name` is the row `name`. The lines are in `bench.budget`, 
 own `LINES`. Its `SECTION` is the heading under which they are published.
 """
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Iterator
 from importlib import import_module
 from pkgutil import iter_modules
+from types import ModuleType
 
 from bench import budget
 from bench.arena import Arena
+from bench.peers import OTHER_SOURCE
 from bench.wanted import Figure, Line
 
 Row = Callable[[Arena], dict[str, Figure]]
 
-_MODULES = {one.name: import_module(f"{__name__}.{one.name}") for one in iter_modules(__path__)}
+
+def _modules() -> Iterator[tuple[str, ModuleType]]:
+    for module in iter_modules(__path__):
+        try:
+            yield module.name, import_module(f"{__name__}.{module.name}")
+        except ImportError:
+            # A release may lack the internals that a row imports. Its other rows can still run.
+            if not os.environ.get(OTHER_SOURCE):
+                raise
+
+
+_MODULES = dict(_modules())
 _MEASURES: dict[str, Row] = {
     (name.removeprefix("measure").lstrip("_") or file).replace("_", "-"): function
     for file, module in _MODULES.items()

@@ -55,6 +55,7 @@ def bench(tmp_path, monkeypatch):
     server = SimpleNamespace(binaries=SimpleNamespace(version="18.6"))
     monkeypatch.setattr(program, "temporary_server", lambda **_: nullcontext(server))
     monkeypatch.setattr(program, "released", lambda _: nullcontext(replace(AWA, source=tmp_path)))
+    monkeypatch.setattr(program, "compile_source", lambda _: None)
     monkeypatch.setitem(ROWS, "wal", lambda _: {"wal": Figure(5_000, "bytes")})
     return lambda *options: program.main([f"--keep={tmp_path / 'run.json'}", *options])
 
