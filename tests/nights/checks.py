@@ -72,8 +72,11 @@ def incidents_name_their_cause(night, played, unprotected):
     causes = Counter(
         ("kind_crashes" if isinstance(trouble, Crashes) else "breaker_open", trouble.kind)
         for trouble in night.troubles
-        if not (isinstance(trouble, Limits) and trouble.names_time)
+        if not isinstance(trouble, Limits)
     )
+    # If handlers only raise errors, each period of a quota is a short outage.
+    for quota in (t for t in night.troubles if isinstance(t, Limits) and not t.names_time):
+        causes["breaker_open", quota.kind] += (quota.until_s - quota.from_s) // quota.period_s
     unfounded = {
         cause: times for cause, times in (reported - causes).items() if "flood" not in cause
     }

@@ -75,8 +75,8 @@ LONG_NIGHTS = [
     Night(
         "most-calls-fail",
         40,
-        [Traffic("charge", backlog=200, takes_s=1)],
-        [Fails("charge", 0, 40, share=0.6)],
+        [Traffic("charge", backlog=120, takes_s=3)],
+        [Fails("charge", 0, 40, share=0.6, at_once=True)],
     ),
     Night(
         "calls-hang",
@@ -182,7 +182,7 @@ def _troubles(random, kind):
             [Refuses(*period)],
             [Refuses(*period, countdown_s=random.choice([2, 20]))],
             [Hangs(*period, timeout_s=random.choice([2, 10]))],
-            [Fails(*period, share=random.choice([0.2, 0.5, 0.8]))],
+            [Fails(*period, share=random.choice([0.2, 0.5, 0.8]), at_once=random.random() < 0.5)],
             [Limits(*period, **quota)],
             [Limits(*period, **quota, result="error", names_time=random.random() < 0.5)],
             flaps(kind, from_s, times=3, down_s=down_s, up_s=up_s),

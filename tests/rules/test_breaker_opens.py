@@ -35,6 +35,18 @@ async def mixed(world, successes, failures):
     await serve(world)
 
 
+async def test_quick_failures_dont_open_it_while_attempts_between_them_may_succeed(world):
+    await create(world, "breaker", kind="k")
+    await world.enqueue(20)
+    jobs = await take(world)
+    await fail(world, jobs[::2])
+    await serve(world)
+    assert await states(world) == {}
+    await fail(world, jobs[1::2])
+    await serve(world)
+    assert await states(world) == {None: "open"}
+
+
 async def test_needs_more_failures_in_a_row_if_the_service_often_fails(world):
     await create(world, "breaker", kind="k")
     await mixed(world, 10, 10)

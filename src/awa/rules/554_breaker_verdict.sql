@@ -29,8 +29,10 @@ $$;
 -- if the last twenty attempts before them succeeded, and after ten if half of them did. A whole
 -- wave of failures is enough too. With `failure_rate`, so is that share of the last 100 attempts.
 -- After a deadline, two missing successes are enough, because each failure may cost a slot.
--- index: rule_tallies (rule_id, is_merged, at), that of awa.enough_jobs_fail
--- bound: the new tally; the rule's tallies, if enough jobs of a value have failed
+-- index: rule_tallies (rule_id, is_merged, at), those of awa.enough_jobs_fail and awa.open_attempts
+-- bound: the new tally; the rule's tallies and the running jobs, if enough jobs have failed
+-- Failures are often quicker than successes. An attempt that began between two failures and still
+-- runs may succeed, so it divides their row.
 DROP FUNCTION IF EXISTS awa.failing_values(awa.rules, bigint[]);
 CREATE OR REPLACE FUNCTION awa.failing_values(p_rule awa.rules, p_news awa.rule_tallies)
 RETURNS TABLE (value_key bigint, healthy_at timestamptz)
@@ -74,16 +76,41 @@ BEGIN
                CASE WHEN t.at <= t.since THEN 0 WHEN t.newer = 0 THEN t.attempts
                     ELSE least(t.attempts, greatest(0, recent - t.newer)) END AS in_recent
           FROM tallies t
-    )
+    ), running AS MATERIALIZED (SELECT * FROM awa.running_under_breaker(p_rule.id))
     SELECT w.key, greatest(w.since, max(w.at) FILTER (WHERE w.failed = 0))
       FROM weighted w GROUP BY w.key, w.since, w.missing, w.wave, w.needed, w.succeeded_at
     HAVING sum(w.failed) FILTER (WHERE w.at > greatest(w.since, w.succeeded_at))
            >= greatest(w.needed, least(w.wave, round(w.missing / greatest(1.0 / history, coalesce(
-                  1 - sum(w.in_history * w.failed_share) / sum(w.in_history), 1)))))
+                  1 - sum(w.in_history * w.failed_share) / sum(w.in_history), 1)))),
+                  (SELECT w.missing * (1 + count(*)) FROM running r
+                     JOIN awa.failed_positions(p_rule.id, w.key, greatest(w.since, w.succeeded_at))
+                          f(seqs) ON f.seqs @> r.lane_seq WHERE r.value_key = w.key))
            AND awa.enough_jobs_fail(p_rule, w.key, greatest(w.since, w.succeeded_at), w.missing)
         OR sum(w.in_recent) >= coalesce(w.needed, history)
            AND sum(w.in_recent * w.failed_share) >= rate * sum(w.in_recent);
 END $$;
+
+-- Returns the open attempts that a breaker matches.
+-- index: those of awa.open_attempts and awa.breakers_of
+CREATE OR REPLACE FUNCTION awa.running_under_breaker(p_rule uuid)
+RETURNS TABLE (value_key bigint, lane_seq bigint)
+LANGUAGE sql VOLATILE AS $$
+    SELECT b.value_key, b.lane_seq
+      FROM (SELECT array_agg(o.lane_id) AS lanes, array_agg(o.lane_seq) AS seqs
+              FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
+             WHERE t.state = 'alive') k, awa.breakers_of(k.lanes, k.seqs) b
+     WHERE b.rule_id = p_rule;
+$$;
+
+-- Returns the range of positions in which attempts of a value have failed since a time.
+-- index: rule_failures (rule_id, value_key, at)
+CREATE OR REPLACE FUNCTION awa.failed_positions(p_rule uuid, p_key bigint, p_since timestamptz)
+RETURNS int8range
+LANGUAGE sql VOLATILE AS $$
+    SELECT int8range(min(f.lane_seq), max(f.lane_seq)) FROM awa.rule_failures f
+     WHERE f.rule_id = p_rule AND f.value_key = p_key AND f.at > p_since
+    HAVING count(f.lane_seq) > 0;
+$$;
 
 -- Returns whether the failures of a value since a time are more than those of a few bad jobs. Two
 -- jobs are enough if waiting for more would cost a job.

@@ -6,7 +6,9 @@ ALTER TABLE awa.rule_failures
     -- The job has at most one attempt left.
     ADD COLUMN is_urgent boolean NOT NULL DEFAULT false,
     -- The attempt has passed its deadline, so its handler may still occupy a slot.
-    ADD COLUMN has_overrun boolean NOT NULL DEFAULT false;
+    ADD COLUMN has_overrun boolean NOT NULL DEFAULT false,
+    -- The attempt's position, which shows in which order the attempts began.
+    ADD COLUMN lane_seq bigint;
 
 -- The size of the first wave, which doubles each time that a recovery fails. pause_s is no longer
 -- used, and for a breaker turn_at is the time of its last probes.
