@@ -3,11 +3,13 @@
 import asyncio
 import contextvars
 import gc
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 import awa
+from awa.apps.worker import runners
 from awa.apps.worker.attempt import Attempt
 from awa.apps.worker.runtime import Worker
 from tests.fixtures.waiting import eventually
@@ -170,3 +172,27 @@ async def test_ended_attempts_are_not_kept_in_memory(
     await eventually(no_other_is_held)
     assert len(worker.ledger) == 1
     hold.set()
+
+
+async def test_event_loop_gets_a_turn_after_each_runner(client, monkeypatch):
+    """Otherwise no claim would be received while handlers that never wait work on a backlog."""
+    monkeypatch.setattr(runners, "YIELD_AFTER_S", 0.001)
+    loop, turn, started_in = asyncio.get_running_loop(), 0, []
+
+    def count_turn():
+        nonlocal turn
+        turn += 1
+        if len(started_in) < 30:
+            loop.call_soon(count_turn)
+
+    @client.task(Work)
+    async def handle(job):
+        if not started_in:
+            loop.call_soon(count_turn)
+        started_in.append(turn)
+        time.sleep(0.002)  # noqa: ASYNC251
+
+    await client.insert_many([Work(n) for n in range(30)])
+    await client.start([("default", 30)], roles=["worker"])
+    await eventually(lambda: len(started_in) == 30)
+    assert max(map(started_in.count, started_in)) <= 2

@@ -104,6 +104,17 @@ async def test_size_of_a_claim_is_limited(clock: Clock) -> None:
     assert slots.room == CLAIM_MAX_JOBS
 
 
+async def test_large_arguments_limit_claims_and_the_jobs_claimed_ahead(clock: Clock) -> None:
+    slots = Slots(10)
+    slots.claim_had(jobs=10, args_bytes=10 * worker.CLAIM_MAX_BYTES // 4)
+    await run_at(slots, clock, 10_000, 1.0)
+    assert (slots.ahead, slots.room) == (4, 4)
+    slots.claim_had(jobs=1, args_bytes=2 * worker.CLAIM_MAX_BYTES)
+    assert slots.room == 1
+    slots.claim_had(jobs=1, args_bytes=2)
+    assert slots.claim_max == CLAIM_MAX_JOBS
+
+
 async def test_wait_for_room_ends_when_a_slot_becomes_free() -> None:
     slots = Slots(2)
     slots.take(2)

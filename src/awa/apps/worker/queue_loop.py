@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Container
 from itertools import repeat
+from operator import attrgetter
 from time import monotonic
 from typing import Final
 
@@ -41,6 +42,7 @@ STUCK_CLAIM_S: Final = 15.0
 # The same as CLAIMED_AHEAD_MAX_S, for when the loop itself doesn't get to it.
 BUFFERED_MAX_S: Final = 60.0
 RHYTHM: Final = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
+_ARGS: Final = attrgetter("args")
 
 
 class QueueLoop:
@@ -272,6 +274,7 @@ class QueueLoop:
         if not claimed.jobs:
             ledger.claim_ends(number, ())
             return claimed
+        self.slots.claim_had(len(claimed.jobs), sum(map(len, map(_ARGS, claimed.jobs))))
         attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
         self._take(attempts, ledger, number)
         # Recorded after the first handler has started.

@@ -122,7 +122,8 @@ class Runners:
                 rested_s = uptime_s()
                 continue
             if (now_s := uptime_s()) - rested_s > YIELD_AFTER_S:
-                await asyncio.sleep(0)
+                # If all runners went on, each turn of the event loop would last for all of them.
+                await (self._park() if self._waking and not self._closed else asyncio.sleep(0))
                 rested_s = uptime_s()
                 continue
             attempt = self._buffer.popleft()

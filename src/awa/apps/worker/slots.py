@@ -76,6 +76,8 @@ def divide(slots: float, queues: list[Slots]) -> dict[Slots, float]:
 
 
 CLAIM_MAX_JOBS: Final = 2_000
+# The arguments of one claim, and those of the jobs claimed in advance, judged by the last claim.
+CLAIM_MAX_BYTES: Final = 4 * 1024 * 1024
 # If more jobs wait than there are free slots, a claim waits this long for more slots.
 LINGER_S: Final = 0.002
 # How often a full queue checks whether jobs claimed in advance wait too long.
@@ -101,6 +103,7 @@ class Slots:
         "ahead",
         "ahead_s",
         "asked",
+        "claim_max",
         "goes_ahead",
         "held",
         "least",
@@ -125,6 +128,7 @@ class Slots:
         if shared is not None:
             shared.queues.append(self)
         self.held = 0
+        self.claim_max = CLAIM_MAX_JOBS
         self.ahead = 0
         self.ahead_s = CLAIM_AHEAD_S
         self.round_trip_s = 0.005
@@ -138,7 +142,7 @@ class Slots:
     @property
     def room(self) -> int:
         """Return how many jobs may be claimed now."""
-        room = min(self.limit + self.ahead - self.held, CLAIM_MAX_JOBS)
+        room = min(self.limit + self.ahead - self.held, self.claim_max)
         return room if self._shared is None else min(room, self._shared.room(self))
 
     @property
@@ -193,13 +197,18 @@ class Slots:
         elif (
             backlog
             and self._shared is None
-            and self.room < (wanted := min(max((self.limit + self.ahead) // 4, 1), CLAIM_MAX_JOBS))
+            and self.room < (wanted := min(max((self.limit + self.ahead) // 4, 1), self.claim_max))
         ):
             await self._wait(wanted, LINGER_S)
 
     def claim_took(self, seconds: float) -> None:
         """Record the duration of a claim."""
         self.round_trip_s = _MEMORY * self.round_trip_s + (1 - _MEMORY) * min(seconds, 1.0)
+
+    def claim_had(self, jobs: int, args_bytes: int) -> None:
+        """Record the size of a claim that has returned jobs."""
+        fitting = CLAIM_MAX_BYTES * jobs // max(args_bytes, 1)
+        self.claim_max = min(max(fitting, 1), CLAIM_MAX_JOBS)
 
     def _look_ahead(self) -> None:
         """Update how many jobs to claim in advance."""
@@ -213,7 +222,7 @@ class Slots:
         due = int(self._rate_hz * self.round_trip_s * 1.5)
         if self._has_backlog:
             due = max(due, int(self._rate_hz * self.ahead_s / self.limit) * self.limit)
-        self.ahead = min(due, CLAIM_MAX_JOBS) if self.limit > 1 and self.goes_ahead else 0
+        self.ahead = min(due, self.claim_max) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:
         self._wanted = wanted

@@ -20,6 +20,7 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import disk, own_pool, run
 from awa.core.db.arrays import register_dumpers
+from awa.core.db.eager import EagerConnection
 from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
@@ -234,9 +235,10 @@ TIMEOUT_S: Final = 5.0
 def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
     """Return a closed pool for the same database, with the `configure` of the application."""
     first = application_configure(pool)
+    is_eager = private and pool.connection_class is psycopg.AsyncConnection
     copy = OwnPool(
         pool.conninfo,
-        connection_class=pool.connection_class,
+        connection_class=EagerConnection if is_eager else pool.connection_class,
         kwargs=pool.kwargs,
         min_size=1,
         max_size=max_size,
