@@ -118,6 +118,6 @@ JSON = st.recursive(
 @settings(max_examples=50)
 @given(st.dictionaries(st.text(), JSON, max_size=5))
 def test_any_json_value_is_the_same_after_storage(args: dict[str, Any]) -> None:
-    (text,) = encode_all(dict, [args])
+    (text,) = encode_all(dict, [args]).texts
     assert json.loads(text) == args
     assert text == encode(args)

@@ -58,6 +58,17 @@ def test_only_arguments_without_a_conversion_are_parsed_first(hint, monkeypatch)
 @pytest.mark.parametrize("wrap", [lambda n: n, lambda n: [{"a": [n]}], lambda n: (n,)])
 def test_infinite_number_in_large_arguments_of_a_list_is_refused(wrap):
     large = {"rest": "x" * call_json.LARGE_MIN_BYTES, "nothing": None}
-    assert len(payload.encode_all(dict, [large, large | {"n": wrap(1.5)}])) == 2
+    assert len(payload.encode_all(dict, [large, large | {"n": wrap(1.5)}]).texts) == 2
     with pytest.raises(TypeError, match="no such number"):
         payload.encode_all(dict, [large, large | {"n": wrap(float("inf"))}])
+
+
+@pytest.mark.parametrize("place", [0, 31, 32, 99])
+def test_every_job_of_a_list_is_checked(place):
+    many = [{"n": 1.5} for _ in range(100)]
+    assert payload.encode_all(dict, many).are_exact
+    many[place] = {"n": [{"pair": (1, 2)}]}
+    assert not payload.encode_all(dict, many).are_exact
+    many[place] = {"n": [{"share": float("nan")}]}
+    with pytest.raises(TypeError, match="JSON has no such number"):
+        payload.encode_all(dict, many)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import datetime
@@ -34,7 +34,8 @@ else:
 
 # Dataclasses are passed to _default, because some define their own form.
 _OPTIONS = orjson.OPT_UTC_Z | orjson.OPT_NON_STR_KEYS | orjson.OPT_PASSTHROUGH_DATACLASS
-_FLOATLESS: Final = frozenset({str, int, bool, type(None), list, dict})
+_WALKED_TOGETHER: Final = 32  # their parts stay in the processor's cache
+_OWN_TYPES: Final = frozenset({str, int, float, bool, type(None), list, dict})
 _DEPTH_MAX_LEVELS: Final = 300
 # From this length on, methods pay that have a higher fixed cost but no loop in Python.
 LARGE_MIN_BYTES: Final = 1_000
@@ -179,11 +180,19 @@ def refuse_not_finite(value: object) -> None:
         )
 
 
-def has_no_floats(value: object) -> bool:
-    """Return whether a value certainly contains no float. Quick for large values only."""
-    level = [value]
+def are_exact(values: Sequence[object]) -> bool:
+    """Return whether values have only JSON's own types and finite numbers. Quick for large or many
+    values only. They must not contain themselves.
+    """
+    starts = range(0, len(values), _WALKED_TOGETHER)
+    return all(_is_exact(values[start : start + _WALKED_TOGETHER]) for start in starts)
+
+
+def _is_exact(level: Sequence[Any]) -> bool:
     for _ in range(_DEPTH_MAX_LEVELS):
-        if not _FLOATLESS.issuperset(map(type, level)):
+        if not (types := set(map(type, level))) <= _OWN_TYPES:
+            return False
+        if float in types and not all(map(isfinite, filter(float.__instancecheck__, level))):
             return False
         if not (level := items_of(*level)):
             return True

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
@@ -80,26 +80,34 @@ def _write(args: object) -> bytes:
         raise _unsupported(args, str(problem)) from problem
 
 
-def encode_all(args_type: type[Any], many: Sequence[Any]) -> list[bytes]:
+class Encoded(NamedTuple):
+    """The arguments of several jobs as JSON. If `are_exact`, they will arrive as they are."""
+
+    texts: list[bytes]
+    are_exact: bool = False
+
+
+def encode_all(args_type: type[Any], many: Sequence[Any]) -> Encoded:
     """Return the arguments of several jobs of exactly this type as JSON, in one pass if possible.
 
     Raises ValidationError or orjson.JSONEncodeError. `encode` then gives the details.
     """
-    if args_type is not dict and (
-        not dataclasses.is_dataclass(args_type) or issubclass(args_type, Mapping)
+    are_dicts = args_type is dict
+    if not are_dicts and (
+        issubclass(args_type, Mapping) or not dataclasses.is_dataclass(args_type)
     ):
-        return [encode(args) for args in many]
+        return Encoded([encode(args) for args in many])
     # orjson allocates a kilobyte and shrinks it. Keeping thousands of these buffers costs ten times
     # as much as encoding them. Slicing makes a copy of the right size.
     write = partial(orjson.dumps, default=_plain, option=orjson.OPT_APPEND_NEWLINE)
     texts = list(map(_WITHOUT_NEWLINE, map(write, many)))
+    if are_dicts and json.are_exact(many):
+        return Encoded(texts, are_exact=True)
     if b"null" in b"".join(texts):
         for args, text in zip(many, texts, strict=True):
-            if b"null" in text and (
-                len(text) < json.LARGE_MIN_BYTES or not json.has_no_floats(args)
-            ):
+            if b"null" in text and (len(text) < json.LARGE_MIN_BYTES or not json.are_exact([args])):
                 json.refuse_not_finite(args)
-    return texts
+    return Encoded(texts)
 
 
 def warn_of_changes(

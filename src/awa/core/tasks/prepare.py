@@ -216,12 +216,14 @@ def prepare_alike(
         complete = complete_options(options, kind, task, tasks)
         if DEPENDENT & complete.keys() or (task is not None and task.concurrency is not None):
             return None
-        texts = [job.json for job in jobs] if args_type is Call else encode_all(args_type, jobs)
+        texts, is_checked = (
+            ([job.json for job in jobs], True) if args_type is Call else encode_all(args_type, jobs)
+        )
     except (ValidationError, orjson.JSONEncodeError):
         return None
     if max(map(len, texts)) > ARGS_MAX_BYTES:
         return None
-    if args_type is not Call:
+    if not is_checked:
         warn_of_changes(kind, jobs, texts, _handler_type(task))
     return complete, texts
 
