@@ -55,6 +55,8 @@ async def test_probes_are_different_jobs_use_no_attempt_and_come_at_growing_inte
     assert len(set(probed)) == 4
     unused = "SELECT count(*) FROM awa.jobs WHERE id = ANY (%s) AND attempt = 0 AND metadata = %s"
     assert await world.fetch(unused, jobs, '{"celery": {"retries": 0}}') == (10,)
+    marked = "SELECT array_agg(id ORDER BY id) FROM awa.jobs WHERE errors @? '$[*].spared'"
+    assert await world.fetch(marked) == (sorted(probed),)
     await world.audit()
 
 

@@ -132,8 +132,14 @@ BEGIN
 END $$;
 
 -- Stores failures after their attempts have ended, with the time until which each job sleeps.
+-- The errors of those that have used no attempt are marked, so that `awa why` leaves them out.
+-- index: deferred_jobs and rule_values primary keys
 CREATE OR REPLACE FUNCTION awa.note_failures(p_failures awa.rule_failures[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
+    UPDATE awa.deferred_jobs d SET errors = jsonb_set(d.errors, '{-1,spared}', 'true')
+     WHERE (d.state = 'scheduled') IS TRUE AND d.job_id = ANY (ARRAY(
+           SELECT f.job_id FROM unnest(p_failures) f JOIN awa.rule_values v USING (rule_id, value_key)
+            WHERE v.state IN ('open', 'recovering')));
     INSERT INTO awa.rule_failures
            (rule_id, value_key, job_id, value, lane_seq, run_at, is_requested, is_urgent,
             has_overrun)
