@@ -1,5 +1,9 @@
 -- What a breaker needs to open in time, and to slow down nothing that works. See
 -- docs/adr/0085-breakers-open-on-missing-successes.md.
+
+-- Its body depends on the tables' row types. The definitions create it again.
+DROP FUNCTION IF EXISTS awa.failures_of_outage(awa.rule_values);
+
 ALTER TABLE awa.rule_failures
     -- The task has chosen run_at, so the job isn't woken earlier.
     ADD COLUMN is_requested boolean NOT NULL DEFAULT false,
