@@ -75,6 +75,19 @@ async def test_a_prepared_schema_needs_no_other_right(empty_database_url, role, 
     assert len(await findings(url, "schema_owner")) == (0 if is_owner else 1)
 
 
+@pytest.mark.parametrize("has_schema", [True, False])
+async def test_role_without_the_right_gets_the_statement_that_prepares_its_schema(
+    empty_database_url, role, has_schema
+):
+    if has_schema:
+        sql(empty_database_url, "CREATE SCHEMA awa")
+    url = make_conninfo(empty_database_url, options=f"-c role={role}")
+    with pytest.raises(DatabaseError, match="permission denied") as refused:
+        await call(migrate, url)
+    sql(empty_database_url, refused.value.hint.partition("run: ")[2])
+    assert await call(migrate, url)
+
+
 @pytest.fixture
 def shop(own_server):
     """The URLs of an administrator and of the role awa. A role is known to the whole server."""

@@ -170,7 +170,7 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
         case pg.InsufficientPrivilege():
             return DatabaseError(
                 f"the database role lacks a privilege: {_first_line(error)}",
-                hint="grant it, or connect with another role",
+                hint=_server_hint(error) or "grant it, or connect with another role",
             )
         case pg.DeadlockDetected() | pg.SerializationFailure() | pg.LockNotAvailable():
             return _busy(error)

@@ -177,7 +177,15 @@ DO $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'awa') THEN
         CREATE SCHEMA IF NOT EXISTS awa;
+    ELSIF NOT has_schema_privilege('awa', 'CREATE') AND NOT EXISTS (
+              SELECT FROM pg_class WHERE relnamespace = 'awa'::regnamespace) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'permission denied for schema awa';
     END IF;
+EXCEPTION WHEN insufficient_privilege THEN
+    RAISE insufficient_privilege USING MESSAGE = SQLERRM, HINT = format(
+        CASE WHEN to_regnamespace('awa') IS NULL
+             THEN 'ask an administrator to run: CREATE SCHEMA awa AUTHORIZATION %I'
+             ELSE 'ask an administrator to run: ALTER SCHEMA awa OWNER TO %I' END, current_user);
 END $$;
 CREATE TABLE IF NOT EXISTS awa.schema_migrations (
     name           text PRIMARY KEY,
