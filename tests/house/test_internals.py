@@ -51,8 +51,8 @@ BOUNDED = {
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},
     "psycopg-pool": {
         "core/db/own_pool.py": (
-            "_add_connection _add_to_pool _close_connection _connect _created_at _pool "
-            "psycopg_pool.pool_async"
+            "_add_connection _add_to_pool _close_connection _connect _created_at "
+            "_maybe_grow_pool _pool psycopg_pool.pool_async"
         )
     },
 }

@@ -240,8 +240,8 @@ class Settings:
         if self.max_connections in range(1, BUDGET_MIN_CONNECTIONS):
             message = (
                 f"AWA_MAX_CONNECTIONS is {self.max_connections}, but must be at least "
-                f"{BUDGET_MIN_CONNECTIONS}: a worker and its maintenance each need one connection "
-                "for heartbeats, and one for their work"
+                f"{BUDGET_MIN_CONNECTIONS} for all programs, because awa worker run needs two "
+                "connections for its worker process and two for maintenance"
             )
             problems.append(FieldProblem("max_connections", message))
         if self.poll_min_ms > self.poll_max_ms:

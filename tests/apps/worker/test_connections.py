@@ -219,3 +219,33 @@ async def test_one_statement_checks_all_idle_queues_and_finds_an_unannounced_job
     await conn.execute("SELECT awa.enqueue('unannounced', queue => 'q3')")
     done = "SELECT count(*) FROM awa.jobs WHERE state = 'completed' AND attempt = 1"
     await eventually(lambda: value(conn, done), invariant=True)
+
+
+@pytest.mark.parametrize("listen", [True, False])
+async def test_worker_without_jobs_opens_no_further_connections(
+    database_url, settings, conn, monkeypatch, listen
+):
+    monkeypatch.setattr("awa.core.db.own_pool.GROW_AFTER_S", 600)
+    settings, counts = replace(settings, max_connections=0), []
+    async with awa.AsyncClient(database_url, settings=settings, listen=listen) as client:
+        monkeypatch.setattr(psycopg.AsyncConnection, "connect", counting_connect(counts.append))
+        await client.start([f"q{number}" for number in range(30)])
+        await changes(conn, "SELECT max(heartbeat_at) FROM awa.runtimes")
+        assert max(counts) == 2
+        await client.shutdown(timeout=0)
+
+
+async def test_pool_grows_at_once_while_jobs_run(client, conn, worker_of, monkeypatch):
+    monkeypatch.setattr("awa.core.db.own_pool.GROW_AFTER_S", 600)
+    monkeypatch.setattr("awa.core.db.own_pool.EXPECTS_WORK_S", 600)
+
+    @client.task(dict, kind="borrowing")
+    async def borrowing(job):
+        pool = worker_of(client).pool
+        async with connection(pool), connection(pool):
+            pass
+
+    await client.start(["default"], roles={"worker"})
+    await client.insert({}, kind="borrowing")
+    done = "SELECT count(*) FROM awa.jobs WHERE state = 'completed' AND attempt = 1"
+    await eventually(lambda: value(conn, done))

@@ -14,6 +14,7 @@ from typing import Final
 
 from awa.apps.maintenance.leader import Term
 from awa.core.db import run
+from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection, Row
 from awa.core.engine import metrics
@@ -184,8 +185,13 @@ class Rounds:
                 plan.timed = agenda[plan.duty.name] != 0  # 0 only means that it may have work
         if at_s[BATCH_OPERATIONS] > now_s:
             return at_s[BATCH_OPERATIONS]
+        self._expect_work()
         self.operations_due.set()
         return math.inf
+
+    def _expect_work(self) -> None:
+        if isinstance(self._pool, OwnPool):
+            self._pool.expect_work()
 
     def _due(self) -> list[Plan]:
         now_s = time.monotonic()
@@ -198,6 +204,8 @@ class Rounds:
             try:
                 count = await run_bounded(plan.duty, self._term, self._pool)
                 plan.ended(began_s, count)
+                if count and plan.timed:
+                    self._expect_work()
                 if plan.timed and not count:
                     break  # even if it was slow, because only a round reads the agenda
             except LeaseLost:

@@ -39,7 +39,7 @@ class Connections:
         size += MAINTENANCE_CONNECTIONS if "maintenance" in roles else 0
         share = (self._layout or Layout()).share(settings.max_connections)
         self.pool = pool_like(client_pool, max(size if share is None else min(size, share - 1), 1))
-        self.pool.makes_room = True
+        self.pool.makes_room, self.pool.expects_work_until_s = True, 0.0
         if share is not None:  # waiting in line is normal now
             self.pool.timeout = max(self.pool.timeout, settings.pool_timeout_s)
         self.lifeline = Lifeline(self.pool, is_bounded=share is not None)

@@ -141,6 +141,8 @@ class Heartbeat:
         open_since = ledger.beat_begins(older)
         reports, sent_s = _Reports.by(older), uptime_s()
         lock_ms = LOCK_MAX_MS if older else None
+        if older:
+            self._worker.pool.expect_work()
         async with self._worker.lifeline.connection() as conn:
             try:
                 response = await reports.send(conn, ledger.runtime_id, open_since, lock_ms)

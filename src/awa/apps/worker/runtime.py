@@ -249,6 +249,7 @@ class Worker:
 
     def watch_closely(self) -> None:
         """Watch for a blocked event loop, because handlers are about to run."""
+        self.pool.expect_work()
         self.watchdog.wake()
 
     def trouble(self) -> runtimes.Trouble:

@@ -39,6 +39,9 @@ _REPEATED: Final = ("error connecting", "reconnection attempt", "discarding clos
 RENEW_INTERVAL_S: Final = 1.0
 # Connections that weren't needed for this long are closed.
 UNUSED_MAX_S: Final = 5.0
+# Unless it expects work, a worker's pool only grows for a caller that has waited this long.
+GROW_AFTER_S: Final = 0.5
+EXPECTS_WORK_S: Final = 10.0
 # After a refusal, a pool that makes room doesn't grow for this long.
 REFUSED_PAUSE_S: Final = 30.0
 REFUSED_LOG_INTERVAL_S: Final = 60.0
@@ -67,6 +70,9 @@ class OwnPool(AsyncConnectionPool[Connection]):
     """The connection that asks the server about silent ones. None opens a further connection."""
     makes_room = False
     """After a refusal, it closes a connection, so that a process without any can start."""
+    expects_work_until_s = math.inf
+    """After this time, callers take turns, so that polls and starts open no connections."""
+    _is_timing_a_wait = False
     _full_size: int | None = None  # `max_size`, while a refusal has lowered it
     _refusal_logged_s = -math.inf
     _first: Connection | None = None
@@ -99,7 +105,13 @@ class OwnPool(AsyncConnectionPool[Connection]):
     async def release(self) -> None:
         """Close the idle connections, and keep none from now on unless they are in use."""
         self._min_size, self.max_idle = 0, UNUSED_MAX_S
+        if not self._opened:  # `open` would connect this often
+            self._nconns = self._nconns_min = 0
         await self._close_idle(len(self._pool))
+
+    def expect_work(self) -> None:
+        """For a while, grow as soon as a caller has to wait."""
+        self.expects_work_until_s = max(self.expects_work_until_s, monotonic() + EXPECTS_WORK_S)
 
     def watch(self, conn: Connection) -> None:
         """Check another connection to the same server for silence, too."""
@@ -161,6 +173,22 @@ class OwnPool(AsyncConnectionPool[Connection]):
             self._full_size, self._max_size = self._max_size, max(self._open_count() - 1, 1)
             await self.schedule_task(_GrowAgain(self), REFUSED_PAUSE_S)
             await self._close_idle(self._open_count() - self._max_size)
+
+    def _maybe_grow_pool(self) -> None:
+        if monotonic() < self.expects_work_until_s or not (self._waiting and self._open_count()):
+            super()._maybe_grow_pool()
+        elif not self._is_timing_a_wait:
+            self._is_timing_a_wait = True
+            self._loop.call_later(GROW_AFTER_S, self._grow_if_waiting, self._waiting[-1])
+
+    def _grow_if_waiting(self, caller: Any) -> None:
+        self._is_timing_a_wait = False
+        if self.closed or not self._is_awaited():
+            return
+        if caller.conn is None:
+            super()._maybe_grow_pool()
+        else:
+            self._maybe_grow_pool()
 
     def _grow_again(self) -> None:
         self._max_size, self._full_size = self._full_size or self._max_size, None
