@@ -65,7 +65,7 @@ def _kinds(kinds: list[Row]) -> Iterator[Finding]:
             f"Jobs of the kind {kind} crash" + (f" in the release {release}" if release else ""),
             f"They were running in {row['crashes']:,} of the last hour's crashes. "
             f"{format_span(row['age_s'])} ago, the process {how}. {_containment(row)}",
-            "Fix the task or roll back. The worker's log has the stack of a segmentation fault.",
+            "Fix the task or roll back. After a segmentation fault, the stack is in the log.",
             f"awa job list --kind={quote(kind)}",
             subject=kind,
             kind=kind,

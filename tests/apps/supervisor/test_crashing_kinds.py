@@ -7,6 +7,7 @@ import sys
 import pytest
 
 import awa as library
+from tests.apps.supervisor import test_small_database as small
 from tests.fixtures.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -59,6 +60,12 @@ async def main():
     await client.start([("images", 4), ("mail", 4)])
     await asyncio.Event().wait()
 """
+CRASH_TASK = """
+@client.task
+async def crash() -> None:
+    await asyncio.sleep(0.2)
+    os._exit(3)
+"""
 MAILS = "SELECT count(*) FROM awa.jobs WHERE kind = 'mail' AND state = 'completed'"
 PROVE = """INSERT INTO awa.crashes SELECT now(), 'process', NULL, now(), ARRAY[kind], 0, 'ended'
              FROM unnest('{order,thumbnail}'::text[]) kind RETURNING 1"""
@@ -86,6 +93,17 @@ def test_crashing_kind_gets_a_process_and_is_named(producer, start, rows, awa):
     until(lambda: "Jobs of the kind thumbnail crash in the release v7" in awa("doctor").out)
     assert "breaker" not in awa("doctor").out
     assert rows(DEAD)[0][0] <= 5
+
+
+@pytest.mark.new_sessions
+def test_crashes_and_their_processes_add_no_connection_to_a_budget(producer, start, rows, tmp_path):
+    (tmp_path / "shop.py").write_text(small.MODULE + CRASH_TASK)
+    producer.insert_many([{}] * 20, kind="crash")
+    start("worker", "run", "shop:client", **small.BUDGET)
+    until(lambda: rows("SELECT FROM awa.crashes WHERE place = 'process'"))
+    connected = {int(line.split()[0]) for line in (tmp_path / "open").read_text().splitlines()}
+    assert connected == {pid for (pid,) in rows("SELECT pid FROM awa.runtimes")}
+    assert max(small.peaks()) == 2
 
 
 def test_crashing_kind_is_held_without_a_supervisor(producer, rows, tmp_path, database_url):

@@ -26,11 +26,10 @@ from awa.apps.commands.supervise import (
 from awa.apps.commands.worker_check import check
 from awa.apps.commands.worker_connections import run_within_budget
 from awa.apps.commands.worker_crashes import (
+    crash_replies,
     prepare_for_crashes,
     replace_for_suspects,
     stand_in,
-    store_crashes,
-    vouch,
 )
 from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
 from awa.apps.commands.worker_replies import limit_lifetime, replies
@@ -292,9 +291,7 @@ async def work(
                     place = None if link is None else link.place
                     _announce(session, queues, roles, max_workers, place)
                 if link is not None:
-                    known: dict[str, Any] = dict(replies(client))
-                    known["crashes"] = partial(store_crashes, client)
-                    known["vouch"] = partial(vouch, client, asyncio.get_running_loop())
+                    known = {**replies(client), **crash_replies(client)}
                     link.started(client.settings.shutdown_timeout_s, known)
                 await stop.wait()
         finally:

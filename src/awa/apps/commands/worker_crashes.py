@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -19,7 +19,8 @@ from awa.apps.worker.process_kind import Application, KindProcesses
 from awa.apps.worker.runtime import Worker
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
-from awa.core.db.pool import Pool, connect_like, connection
+from awa.core.db.own_pool import OwnPool
+from awa.core.db.pool import Pool, connect_like
 from awa.core.db.run import Connection
 from awa.core.engine import metrics
 from awa.core.errors import AwaError
@@ -29,6 +30,7 @@ from awa.toolkit.cli.options import Options
 DATABASE_TIMEOUT_S: Final = 5.0
 
 _Borrow: TypeAlias = Callable[[], AbstractAsyncContextManager[Connection]]
+_Work: TypeAlias = Callable[[Connection], Awaitable[None]]
 
 log = Log("awa.supervisor")
 
@@ -47,14 +49,17 @@ def _load(load: Callable[[], AsyncClient], options: Options) -> Application:
 
 
 async def _open_pools(client: RunMethods) -> list[Pool]:
-    for member in client._served.values() if isinstance(client, Fleet) else [client]:
-        await member._connector.open(wait=False)  # an outage must not look like a failed import
-    return _pools(client)
-
-
-def _pools(client: RunMethods) -> list[Pool]:
-    members = client._served.values() if isinstance(client, Fleet) else [client]
+    """Open the pools for handlers. They connect only when a handler uses them."""
+    members = _members(client)
+    for member in members:
+        if isinstance(member.pool, OwnPool):
+            await member.pool.release()
+        await member._connector.open(wait=False)
     return [member.pool for member in members]
+
+
+def _members(client: RunMethods) -> Sequence[RunMethods]:
+    return list(client._served.values()) if isinstance(client, Fleet) else [client]
 
 
 def _workers(client: RunMethods) -> list[Worker]:
@@ -69,65 +74,70 @@ def replace_for_suspects(client: RunMethods, link: SupervisorLink) -> None:
     probation.ask_for_replacement = lambda why: link.send("limit", ("suspect", why))
 
 
-def vouch(client: RunMethods, loop: asyncio.AbstractEventLoop, runtime_ids: list[str]) -> None:
-    """Send heartbeats for silent processes, on this worker's connections. Runs in a thread."""
-    borrows = [partial(connection, worker.pool) for worker in _workers(client)]
-    asyncio.run_coroutine_threadsafe(_vouch(borrows, runtime_ids), loop).result()
+def crash_replies(client: RunMethods) -> dict[str, Callable[..., Any]]:
+    """Return the supervisor's requests about its other processes. Call it on the event loop."""
+    loop = asyncio.get_running_loop()
+
+    def vouch(runtime_ids: list[str]) -> None:
+        _on_lifelines(_workers(client), loop, partial(_vouch, runtime_ids))
+
+    def store_crashes(reports: Sequence[Mapping[str, Any]]) -> list[str]:
+        stored: list[str] = []
+        _on_lifelines(_workers(client), loop, partial(_store, reports, stored))
+        return stored.copy()
+
+    return {"vouch": vouch, "crashes": store_crashes}
 
 
 def stand_in(client: RunMethods, link: SupervisorLink) -> None:
     """Send heartbeats for silent processes, and do nothing else, until this process is killed."""
 
-    def reply(runtime_ids: list[str]) -> None:
-        asyncio.run(_vouch([partial(_connected, pool) for pool in _pools(client)], runtime_ids))
+    def vouch(runtime_ids: list[str]) -> None:
+        borrows = [partial(_connected, member.pool) for member in _members(client)]
+        asyncio.run(_in_each_database(borrows, partial(_vouch, runtime_ids)))
 
-    link.started(0.0, {"vouch": reply})
+    link.started(0.0, {"vouch": vouch})
     threading.Event().wait()
+
+
+async def _vouch(runtime_ids: list[str], conn: Connection) -> None:
+    await run.count(conn, "worker/vouch", {"ids": runtime_ids})
+
+
+async def _store(reports: Sequence[Mapping[str, Any]], stored: list[str], conn: Connection) -> None:
+    """Store the supervisor's reports, and add the runtimes that the database knew to `stored`."""
+    for report in reports:
+        for runtime, started in report["started"].items():
+            params = {**report, "runtime": runtime, "started": started}
+            if await run.value(conn, "awa.report_crash", params):
+                stored.append(runtime)
+                metrics.DECLARED_DEAD.add(1)
+
+
+def _on_lifelines(workers: Sequence[Worker], loop: asyncio.AbstractEventLoop, work: _Work) -> None:
+    """Run statements from the link's thread, which must not wait for a blocked event loop."""
+    if any(worker.watchdog.blocked_s for worker in workers):
+        asyncio.run(_in_each_database([worker.lifeline.from_thread for worker in workers], work))
+        return
+    borrows = [worker.lifeline.connection for worker in workers]
+    future = asyncio.run_coroutine_threadsafe(_in_each_database(borrows, work), loop)
+    with suppress(TimeoutError):  # a block has just begun, and the supervisor asks again
+        future.result(DATABASE_TIMEOUT_S)
+
+
+async def _in_each_database(borrows: Sequence[_Borrow], work: _Work) -> None:
+    async def use(borrow: _Borrow) -> None:
+        try:
+            with mapped_errors():
+                async with asyncio.timeout(DATABASE_TIMEOUT_S), borrow() as conn:
+                    await work(conn)
+        except (AwaError, TimeoutError) as problem:
+            log.debug("a request of the supervisor failed, and is repeated: %s", problem)
+
+    await asyncio.gather(*map(use, borrows))
 
 
 @asynccontextmanager
 async def _connected(pool: Pool) -> AsyncIterator[Connection]:
-    with mapped_errors():
-        async with await connect_like(pool) as conn:
-            yield conn
-
-
-async def _vouch(borrows: Sequence[_Borrow], runtime_ids: list[str]) -> None:
-    async def send(borrow: _Borrow) -> None:
-        try:
-            async with asyncio.timeout(DATABASE_TIMEOUT_S), borrow() as conn:
-                await run.count(conn, "worker/vouch", {"ids": runtime_ids})
-        except (AwaError, TimeoutError) as problem:  # the supervisor asks again
-            log.debug("the heartbeat of a silent process can't be sent: %s", problem)
-
-    await asyncio.gather(*map(send, borrows))
-
-
-def store_crashes(client: RunMethods, reports: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Store the supervisor's reports, and return the runtimes that a database knew.
-
-    Runs in a thread, so it also works while the event loop is blocked.
-    """
-    members = client._served.values() if isinstance(client, Fleet) else [client]
-
-    async def in_each_database() -> list[list[str]]:
-        return await asyncio.gather(*(_store(member.pool, reports) for member in members))
-
-    stored = [runtime for known in asyncio.run(in_each_database()) for runtime in known]
-    metrics.DECLARED_DEAD.add(len(stored))
-    return stored
-
-
-async def _store(pool: Pool, reports: Sequence[Mapping[str, Any]]) -> list[str]:
-    stored = []
-    try:
-        with mapped_errors():
-            async with asyncio.timeout(DATABASE_TIMEOUT_S), await connect_like(pool) as conn:
-                for report in reports:
-                    for runtime, started in report["started"].items():
-                        params = {**report, "runtime": runtime, "started": started}
-                        if await run.value(conn, "awa.report_crash", params):
-                            stored.append(runtime)
-    except (AwaError, TimeoutError) as problem:  # the supervisor asks again
-        log.debug("a crash can't be reported yet: %s", problem)
-    return stored
+    async with await connect_like(pool) as conn:
+        yield conn

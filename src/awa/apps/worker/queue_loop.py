@@ -236,7 +236,8 @@ class QueueLoop:
         """Claim jobs. Returns None after an error, which is kept in `_problem`."""
         self.slots.ask(limit)
         try:
-            async with self._worker.gate:
+            gate = self._worker.gate
+            async with gate.in_turn() if self.wake.is_quiet else gate:
                 return await self._call(limit)
         finally:
             self.slots.ask(0)
