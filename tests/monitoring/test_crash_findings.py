@@ -23,6 +23,44 @@ async def test_kind_is_named_once_it_has_crashed_more_often_than_one_job_can(wor
     assert await open_findings(world) == []
 
 
+async def test_finding_ends_when_a_canary_is_rolled_back(world):
+    await worker_of(world.conn, "v1")
+    await worker_of(world.conn, "v2")
+    await crash(world.conn, 5, "process", "thumbnail", release="v2")
+    await world.conn.execute("UPDATE awa.runtimes SET started_at = now() - interval '1 hour'")
+    assert [finding.code for finding in await open_findings(world)] == ["kind_crashes"]
+    await world.conn.execute(
+        "UPDATE awa.runtimes SET state = 'stopped', ended_at = now() WHERE release = 'v2'"
+    )
+    assert await open_findings(world) == []
+
+
+async def test_timeline_names_a_crashing_kind_once(world, client):
+    add = """SELECT awa.add_crash((clock_timestamp(), 'process', 'v7', now(), '{thumbnail}', n,
+                                   'ended with exit code 3')::awa.crashes)
+               FROM generate_series(1, 4) n"""
+    await world.conn.execute(add)
+    assert await client.list_events(action="worker") == []
+    await world.conn.execute(add)
+    (event,) = await client.list_events(action="worker")
+    assert (event["action"], event["subject"]) == ("worker.kind_crashed", "thumbnail")
+    assert "(release v7) ended with exit code 3" in event["description"]
+
+
+async def test_further_culprits_of_a_kind_are_one_incident(world):
+    async def keys_after(jobs):
+        await fail(world, "resize", jobs, error="WorkerKilled")
+        await world.conn.execute(
+            """SELECT awa.add_culprit_events(array_agg(job_id), array_agg(kind), array_agg(queue),
+                                             array_agg(errors -> -1)) FROM awa.finished_jobs"""
+        )
+        return {finding.key for finding in await open_findings(world)}
+
+    keys = await keys_after(3)
+    assert len(keys) == 3
+    assert await keys_after(5) == keys
+
+
 async def test_one_job_that_is_retried_into_more_crashes_does_not_accuse_its_kind(world):
     await crash(world.conn, 6, "process", "thumbnail")
     await world.conn.execute("UPDATE awa.crashes SET job_id = 1")
@@ -45,6 +83,6 @@ async def test_attempts_that_do_not_count_are_not_explained_as_failures(world, c
 
 
 async def test_overview_counts_crashes(world, console):
-    assert "Crashes" not in (await console.get("/")).one(class_="stats").text
+    assert "crash" not in (await console.get("/")).one(class_="stats").text
     await crash(world.conn, 38, "worker", "mail")
-    assert "Crashes 38" in (await console.get("/")).one(class_="stats").text
+    assert "38 crashes" in (await console.get("/")).one(class_="stats").text

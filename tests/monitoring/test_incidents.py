@@ -13,6 +13,7 @@ from awa.batch.submitting.submit import submit
 from awa.monitoring import messages, queue_findings
 from awa.monitoring.diagnosis import examine
 from awa.monitoring.findings import SEPARATE_MAX, report
+from awa.monitoring.workflow_findings import about_workflows
 from tests.fixtures.engine import World
 from tests.monitoring.test_diagnosis import FAILURES, FOLLOW_UP, HEALTHY, UNKNOWN_KIND
 
@@ -113,6 +114,23 @@ async def test_failing_queue_names_only_its_own_kinds(world):
     found = [one for one in await open_findings(world) if one.code == "many_failures"]
     offers = {one.subject: one.offer.search for one in found}
     assert offers == {"email": "kind:send", "pay": "kind:charge"}
+
+
+async def test_failing_queue_is_not_explained_by_pacing_or_by_the_kinds_of_others(world, client):
+    for name in ("paced", "held", "unguarded"):
+        await world.conn.execute(FAILURES.replace("'default'", f"'{name}'"))
+        await world.conn.execute(FAILURES.replace("'queue', 'default'", f"'kind', '{name}'"))
+    for name, error in (("paced", None), ("unguarded", {"kind": "OSError"})):
+        await world.enqueue(1, name, kind=name)
+        await world.finish(await world.claim(queue=name), "retried", error=error)
+    found = {one.subject: one for one in await open_findings(world) if one.code == "many_failures"}
+    assert "fail" not in found["paced"].title
+    assert [found[name].offer for name in ("paced", "held")] == [None, None]
+    assert found["unguarded"].offer.search == "kind:unguarded"
+    assert found["unguarded"].detail.endswith("Kinds: unguarded.")
+    rule = await client.create_rule("breaker", {"per": "kind"}, {}, allow_all=True)
+    await put_in_force(world, rule, "open", "elsewhere")
+    assert "awa rule list" not in [one.command for one in await open_findings(world) if one.queues]
 
 
 @pytest.mark.parametrize(
@@ -288,3 +306,11 @@ async def test_failed_attempts_blame_no_kind_after_a_crash_and_defer_to_a_breake
         assert ("pay" in (await finding()).detail, (await finding()).offer) == (False, None)
     await put_in_force(world, await client.create_rule("breaker", {}, {"kind": "pay"}), "open", "")
     assert ((await finding()).command, (await finding()).offer) == ("awa rule list", None)
+
+
+@pytest.mark.parametrize(("held_queue", "findings"), [("steps", 1), ("other", 0)])
+def test_held_child_is_reported_only_if_a_hold_covers_it(held_queue, findings):
+    child = {"job_id": 2, "kind": "child", "queue": "steps", "reason": "held", "workflow_id": 1}
+    health = {"unread_s": 0, "changed": {}, "blocked": [child]}
+    hold = {"action": "hold", "filter": {"queue": held_queue}}
+    assert len(list(about_workflows(health, None, [hold]))) == findings

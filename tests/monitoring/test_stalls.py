@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 import awa
+from awa.core.db import run
 from awa.core.engine import statistics, statistics_duty
 from awa.monitoring import stall_findings
 from awa.monitoring.diagnosis import examine
@@ -61,6 +62,19 @@ async def test_stall_names_the_jobs_in_the_slots_and_ends_with_the_next_job(worl
     assert f"2 jobs of the kind charge ({first}, {second})" in stall.detail
     await note(world, after_s=80, completed=1)
     assert await stalls(world, after_s=90) == []
+
+
+async def test_silent_worker_is_named_with_its_jobs_in_all_queues(world):
+    await occupy(world)
+    await world.enqueue(1, "other", kind="solve")
+    await world.claim(queue="other")
+    ids = [row[0] async for row in await world.conn.execute("SELECT id FROM awa.runtimes")]
+    await run.count(world.conn, "worker/vouch", {"ids": ids})
+    (stall,) = await stalls(world, after_s=90)
+    assert ("charge" in stall.title, stall.kind) == (False, None)
+    assert "solve in other" in stall.detail
+    await world.conn.execute("UPDATE awa.runtimes SET heartbeat_at = clock_timestamp()")
+    assert [stall.kind for stall in await stalls(world, after_s=90)] == ["charge"]
 
 
 async def test_calls_that_time_out_and_busy_neighbours_hide_no_stall(world):

@@ -1,5 +1,6 @@
 """Findings about workers that crash, and the jobs that cause it."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from shlex import quote
 from typing import Any, Final
@@ -7,13 +8,16 @@ from typing import Any, Final
 from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Connection, Row
-from awa.core.engine.crashing import CRASHES_MAX, hold_s
-from awa.core.units.formatting import format_span
-from awa.monitoring.findings import Finding, Severity
+from awa.core.engine.crashing import hold_s
+from awa.core.query.search_words import word
+from awa.core.units.formatting import format_span, quantity
+from awa.monitoring.findings import Finding, Severity, some
 
 CRASH_WINDOW_S: Final = 15 * 60
 # Long enough for the morning after.
 CULPRIT_WINDOW_S: Final = 24 * 60 * 60
+# Further culprits of a kind are the same incident, and share one finding.
+SEPARATE_MAX_CULPRITS: Final = 2
 EVENTS_MAX_ROWS: Final = 1_000
 COUNT_MAX_ROWS: Final = 100_000
 
@@ -55,8 +59,6 @@ def about_crashes(facts: Mapping[str, Any]) -> Iterator[Finding]:
 def _kinds(kinds: list[Row]) -> Iterator[Finding]:
     """Report each kind that has crashed by itself, more often than one job can."""
     for row in kinds:
-        if not row["is_proven"] or row["crashes"] <= CRASHES_MAX or row["only_job_id"]:
-            continue
         kind, release = row["kind"], row["release"]
         how = row["exit_reason"] or "was lost"
         yield Finding(
@@ -82,7 +84,11 @@ def _containment(row: Row) -> str:
 
 def _culprits(jobs: list[Row]) -> Iterator[Finding]:
     next_step = "Fix the cause, and then retry or discard the job. The other jobs keep running."
-    for job in jobs:
+    by_kind: defaultdict[str, list[Row]] = defaultdict(list)
+    for job in sorted(jobs, key=lambda job: job["at"]):
+        by_kind[job["kind"]].append(job)
+        if len(by_kind[job["kind"]]) > SEPARATE_MAX_CULPRITS:
+            continue
         how = f" The process {job['exit']}." if job["exit"] else ""
         yield Finding(
             "culprit",
@@ -96,3 +102,15 @@ def _culprits(jobs: list[Row]) -> Iterator[Finding]:
             kind=job["kind"],
             job_id=job["id"],
         )
+    for kind, culprits in by_kind.items():
+        if further := [str(job["id"]) for job in culprits[SEPARATE_MAX_CULPRITS:]]:
+            yield Finding(
+                "culprit",
+                Severity.PROBLEM,
+                f"More jobs of the kind {kind} killed their worker",
+                f"Awa stopped {quantity(len(further), 'more job')} for good: {some(further)}.",
+                next_step,
+                f"awa job list {quote(word('kind', kind) + ' state:failed error:killed')}",
+                subject=f"kind:{kind}",
+                kind=kind,
+            )

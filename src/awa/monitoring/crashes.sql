@@ -1,13 +1,18 @@
 -- name: crashing_kinds
--- Returns the kinds that may crash workers, unless another release has replaced theirs since.
+-- Returns the kinds that are blamed for crashes, unless another release has replaced theirs.
 -- index: as awa.crashing_kinds
 -- bound: as awa.crashing_kinds, and the runtimes of the last day
+-- A crashed worker may be about to restart, so that takes a later start or a shutdown.
 SELECT k.*, extract(epoch FROM now() - k.last_at)::float8 AS age_s
   FROM awa.crashing_kinds('{}') k
- WHERE EXISTS (SELECT FROM awa.runtimes r WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
-                  AND r.release IS NOT DISTINCT FROM k.release)
-    OR NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.started_at > k.last_at
-                      AND 'worker' = ANY (r.roles) AND r.release IS DISTINCT FROM k.release)
+ CROSS JOIN LATERAL (
+       SELECT bool_or(r.is_own AND r.state = 'alive') AS runs,
+              bool_or(NOT r.is_own AND r.started_at > k.last_at)
+              OR bool_or(r.is_own AND r.state = 'stopped' AND r.ended_at > k.last_at)
+                 AND bool_or(NOT r.is_own AND r.state = 'alive') AS is_replaced
+         FROM (SELECT w.*, w.release IS NOT DISTINCT FROM k.release AS is_own
+                 FROM awa.runtimes w WHERE 'worker' = ANY (w.roles)) r) d
+ WHERE k.is_blamed AND (d.runs OR d.is_replaced IS NOT TRUE)
  ORDER BY k.last_at DESC, k.kind
 
 

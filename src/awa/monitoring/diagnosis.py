@@ -126,7 +126,6 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
     """Return the findings for these facts and per-queue backlogs, the most severe first."""
     backlogs = {name: backlog for name, backlog in waiting.items() if backlog.total.jobs}
     responding = [row for row in facts["trouble"] if not row["stale"]]
-    has_holds = any(rule["action"] == "hold" for rule in facts["rules"])
     return by_severity(
         [
             *map(_foreign_lock, facts["locks"]),
@@ -144,7 +143,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *queue_findings.about_tags(facts["tags"], facts["rules"]),
             *about_operations(facts),
             *about_rules(facts["troubled_rules"]),
-            *about_workflows(facts["workflows"], facts["leader"], has_holds=has_holds),
+            *about_workflows(facts["workflows"], facts["leader"], facts["rules"]),
             *_follow_ups(facts["follow_ups"]),
             *schedule_findings.about_schedules(facts["schedules"]),
             *about_celery(facts["celery"]),

@@ -41,7 +41,12 @@ def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _failed(facts["failed"], facts["rules"])
     # Each queue is judged by itself, so that a busy, healthy queue can't hide a failing one.
     for queue, share in _failing(facts["recent"]).items():
-        yield _attempts(queue, share, facts)
+        retried = [row for row in facts["retried"] if row["queue"] == queue]
+        is_pacing = retried and all(row["is_pacing"] for row in retried)
+        if is_pacing and facts["recent"][queue]["failed"] < FAILURES_MIN:
+            yield _pacing(queue, share, [row["kind"] for row in retried])
+        else:
+            yield _attempts(queue, share, facts)
 
 
 def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
@@ -68,6 +73,22 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         )
 
 
+def _pacing(queue: str, share: str, kinds: list[str]) -> Finding:
+    """Report attempts that only ask to be repeated. The statistics count them with the failures."""
+    return Finding(
+        "many_failures",
+        Severity.WARNING,
+        f"Many attempts in queue {queue} ask to be repeated later",
+        f"Not completed in the last {format_span(FAILURE_WINDOW_S)}: {share}. "
+        f"Kinds that ask for a pause, for example with RetryAfter: {some(sorted(kinds))}.",
+        "Each such call uses an attempt. If a service has a quota, give the queue a rate limit.",
+        f"awa job list --state retryable --queue={quote(queue)}",
+        page="queues",
+        queues=(queue,),
+        subject=queue,
+    )
+
+
 def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     counts, by_kind = facts["recent"][queue], facts["recent_kinds"]
     detail = f"Failed in the last {format_span(FAILURE_WINDOW_S)}: {share}."
@@ -80,8 +101,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
         kinds = []  # they may only have been the neighbours of its cause
     detail += f" Kinds: {some(kinds)}." if kinds else ""
     unguarded = {name: offer for name in kinds if (offer := offers.breaker(facts["rules"], name))}
-    tripped = {row["rule_id"] for row in facts["rule_values"] if not row["observe"]}
-    open_rules = [rule for rule in facts["rules"] if rule["id"] in tripped]
+    open_rules = [rule for rule in facts["rules"] if _is_open_for(rule, queue, kinds, facts)]
     if not unguarded and any(
         rules.may_cover(open_rules, "breaker", kind or None, queue or None)
         for kind in kinds or [""]
@@ -101,12 +121,29 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     )
 
 
+def _is_open_for(rule: Row, queue: str, kinds: list[str], facts: Mapping[str, Any]) -> bool:
+    """Return whether a rule is in force, and not only for other kinds or queues."""
+    own = {"kind": kinds, "queue": [queue]}.get(rule["spec"].get("per"))
+    return any(
+        row["rule_id"] == rule["id"] and not row["observe"] and (own is None or row["value"] in own)
+        for row in facts["rule_values"]
+    )
+
+
 def _failing_kinds(queue: str, facts: Mapping[str, Any]) -> list[str]:
-    """Return the kinds with many failed attempts, except those that only fail in other queues."""
-    seen = [*facts["failed"], *facts["retried"]]
-    here = {row["kind"] for row in seen if queue in row["queues"]}
-    elsewhere = {row["kind"] for row in seen} - here
-    return [kind for kind in _failing(facts["recent_kinds"]) if kind and kind not in elsewhere]
+    """Return the kinds with many failed attempts in a queue.
+
+    The statistics of a kind have no queue, so its failed and waiting jobs tell. Without any, the
+    kind belongs to a queue only if no other one fails.
+    """
+    here = {row["kind"] for row in facts["failed"] if queue in row["queues"]}
+    here |= {
+        row["kind"] for row in facts["retried"] if row["queue"] == queue and not row["is_pacing"]
+    }
+    seen = {row["kind"] for row in (*facts["failed"], *facts["retried"])}
+    is_only_queue = len(_failing(facts["recent"])) == 1
+    kinds = filter(None, _failing(facts["recent_kinds"]))
+    return [kind for kind in kinds if kind in here or (is_only_queue and kind not in seen)]
 
 
 def _failing(recent: Mapping[str, Row]) -> dict[str, str]:

@@ -63,7 +63,7 @@ SELECT e.details ->> 'host' AS host, e.details ->> 'pid' AS pid,
 -- index: events_without_jobs, finished_jobs primary key
 -- bound: the events of the period; examines the newest max_rows jobs
 -- params: window_s, max_rows
-SELECT DISTINCT ON (f.job_id) f.job_id AS id, f.kind, f.queue, k.exit
+SELECT DISTINCT ON (f.job_id) f.job_id AS id, f.kind, f.queue, k.exit, k.at
   FROM (SELECT e.subject, e.at, e.details ->> 'exit' AS exit FROM awa.events e
          WHERE NOT starts_with(e.action, 'job.') AND e.action = 'worker.killed_by_job'
            AND e.at > now() - make_interval(secs => %(window_s)s)
@@ -137,15 +137,22 @@ SELECT 'backlog' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.que
 
 
 -- name: retried_kinds
--- Returns the kinds of the jobs that wait for a retry, with their queues.
--- index: deferred_jobs (state, queue)
--- bound: max_rows jobs
+-- Returns the kinds and queues of the jobs that wait for a retry, and whether their latest attempts
+-- have only asked for that.
+-- index: deferred_jobs (state, queue), deferred_jobs (queue, job_id)
+-- bound: max_rows jobs, and the errors of 20 for each kind and queue
 -- params: max_rows
-SELECT r.kind, array_agg(DISTINCT r.queue) AS queues
-  FROM (SELECT d.kind, d.queue FROM awa.deferred_jobs d
-         WHERE nullif(d.state, 'scheduled') IS NOT NULL AND d.state = 'retryable'
-         LIMIT %(max_rows)s) r
- GROUP BY r.kind
+SELECT k.kind, k.queue, (
+       SELECT bool_and(awa.is_pacing('retried', CASE WHEN e.error -> 'attempt' = to_jsonb(e.attempt)
+                                                     THEN e.error END))
+         FROM unnest(k.latest) i(job_id) CROSS JOIN LATERAL (
+              SELECT x.attempt, x.errors -> -1 AS error FROM awa.deferred_jobs x
+               WHERE x.queue = k.queue AND x.job_id = i.job_id OFFSET 0) e) AS is_pacing
+  FROM (SELECT r.kind, r.queue, (array_agg(r.job_id ORDER BY r.deferred_at DESC))[:20] AS latest
+          FROM (SELECT d.job_id, d.kind, d.queue, d.deferred_at FROM awa.deferred_jobs d
+                 WHERE nullif(d.state, 'scheduled') IS NOT NULL AND d.state = 'retryable'
+                 LIMIT %(max_rows)s) r
+         GROUP BY r.kind, r.queue) k
 
 
 -- name: missing_rights

@@ -57,7 +57,10 @@ def about_stalls(
                 f"Waiting jobs: {backlog.total.words()}. "
                 f"None has ended for at least {format_span(quiet_s)}."
             )
-            yield _stall(queue, summary, running, facts)
+            if queue["is_silent"]:
+                yield _silent(queue, summary, facts)
+            else:
+                yield _stall(queue, summary, running, facts)
 
 
 def _waits_since(backlog: queues.Backlog, running: list[Row], active: list[Row]) -> datetime | None:
@@ -81,12 +84,33 @@ def _quiet_since(queue: Row, running: list[Row]) -> datetime:
     return since
 
 
+def _in_its_workers(queue: Row, facts: Mapping[str, Any]) -> list[Row]:
+    """Return the long-running jobs in the workers of a queue, whatever their own queue is."""
+    workers = set(queue["workers"])
+    return [group for group in facts["long_running"] if workers.intersection(group["workers"])]
+
+
+def _silent(queue: Row, summary: str, facts: Mapping[str, Any]) -> Finding:
+    """Report workers whose heartbeats another process sends. Any of their jobs may be the cause."""
+    name, running = queue["queue"], _in_its_workers(queue, facts)
+    causes = [describe_running(group, facts["now"], name) for group in running[:NAMES_MAX]]
+    return Finding(
+        "queue_stalled",
+        Severity.PROBLEM,
+        f"Queue {name} is stuck, because its workers don't respond",
+        " ".join([summary, "They are suspended, or one of their handlers holds the GIL.", *causes]),
+        'Give such a task executor="process". A silent process is killed after 5 minutes.',
+        "awa job list --state running",
+        page="queues",
+        queues=(name,),
+        subject=name,
+    )
+
+
 def _stall(queue: Row, summary: str, running: list[Row], facts: Mapping[str, Any]) -> Finding:
     name, now = queue["queue"], facts["now"]
     # Queues can share the slots of their workers.
-    occupants = running or [
-        group for group in facts["long_running"] if set(group["workers"]) & set(queue["workers"])
-    ]
+    occupants = running or _in_its_workers(queue, facts)
     causes = [describe_running(group, now, name) for group in occupants[:NAMES_MAX]]
     kinds: Counter[str] = Counter()
     for group in occupants:

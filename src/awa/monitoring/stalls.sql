@@ -6,12 +6,13 @@
 -- params: restart_s (a worker that starts this soon after another's end continues its service)
 -- A queue that isn't among the busiest shares its statistics, so each of their ends may be its own.
 WITH serving AS MATERIALIZED (
-    SELECT q.queue, r.id, r.state, r.started_at, r.ended_at, r.lost_slots, r.lost_kinds
+    SELECT q.queue, r.id, r.state, r.started_at, r.ended_at, r.lost_slots, r.lost_kinds,
+           r.vouched_at >= r.heartbeat_at AS is_silent
       FROM awa.runtimes r, jsonb_object_keys(r.queues) q(queue)
      WHERE 'worker' = ANY (r.roles) AND (r.state = 'alive' OR r.ended_at > now() - interval '1 hour')
 ), served AS (
     SELECT s.queue, min(s.started_at) AS since, array_agg(s.id) AS workers,
-           sum(s.lost_slots) AS lost_slots,
+           sum(s.lost_slots) AS lost_slots, bool_and(s.is_silent IS TRUE) AS is_silent,
            jsonb_path_query_array(jsonb_agg(s.lost_kinds), '$[*][*]') AS lost_kinds
       FROM serving s WHERE s.state = 'alive' GROUP BY s.queue
 ), resumed AS MATERIALIZED (
@@ -21,7 +22,7 @@ WITH serving AS MATERIALIZED (
        AND e.action IN ('queue.resumed', 'queue.limited', 'release.resumed')
      GROUP BY 1
 )
-SELECT s.queue, s.workers, s.lost_slots, s.lost_kinds, coalesce(p.run, '{}') AS run,
+SELECT s.queue, s.workers, s.lost_slots, s.lost_kinds, s.is_silent, coalesce(p.run, '{}') AS run,
        greatest(coalesce(p.ended_at, (  -- just after the migration, no queue has a pace
                     SELECT max(a.at) FROM awa.activity a
                      WHERE a.scope = 'queue' AND a.at > now() - interval '1 minute'

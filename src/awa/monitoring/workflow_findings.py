@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
-from awa import workflows
+from awa import rules, workflows
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring.findings import Finding, Severity
@@ -15,11 +15,11 @@ NAMED_MAX_WORKFLOWS: Final = 3
 
 
 def about_workflows(
-    health: Row, leader: Row | None, *, has_holds: bool = True
+    health: Row, leader: Row | None, active_rules: list[Row] | None = None
 ) -> Iterator[Finding]:
     """Report events that nobody reads, code that doesn't fit, and blocked descendants.
 
-    Without holds, a held descendant belongs to a rule that releases it by itself.
+    If none of the `active_rules` is a hold for a held descendant, its rule releases it by itself.
     """
     if health["unread_s"] > UNREAD_MAX_S:
         yield Finding(
@@ -47,7 +47,11 @@ def about_workflows(
         )
     by_kind: dict[str, list[Row]] = defaultdict(list)
     for row in health["blocked"]:
-        if has_holds or row["reason"] != "held":
+        if (
+            row["reason"] != "held"
+            or active_rules is None
+            or rules.may_cover(active_rules, "hold", row["kind"], row["queue"])
+        ):
             by_kind[row["kind"]].append(row)
     for kind, blocked in by_kind.items():
         yield Finding(

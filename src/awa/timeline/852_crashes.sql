@@ -22,16 +22,25 @@ LANGUAGE sql VOLATILE AS $$
     HAVING count(*) > 0;
 $$;
 
--- Stores a crash, and deletes some that are older than a day. Workers check the kinds again.
+-- Stores a crash, and deletes some that are older than a day. Workers check the kinds again. The
+-- timeline gets an event for a kind that is blamed from now on.
 -- index: crashes_by_time
--- bound: 100 rows
+-- bound: 100 rows, and as awa.crashing_kinds
 CREATE OR REPLACE FUNCTION awa.add_crash(p_crash awa.crashes) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    blamed text[] := ARRAY(SELECT k.kind FROM awa.crashing_kinds('{}') k
+                            WHERE k.is_blamed AND k.release IS NOT DISTINCT FROM p_crash.release);
 BEGIN
     DELETE FROM awa.crashes WHERE ctid = ANY (ARRAY(
         SELECT c.ctid FROM awa.crashes c WHERE c.at < now() - interval '1 day'
          ORDER BY c.at LIMIT 100 FOR UPDATE SKIP LOCKED));
     INSERT INTO awa.crashes SELECT p_crash.*;
+    PERFORM awa.add_event('worker.kind_crashed', k.kind, '{}', jsonb_strip_nulls(
+                jsonb_build_object('release', k.release, 'exit', k.exit_reason)), 'awa', NULL)
+       FROM awa.crashing_kinds('{}') k
+      WHERE k.is_blamed AND k.release IS NOT DISTINCT FROM p_crash.release
+        AND k.kind = ANY (p_crash.kinds) AND k.kind <> ALL (blamed);
     PERFORM pg_notify('awa_control', '{"crashes": true}');
 END $$;
 
@@ -41,10 +50,11 @@ END $$;
 -- params: runtimes that the caller knows to be gone, although they still count as alive
 -- A kind is proven once a process that ran no other kind has crashed. That explains the earlier
 -- crashes that it was running in. A kind that was running in three others is a suspect, unless they
--- all came at once, as when a host is lost.
+-- all came at once, as when a host is lost. A proven kind is blamed after more crashes than one job
+-- can cause.
 CREATE OR REPLACE FUNCTION awa.crashing_kinds(p_gone uuid[])
 RETURNS TABLE (release text, kind text, is_proven boolean, crashes int, seen_crashes int,
-               only_job_id bigint, failed_trials int, last_at timestamptz,
+               is_blamed boolean, failed_trials int, last_at timestamptz,
                last_trial_at timestamptz, last_place text, exit_reason text)
 LANGUAGE sql VOLATILE AS $$
     WITH recent AS MATERIALIZED (
@@ -64,8 +74,8 @@ LANGUAGE sql VOLATILE AS $$
     )
     SELECT c.release, c.kind, bool_or(c.place <> 'worker'), count(*)::int,
            count(c.exit_reason)::int,
-           CASE WHEN count(DISTINCT coalesce(c.job_id, 0)) FILTER (WHERE c.place <> 'worker') = 1
-                THEN min(c.job_id) FILTER (WHERE c.place <> 'worker') END,
+           count(*) > 4 AND (bool_or(c.place <> 'worker' AND c.job_id IS NULL)
+                             OR count(DISTINCT c.job_id) FILTER (WHERE c.place <> 'worker') > 1),
            (count(DISTINCT c.job_id) FILTER (WHERE c.place = 'trial'))::int, max(c.at),
            max(c.at) FILTER (WHERE c.place = 'trial'),
            (array_agg(c.place ORDER BY c.at DESC))[1],

@@ -71,6 +71,7 @@ ACTIONS: Final = {
     "worker.crashed": "A worker crashed",
     "worker.lost": "A worker stopped sending heartbeats",
     "worker.killed_by_job": "The job {} killed its worker, and was stopped",
+    "worker.kind_crashed": "Jobs of the kind {} kept crashing, and were contained",
     "release.deployed": "The release {} was deployed",
     "release.paused": "Paused the workers of the release {}",
     "release.resumed": "Resumed the workers of the release {}",
@@ -137,6 +138,8 @@ def _of_workers(action: str, details: Mapping[str, Any]) -> str:
         exit_words = f"; the process {details['exit']}" if details.get("exit") else ""
         return f"kind {details['kind']}{exit_words}"
     release = f" (release {details['release']})" if details.get("release") else ""
+    if action == "worker.kind_crashed":
+        return f"a process{release} {details.get('exit', 'was lost')}"
     process = f"process {details['pid']} on {details['host']}{release}"
     return f"{process} {details.get('exit', '')}".strip()
 

@@ -4,16 +4,19 @@ import asyncio
 import os
 import socket
 from dataclasses import replace
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 
-from awa.apps.worker import process_deaths, process_kind
+from awa.apps.worker import containment, process_deaths, process_kind
 from awa.apps.worker.crashes import crash_in_process
 from awa.apps.worker.execution import is_final
 from awa.apps.worker.process_child import frame
 from awa.apps.worker.process_kind import KindProcess, KindProcesses
+from awa.core.engine import crashing
 from tests.apps.worker import contained
+from tests.fixtures.deploys import worker_of
 from tests.fixtures.waiting import eventually
 
 CRASHES = """
@@ -71,6 +74,35 @@ async def test_kind_that_failed_two_trials_is_held_in_its_release(client, conn, 
     assert (await state_of(client, thumbnail, state)).attempt == (state == "completed")
 
 
+async def test_backlog_of_a_held_kind_is_left_to_a_sound_release(client, conn, monkeypatch):
+    monkeypatch.setattr(containment, "STAND_BACK_FROM_JOBS", 3)
+    monkeypatch.setattr(containment, "STAND_BACK_S", 600.0)
+    monkeypatch.setattr(containment, "HELD_PUT_OFF_S", 600.0)
+    monkeypatch.setattr(crashing, "HOLD_FIRST_S", 300.0)
+    client.settings = replace(client.settings, release="v2")
+    client.task(dict, kind="thumbnail")(lambda job: None)
+    await worker_of(conn, "v1")
+    await crash(conn, 2, "trial", "thumbnail", release="v2", seen=False)
+    await client.insert_many([{}] * 500, kind="thumbnail")
+    await client.start([("default", 5)], roles=["worker"])
+    await eventually(lambda: client._node.worker.suspects.containment.stands_back("default"))
+    await client.shutdown()
+    put_off = "SELECT count(*), max(run_at - now()) FROM awa.jobs WHERE state = 'scheduled'"
+    jobs, longest = await (await conn.execute(put_off)).fetchone()
+    assert 3 <= jobs < 500
+    assert longest.total_seconds() < 60
+
+
+@pytest.mark.parametrize(("kind", "fails_at"), [("RuntimeLost", 4), ("ProcessDied", 6)])
+def test_first_crashes_that_a_job_shared_in_the_process_of_its_kind_do_not_fail_it(kind, fails_at):
+    now = datetime.now(UTC)
+    errors = [{"kind": kind, "crashes": n, "shared_with": 9, "at": now.isoformat()} for n in (1, 2)]
+    row = SimpleNamespace(errors=errors, max_attempts=25, run_at_s=now.timestamp())
+    while (ending := crash_in_process(row, "ended", jobs=1)).outcome == "retried":
+        errors.append(ending.error | {"at": now.isoformat()})
+    assert ending.error["crashes"] == fails_at
+
+
 async def test_first_job_of_a_suspected_kind_runs_alone(client, conn):
     started, end = [], asyncio.Event()
 
@@ -94,13 +126,31 @@ def test_kind_whose_processes_keep_dying_starts_one_job_after_each_pause(monkeyp
     monkeypatch.setattr(process_deaths, "monotonic", lambda: clock.now_s)
     deaths, pauses = process_deaths.Deaths(), []
     for _ in range(9):
-        deaths.add([SimpleNamespace(row=SimpleNamespace(kind="thumbnail"))], "ended")
+        deaths.add([SimpleNamespace(row=SimpleNamespace(kind="thumbnail", job_id=1))], "ended")
         pauses.append(deaths.is_slowed("thumbnail") and deaths.take_turn("thumbnail"))
     assert pauses == [False, False, 1, 2, 4, 8, 16, 30, 30]
     clock.now_s = 30.0
+    assert deaths.take_turn("thumbnail", has_crashed=True) == 30
     assert [deaths.take_turn("thumbnail") for _ in range(2)] == [0, 30]
     deaths.clear("thumbnail")
     assert not deaths.is_slowed("thumbnail")
+
+
+def test_no_job_is_a_culprit_while_all_jobs_of_its_kind_crash():
+    now, deaths = datetime.now(UTC), process_deaths.Deaths()
+    errors = [{"kind": "ProcessDied", "crashes": 3, "at": now.isoformat()}]
+
+    def outcome_of(job_id):
+        row = SimpleNamespace(
+            kind="video", job_id=job_id, errors=errors, max_attempts=25, run_at_s=now.timestamp()
+        )
+        deaths.add([SimpleNamespace(row=row)], "ended")
+        return crash_in_process(row, "ended", 1, is_kind_broken=deaths.is_broken("video")).outcome
+
+    assert [outcome_of(job_id) for job_id in (1, 1, 2, 3, 4)] == ["failed"] * 5
+    assert [outcome_of(job_id) for job_id in (5, 1)] == ["retried"] * 2
+    deaths.clear("video")
+    assert outcome_of(1) == "failed"
 
 
 @pytest.mark.parametrize(("max_attempts", "fails"), [(1, True), (3, False)])

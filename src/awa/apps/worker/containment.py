@@ -10,6 +10,7 @@ import asyncio
 import os
 import random
 import sys
+from collections import Counter
 from collections.abc import Collection, Sequence
 from enum import Enum, auto
 from time import monotonic
@@ -38,6 +39,9 @@ CHECK_INTERVAL_S: Final = 10.0
 CHECK_PAUSE_S: Final = 0.2
 PUT_OFF_MIN_S: Final = 1.0
 HELD_PUT_OFF_S: Final = 30.0
+# A worker that has left this many jobs in a row to another release pauses its claims in that queue.
+STAND_BACK_FROM_JOBS: Final = 20
+STAND_BACK_S: Final = 5.0
 
 log = Log("awa.worker")
 
@@ -76,6 +80,8 @@ class Containment:
         self._untried: set[str] = set()
         self._trials: dict[str, Attempt] = {}
         self._due_s: dict[str, float] = {}
+        self._left_in_a_row: Counter[str] = Counter()
+        self._stands_back_until_s: dict[str, float] = {}
         self._unrecorded: list[dict[str, Any]] = []
         self._changed = asyncio.Event()
 
@@ -119,14 +125,33 @@ class Containment:
 
     def admit(self, attempt: Attempt, crashes: Crashes) -> Admission | float:
         """Return how a claimed job starts, or for how many seconds it is put off."""
+        kind, queue = attempt.row.kind, attempt.row.queue
+        admission = self._admit(attempt, crashes)
+        if isinstance(admission, Admission):
+            del self._left_in_a_row[queue]
+            return admission
+        if queue not in self._kinds.get(kind, {}).get("served_by_others", ()):
+            return self._spread(kind, admission)
+        # A long delay would hide the backlog from the workers that can run it.
+        self._left_in_a_row[queue] += 1
+        if self._left_in_a_row[queue] >= STAND_BACK_FROM_JOBS:
+            self._stands_back_until_s[queue] = monotonic() + STAND_BACK_S
+        return PUT_OFF_MIN_S
+
+    def stands_back(self, queue: str) -> bool:
+        """Return whether this worker leaves a queue to the workers of another release for now."""
+        return queue in self._stands_back_until_s and monotonic() < self._stands_back_until_s[queue]
+
+    def _admit(self, attempt: Attempt, crashes: Crashes) -> Admission | float:
         kind, deaths = attempt.row.kind, self._worker.processes.deaths
         can_isolate = self._can_isolate(kind)
         if kind in self._untried and self._needs_trials(kind, can_isolate=can_isolate):
             return self._admit_on_trial(attempt)
-        if deaths.is_slowed(kind) and (wait_s := deaths.take_turn(kind)):
-            return self._put_off(kind, wait_s)
+        has_crashed = crashes.number > 0
+        if deaths.is_slowed(kind) and (wait_s := deaths.take_turn(kind, has_crashed=has_crashed)):
+            return wait_s
         if can_isolate and not self._choose_process(attempt, crashes):
-            return self._put_off(kind, PUT_OFF_MIN_S * random.uniform(1, 2))
+            return PUT_OFF_MIN_S * random.uniform(1, 2)
         return Admission.USUAL
 
     def end_trial(self, kind: str) -> None:
@@ -154,9 +179,9 @@ class Containment:
     def _admit_on_trial(self, attempt: Attempt) -> Admission | float:
         kind = attempt.row.kind
         if (held_s := self._held_until_s.get(kind, 0.0) - monotonic()) > 0:
-            return self._put_off(kind, min(held_s, HELD_PUT_OFF_S))
+            return min(held_s, HELD_PUT_OFF_S)
         if kind in self._trials and self._trials[kind].is_open():
-            return self._put_off(kind)
+            return PUT_OFF_MIN_S
         self._trials[kind] = attempt
         return Admission.ON_TRIAL
 
@@ -170,10 +195,8 @@ class Containment:
         known = self._kinds.get(kind, {})
         is_suspect = crashes.number >= SUSPECT_FROM_CRASHES
         if known.get("is_proven"):
-            if crashes.number >= ALONE_FROM_CRASHES or attempt.row.max_attempts == 1:
+            if is_suspect or attempt.row.max_attempts == 1:
                 return processes.kinds.assign_alone(attempt)
-            if is_suspect and processes.kinds.assign_alone(attempt):
-                return True
             # A slowed kind has waited for its turn already.
             is_restarting = kind in processes.deaths.in_a_row and not processes.kinds.is_ready(kind)
             if is_restarting and not processes.deaths.is_slowed(kind):
@@ -186,7 +209,7 @@ class Containment:
         processes.kinds.assign(attempt)
         return True
 
-    def _put_off(self, kind: str, seconds: float = 0.0) -> float:
+    def _spread(self, kind: str, seconds: float) -> float:
         """Return a delay that brings a large backlog back slowly."""
         now_s = monotonic()
         earliest_s = now_s + max(seconds, PUT_OFF_MIN_S)

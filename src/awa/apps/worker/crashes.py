@@ -9,11 +9,11 @@ from typing import Any, Final, NamedTuple
 
 from awa.apps.worker.attempt import AttemptResult
 from awa.core.engine.claim import ClaimedJob
-from awa.core.engine.crashing import CRASHES_MAX
 from awa.core.units.formatting import quantity
 
 SUSPECT_FROM_CRASHES: Final = 2
 ALONE_FROM_CRASHES: Final = 3
+CRASHES_MAX: Final = 4
 # A little longer than in awa.crashes_of, which relies on workers to record each of its suspects.
 REMEMBERED_S: Final = 86_400 + 60
 RETURN_AFTER_S: Final = (1.0, 5.0)
@@ -29,6 +29,8 @@ class Crashes(NamedTuple):
     longest_s: float = 0.0
     was_seen: bool = False
     """The last one has a signal or exit code, so it didn't take the supervisor down too."""
+    as_bystander: int = 0
+    """Those that it shared in the process of its kind, before it was a suspect."""
 
 
 def crashes_of(row: ClaimedJob) -> Crashes:
@@ -41,7 +43,13 @@ def crashes_of(row: ClaimedJob) -> Crashes:
         return Crashes()
     number = round(errors[-1]["crashes"])
     longest_s = max(_number(error.get("duration_s")) for error in errors[-number:])
-    return Crashes(number, longest_s, errors[-1].get("exit") not in (None, "was lost"))
+    was_seen = errors[-1].get("exit") not in (None, "was lost")
+    as_bystander = sum(
+        error.get("kind") == "ProcessDied" and "shared_with" in error
+        for error in errors[-number:]
+        if error["crashes"] <= SUSPECT_FROM_CRASHES
+    )
+    return Crashes(number, longest_s, was_seen, as_bystander)
 
 
 def stop_culprit(row: ClaimedJob, exit_reason: str) -> AttemptResult | None:
@@ -55,14 +63,19 @@ def stop_culprit(row: ClaimedJob, exit_reason: str) -> AttemptResult | None:
     return AttemptResult("failed", error=error)
 
 
-def crash_in_process(row: ClaimedJob, exit_reason: str, jobs: int) -> AttemptResult:
+def crash_in_process(
+    row: ClaimedJob, exit_reason: str, jobs: int, *, is_kind_broken: bool = False
+) -> AttemptResult:
     """Return the end of an attempt whose kind's process has died while it ran this many jobs.
 
-    The rules are those of awa.judge_lost for a worker.
+    The rules are those of awa.judge_lost for a worker. But such a process crashes often and harms
+    no other kind, so the crashes that a job shared in it before it was a suspect don't fail it.
     """
-    crashes = crashes_of(row).number + 1
+    earlier = crashes_of(row)
+    crashes = earlier.number + 1
     error: dict[str, Any] = {"exit": exit_reason, "crashes": crashes}
-    if jobs == 1 and (crashes >= CRASHES_MAX or row.max_attempts == 1):
+    is_culprit = crashes - earlier.as_bystander >= CRASHES_MAX and not is_kind_broken
+    if jobs == 1 and (is_culprit or row.max_attempts == 1):
         text = f"this job killed its worker: it ran alone when the process {exit_reason}"
         text += f" (crash {crashes} of this job)" if crashes > 1 else ""
         return AttemptResult("failed", error={**error, "kind": WORKER_KILLED, "error": text})

@@ -7,12 +7,22 @@ SELECT o.id, o.pid FROM awa.runtimes r JOIN awa.runtimes o ON o.host = r.host
 
 
 -- name: crashing_kinds
--- Returns the kinds that may crash the workers of a release.
+-- Returns the kinds that may crash the workers of a release, each with the queues that workers of
+-- other releases serve without such crashes.
 -- index: as awa.crashing_kinds
 -- params: release (null: workers without one), gone
+WITH kinds AS MATERIALIZED (SELECT * FROM awa.crashing_kinds(%(gone)s::uuid[]))
 SELECT k.kind, k.is_proven, k.crashes, k.seen_crashes, k.failed_trials,
-       extract(epoch FROM now() - k.last_trial_at)::float8 AS trial_age_s
-  FROM awa.crashing_kinds(%(gone)s::uuid[]) k WHERE k.release IS NOT DISTINCT FROM %(release)s
+       extract(epoch FROM now() - k.last_trial_at)::float8 AS trial_age_s,
+       ARRAY(SELECT DISTINCT jsonb_object_keys(r.queues) FROM awa.runtimes r
+              WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
+                AND r.release IS DISTINCT FROM k.release
+                AND NOT EXISTS (SELECT FROM awa.releases p
+                                 WHERE p.release = r.release AND p.paused_at IS NOT NULL)
+                AND NOT EXISTS (SELECT FROM kinds o WHERE o.kind = k.kind AND o.is_blamed
+                                   AND o.release IS NOT DISTINCT FROM r.release))
+           AS served_by_others
+  FROM kinds k WHERE k.release IS NOT DISTINCT FROM %(release)s
 
 
 -- name: note_process_crash
@@ -35,6 +45,6 @@ SELECT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(id)s) AS has_runtime
 -- Renews the heartbeats of runtimes whose process is silent, although its supervisor sees it.
 -- index: runtimes primary key
 -- params: ids
-UPDATE awa.runtimes SET heartbeat_at = clock_timestamp()
+UPDATE awa.runtimes SET heartbeat_at = statement_timestamp(), vouched_at = statement_timestamp()
  WHERE id IN (SELECT r.id FROM awa.runtimes r WHERE r.id = ANY (%(ids)s::uuid[])
                  AND r.state = 'alive' FOR NO KEY UPDATE SKIP LOCKED)

@@ -12,6 +12,8 @@ from awa.apps.worker.attempt import Attempt
 PAUSE_FROM_DEATHS: Final = 3
 PAUSE_FIRST_S: Final = 1.0
 PAUSE_MAX_S: Final = 30.0
+# When this many jobs in a row have crashed by themselves, their kind is broken, not their input.
+BROKEN_FROM_JOBS: Final = 5
 
 
 class Deaths:
@@ -23,6 +25,7 @@ class Deaths:
     def __init__(self) -> None:
         self.in_a_row: dict[str, int] = {}
         self.observers: list[Callable[[Sequence[Attempt], str], None]] = []
+        self._crashed_alone: dict[str, set[int]] = {}
         self._latest_s: dict[str, float] = {}
 
     def add(self, attempts: Sequence[Attempt], exit_reason: str) -> None:
@@ -30,21 +33,31 @@ class Deaths:
         kind = attempts[0].row.kind
         self.in_a_row[kind] = self.in_a_row.get(kind, 0) + 1
         self._latest_s[kind] = monotonic()
+        if len(attempts) == 1 and not self.is_broken(kind):
+            self._crashed_alone.setdefault(kind, set()).add(attempts[0].row.job_id)
         for observer in self.observers:
             observer(attempts, exit_reason)
 
     def clear(self, kind: str) -> None:
         """Record that a job has ended without a crash."""
         self.in_a_row.pop(kind, None)
+        self._crashed_alone.pop(kind, None)
+
+    def is_broken(self, kind: str) -> bool:
+        """Return whether all jobs of a kind seem to crash, so that none of them is a culprit."""
+        return len(self._crashed_alone.get(kind, ())) >= BROKEN_FROM_JOBS
 
     def is_slowed(self, kind: str) -> bool:
         """Return whether the jobs of a kind start one at a time."""
         return self.in_a_row.get(kind, 0) >= PAUSE_FROM_DEATHS
 
-    def take_turn(self, kind: str) -> float:
-        """Return the seconds until a job of a slowed kind may start. 0 takes the turn."""
+    def take_turn(self, kind: str, *, has_crashed: bool = False) -> float:
+        """Return the seconds until a job of a slowed kind may start. 0 takes the turn.
+
+        A job that `has_crashed` waits for two pauses, so that jobs that may work come first.
+        """
         doublings = min(self.in_a_row[kind] - PAUSE_FROM_DEATHS, 32)
-        pause_s = min(PAUSE_FIRST_S * 2.0**doublings, PAUSE_MAX_S)
+        pause_s = min(PAUSE_FIRST_S * 2.0**doublings, PAUSE_MAX_S) * (2 if has_crashed else 1)
         if (wait_s := self._latest_s[kind] + pause_s - monotonic()) > 0:
             return wait_s
         self._latest_s[kind] = monotonic()

@@ -325,7 +325,10 @@ class KindProcess:
             elif exit_reason is None:
                 reply = child.pack_error(ProcessDied("the worker has ended the handler's process"))
             else:
-                reply = child.Reply(crash_in_process(sent.attempt.row, exit_reason, len(started)))
+                row = sent.attempt.row
+                is_broken = self._deaths.is_broken(row.kind)
+                ending = crash_in_process(row, exit_reason, len(started), is_kind_broken=is_broken)
+                reply = child.Reply(ending)
             sent.end.set_result(reply)
 
     def _received(self, message: Any) -> None:

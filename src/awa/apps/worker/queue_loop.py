@@ -120,11 +120,12 @@ class QueueLoop:
             await self._pause(claimed, backlog=backlog)
 
     def _is_barred(self) -> bool:
-        """Return whether this worker may have been declared dead, or a suspect has to run alone."""
+        """Return whether this worker may have been declared dead, or waits because of crashes."""
         if uptime_s() > self._worker.ledger.start_until_s:
             self._worker.beat_soon()
             return True
-        return bool(self._worker.suspects.probation.alone)
+        suspects = self._worker.suspects
+        return bool(suspects.probation.alone) or suspects.containment.stands_back(self.queue)
 
     async def _pause(self, claimed: Claimed, *, backlog: bool) -> None:
         """Wait between two claims."""

@@ -2,8 +2,6 @@
 
 from typing import Final
 
-# One job is stopped at this many crashes, so a kind with more has several crashing jobs.
-CRASHES_MAX: Final = 4
 # A kind is held back once this many of its jobs have crashed a worker on trial.
 HOLD_FROM_TRIALS: Final = 2
 HOLD_FIRST_S: Final = 60.0

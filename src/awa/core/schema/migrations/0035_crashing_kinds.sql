@@ -14,5 +14,8 @@ CREATE TABLE awa.crashes (
 );
 CREATE INDEX crashes_by_time ON awa.crashes (at);
 
--- The job that it runs alone is the first of a kind that may crash workers.
-ALTER TABLE awa.runtimes ADD COLUMN on_trial boolean NOT NULL DEFAULT false;
+-- True if the job that it runs alone is the first of a kind that may crash workers. PostgreSQL
+-- refuses a default here, because functions of earlier releases use the row type.
+ALTER TABLE awa.runtimes ADD COLUMN on_trial boolean;
+-- The last heartbeat that another process has sent for it. While it is silent, that is the latest.
+ALTER TABLE awa.runtimes ADD COLUMN vouched_at timestamptz;
