@@ -11,6 +11,7 @@ were kept in bench/results, and measures only the rows in ROWS.
 
 import argparse
 import os
+import signal
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -182,4 +183,5 @@ def _rows(names: str) -> list[str]:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers are stopped
     sys.exit(main())

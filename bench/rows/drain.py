@@ -17,7 +17,7 @@ from bench.rows.turns import RELEASE, RELEASE_COMMIT
 from bench.wanted import Figure, Limit, Line, at_least, at_most
 
 JOBS, QUICK_JOBS = 100_000, 1_000
-FEWER_JOBS = {PGQUEUER: 40_000, AWA_PG: 20_000}
+FEWER_JOBS = {PGQUEUER: 30_000, AWA_PG: 15_000}
 DEFAULTS_JOBS = {AWA: JOBS, PGQUEUER: 10_000}
 
 

@@ -45,8 +45,8 @@ from bench.wanted import Figure, Limit, Line, at_least, at_most
 
 PAYLOADS = 255
 # How often each payload is repeated.
-MANY, FEW = 80, 20
-TUNED = {AWA: MANY, GRAPHILE: MANY, PGQUEUER: 40}
+MANY, FEW, ENQUEUED = 80, 20, 12
+TUNED = {AWA: MANY, GRAPHILE: MANY, PGQUEUER: 30}
 QUEUE = "bench"
 FASTEST = "fastest other queue"
 ROW_OF = {"pglz": "payloads", "lz4": "payloads-lz4"}
@@ -124,10 +124,10 @@ def _measurements(
     for system in (AWA, *peers):
         count = jobs(TUNED[system])
         steps[system.name] = partial(fill_and_drain, arena, system, count, real_payloads())
-    steps[AWA_PG.name] = partial(_enqueue, arena, AWA_PG, jobs(FEW))
+    steps[AWA_PG.name] = partial(_enqueue, arena, AWA_PG, jobs(ENQUEUED))
     if compression == "lz4":
         for peer in (*peers, AWA_PG):
-            steps[f"{peer.name} alike"] = partial(_enqueue, arena, peer, jobs(FEW), lz4=True)
+            steps[f"{peer.name} alike"] = partial(_enqueue, arena, peer, jobs(ENQUEUED), lz4=True)
     for kind, plain in (("async", False), ("plain", True)):
         steps[f"awa {kind}"] = partial(_own_defaults, arena, jobs(MANY), plain)
         steps[f"PgQueuer {kind}"] = partial(

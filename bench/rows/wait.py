@@ -43,7 +43,7 @@ def measure_cancel(arena: Arena) -> dict[str, Figure]:
 
 def _peer_s(arena: Arena, jobs: int) -> float:
     with arena.fresh(OBAN) as url:
-        seconds = float(run(OBAN, "cancel", url, count=jobs, batch=1_000)["seconds"])
+        seconds = float(run(OBAN, "cancel", url, count=jobs)["seconds"])
     arena.say(f"Oban cancels {jobs:,} jobs in {seconds:.2f} s")
     return seconds
 

@@ -64,12 +64,14 @@ async def attend(order: words.Order) -> dict[str, Any]:
 
 
 async def cancel(order: words.Order) -> dict[str, Any]:
-    """Enqueue jobs, and measure the one call that cancels them by id."""
+    """Measure the one call that cancels jobs by id. Enqueueing all of them would take long."""
     async with _pool(order) as pool:
-        oban, ids = Oban(pool=pool), []
-        for batch in words.batches(words.arguments(order), order.batch):
-            jobs = [Stamped.new(args) for args in batch]  # type: ignore[attr-defined]
-            ids += [job.id for job in await oban.enqueue_many(jobs)]
+        oban = Oban(pool=pool)
+        first = await oban.enqueue(Stamped.new(words.SMALL))  # type: ignore[attr-defined]
+        async with pool.connection() as conn:
+            copies = await conn.execute(words.statement("oban_copies"), {"copies": order.count - 1})
+            ids = [first.id, *(job_id for (job_id,) in await copies.fetchall())]
+            await conn.execute(words.statement("analyze"))
         watch = words.Stopwatch()
         assert await oban.cancel_many_jobs(ids) == order.count
         return watch.read()
