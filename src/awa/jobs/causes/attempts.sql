@@ -13,9 +13,12 @@ AND ({failure} ->> 'at')::timestamptz <@ tstzrange(%(since)s::timestamptz, %(unt
 
 
 -- name: failure
--- The last error of a job, or the one before it if the job was then cancelled.
+-- The last error of a job, or the one before it if the job was then cancelled. Those of attempts
+-- that a breaker has spared are left out.
 -- params: not_failures (the kinds of errors that aren't failed attempts)
-j.errors -> CASE WHEN j.errors -> -1 ->> 'kind' = ANY (%(not_failures)b::text[]) THEN -2 ELSE -1 END
+CASE WHEN j.errors @? '$[*].spared'
+     THEN jsonb_path_query_array(j.errors, '$[*] ? (!exists(@.spared))') ELSE j.errors END
+-> CASE WHEN j.errors -> -1 ->> 'kind' = ANY (%(not_failures)b::text[]) THEN -2 ELSE -1 END
 
 
 -- name: success_columns
