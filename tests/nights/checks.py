@@ -74,9 +74,12 @@ def incidents_name_their_cause(night, played, unprotected):
         for trouble in night.troubles
         if not isinstance(trouble, Limits)
     )
-    # If handlers only raise errors, each period of a quota is a short outage.
-    for quota in (t for t in night.troubles if isinstance(t, Limits) and not t.names_time):
-        causes["breaker_open", quota.kind] += (quota.until_s - quota.from_s) // quota.period_s
+    # Each period of a quota is a short outage for jobs that raise errors and name no time, or that
+    # have no retry left to name one for.
+    losing = {night.jobs[n][1].kind for n, (end, _) in unprotected.ends.items() if end == "failed"}
+    for quota in (t for t in night.troubles if isinstance(t, Limits) and t.result == "error"):
+        if not quota.names_time or quota.kind in losing:
+            causes["breaker_open", quota.kind] += (quota.until_s - quota.from_s) // quota.period_s
     unfounded = {
         cause: times for cause, times in (reported - causes).items() if "flood" not in cause
     }

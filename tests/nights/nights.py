@@ -79,6 +79,13 @@ LONG_NIGHTS = [
         [Fails("charge", 0, 40, share=0.6, at_once=True)],
     ),
     Night(
+        "short-outage-of-long-jobs",
+        110,
+        [Traffic("charge", backlog=40, takes_s=30, from_s=2)],
+        [Fails("charge", 0, 8, share=1, at_once=True)],
+        incidents=OUTAGE,
+    ),
+    Night(
         "calls-hang",
         60,
         [Traffic("charge", every_s=1, max_attempts=3), Traffic("mail", every_s=1)],

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+import awa
 from awa.rules import holding
 from tests.rules.kit import (
     DOWN,
@@ -107,6 +108,20 @@ async def test_opens_again_if_a_wave_fails(world):
     assert (await story(world))[-1]["action"] == "rule.reopened"
 
 
+async def test_last_wave_stays_protected_if_the_one_before_had_failures(world):
+    _, sleepers = await opened(world)
+    await world.cancel(sleepers)
+    await world.enqueue(40, max_attempts=1)
+    await later(world, 5)
+    for size in (1, 5, 10, 20):
+        jobs = await take(world)
+        assert len(jobs) == size
+        await fail(world, jobs[:1] if size == 20 else [])
+        await world.finish(jobs[1:] if size == 20 else jobs)
+        await later(world, 1 if size > 1 else 0)
+    assert set((await fail(world, await take(world))).values()) == {"scheduled"}
+
+
 async def test_bad_jobs_dont_keep_it_open_while_new_jobs_succeed(world):
     _, bad = await opened(world)
     await world.enqueue(8)
@@ -138,6 +153,26 @@ async def test_probe_without_a_result_is_followed_by_two_until_one_fails(world):
         await serve(world)
     await later(world, 58)
     assert len(await take(world)) == 1
+
+
+async def test_probes_that_run_longer_than_failures_are_joined_by_twice_as_many(world):
+    await opened(world)
+    await world.conn.execute("UPDATE awa.rule_failures SET took_s = 0")
+    await later(world, 5)
+    await later(world, 10)  # no worker has taken the first probe
+    for probes in (1, 2, 4):
+        assert len(await take(world)) == probes
+        await later(world, 6)
+
+
+async def test_failed_probes_dont_count_in_why(world, database_url):
+    await opened(world)
+    await world.enqueue(3)
+    for _ in range(4):  # the new jobs, and one that has failed before
+        await later(world, 58)
+        await fail(world, await take(world))
+    async with awa.AsyncClient(database_url) as client:
+        assert (await client.explain_failures())["failures"] == 20
 
 
 async def test_closes_when_it_has_had_no_job_for_ten_minutes(world):

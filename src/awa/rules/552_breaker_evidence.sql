@@ -119,7 +119,7 @@ BEGIN
           FROM attempts a GROUP BY a.rule_id
     )
     SELECT array_agg((a.rule_id, a.value_key, NULL, a.job_id, NULL, left(a.value, 200), NULL, NULL,
-                      NULL, a.lane_seq)::awa.rule_failures) FILTER (WHERE a.has_failed),
+                      NULL, a.lane_seq, NULL)::awa.rule_failures) FILTER (WHERE a.has_failed),
            array_agg(a.lane_seq) FILTER (WHERE a.is_protected AND a.lane_seq = ANY (judged.retried))
       INTO failures, spared FROM attempts a;
     IF spared IS NULL THEN RETURN; END IF;
@@ -142,12 +142,13 @@ LANGUAGE sql VOLATILE AS $$
             WHERE v.state IN ('open', 'recovering')));
     INSERT INTO awa.rule_failures
            (rule_id, value_key, job_id, value, lane_seq, run_at, is_requested, is_urgent,
-            has_overrun)
+            has_overrun, took_s)
     SELECT f.rule_id, f.value_key, f.job_id, f.value, f.lane_seq, d.run_at,
            (d.errors -> -1 ? 'wait') IS TRUE,
            (d.run_at IS NULL OR d.attempt + 1 >= d.max_attempts
             OR to_jsonb(d.attempt) >= d.metadata #> '{celery,_call,max_retries}') IS TRUE,
-           (d.errors -> -1 ->> 'kind' = 'DeadlineExceeded') IS TRUE
+           (d.errors -> -1 ->> 'kind' = 'DeadlineExceeded') IS TRUE,
+           jsonb_path_query_first(d.errors, '$[last].duration_s ? (@.type() == "number")')::float8
       FROM unnest(p_failures) f
       LEFT JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = f.job_id OFFSET 0) d
         ON true;

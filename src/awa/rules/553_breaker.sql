@@ -115,19 +115,32 @@ DROP FUNCTION IF EXISTS awa.step_breaker;
 -- bound: 2,000 jobs
 -- params: the value, which is due; whether the rule only observes
 -- A probe that ends without a result is replaced by two. Otherwise, jobs that expire or workflows
--- that go to sleep would leave one at a time.
+-- that go to sleep would leave one at a time. Two also join a probe that has run much longer than a
+-- failure takes, or the slots would idle for the whole of a long job.
 CREATE OR REPLACE FUNCTION awa.send_probes(p_value awa.rule_values, p_observes boolean) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     probes_max constant int := 2000;
     now_ constant timestamptz := clock_timestamp();
     failure constant awa.rule_failures := awa.last_failure(p_value.rule_id, p_value.value_key);
+    patience constant interval := make_interval(secs => 2 * failure.took_s + 5);
+    probes int := 2 * (p_value.wave - p_value.pending);
     ids bigint[] := '{}';
 BEGIN
     IF NOT p_observes THEN
         IF p_value.state = 'open' AND awa.may_still_hang(failure) THEN RETURN; END IF;
-        ids := awa.choose_jobs(p_value, CASE WHEN failure.at > p_value.turn_at THEN 1 ELSE
-                   least(greatest(2 * (p_value.wave - p_value.pending), 1), probes_max) END);
+        IF failure.at > p_value.turn_at THEN
+            probes := 1;
+        ELSIF p_value.state = 'open' AND p_value.pending > 0 AND probes = 0
+              AND now_ >= p_value.turn_at + patience THEN
+            probes := (SELECT 2 * count(*) FROM awa.running_under_breaker(p_value.rule_id) r
+                        WHERE r.value_key = p_value.value_key AND p_value.turn_at <= (
+                              SELECT c.at FROM awa.rule_jobs c
+                               WHERE c.rule_id = p_value.rule_id AND c.job_id = r.job_id));
+            -- The last probes haven't started yet.
+            IF probes = 0 AND now_ < p_value.turn_at + awa.longest_pause() THEN RETURN; END IF;
+        END IF;
+        ids := awa.choose_jobs(p_value, least(greatest(probes, 1), probes_max));
         IF ids = '{}' THEN  -- the next job that arrives is the probe
             UPDATE awa.rule_values v SET state = 'closed', since = now_
              WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key
@@ -137,7 +150,8 @@ BEGIN
     END IF;
     -- The end of a probe makes the next one due sooner.
     UPDATE awa.rule_values v
-       SET due_at = now_ + CASE v.state WHEN 'open' THEN awa.longest_pause() ELSE '0.9 seconds' END,
+       SET due_at = now_ + CASE v.state WHEN 'open' THEN least(patience, awa.longest_pause())
+                                            ELSE '0.9 seconds' END,
            wave = greatest(cardinality(ids), 1), pending = cardinality(ids), turn_at = now_,
            had_untried = EXISTS (SELECT FROM awa.deferred_jobs d
                                   WHERE d.job_id = ANY (ids) AND coalesce(d.errors, '[]') = '[]')
@@ -153,7 +167,7 @@ CREATE OR REPLACE FUNCTION awa.send_wave(p_value awa.rule_values, p_observes boo
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     wave_max constant int := 2000;
-    proven_wave constant int := 20;  -- after a wave of this size, the service is known to work
+    proven_wave constant int := 20;  -- a wave of this size without a failure proves the service
     now_ constant timestamptz := clock_timestamp();
     size constant int := least(greatest(p_value.wave * 2, p_value.first_wave), wave_max);
     ids bigint[] := '{}';
@@ -167,12 +181,15 @@ BEGIN
         IF p_value.wave = wave_max THEN ids := ids || awa.wake_sleepers(p_value, 5 * wave_max); END IF;
     END IF;
     is_last := p_value.wave = wave_max OR p_value.wave > 0 AND ids = '{}'
-               OR p_value.wave >= proven_wave AND cardinality(ids) < size;
+               OR p_value.wave >= proven_wave AND cardinality(ids) < size
+                  AND ((awa.last_failure(p_value.rule_id, p_value.value_key)).at
+                       > p_value.turn_at) IS NOT TRUE;
     IF ids <> '{}' THEN PERFORM awa.admit_jobs(p_value.rule_id, ids, true); END IF;
     UPDATE awa.rule_values v
        SET state = CASE WHEN is_last THEN 'closed' ELSE v.state END,
            since = CASE WHEN is_last THEN now_ ELSE v.since END,
-           due_at = now_ + interval '0.9 seconds', wave = size, pending = cardinality(ids)
+           due_at = now_ + interval '0.9 seconds', turn_at = now_, wave = size,
+           pending = cardinality(ids)
      WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key;
 END $$;
 

@@ -93,9 +93,9 @@ END $$;
 -- Returns the open attempts that a breaker matches.
 -- index: those of awa.open_attempts and awa.breakers_of
 CREATE OR REPLACE FUNCTION awa.running_under_breaker(p_rule uuid)
-RETURNS TABLE (value_key bigint, lane_seq bigint)
+RETURNS TABLE (value_key bigint, lane_seq bigint, job_id bigint)
 LANGUAGE sql VOLATILE AS $$
-    SELECT b.value_key, b.lane_seq
+    SELECT b.value_key, b.lane_seq, b.job_id
       FROM (SELECT array_agg(o.lane_id) AS lanes, array_agg(o.lane_seq) AS seqs
               FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
              WHERE t.state = 'alive') k, awa.breakers_of(k.lanes, k.seqs) b

@@ -12,8 +12,9 @@ ALTER TABLE awa.rule_failures
     -- The attempt has passed its deadline, so its handler may still occupy a slot.
     ADD COLUMN has_overrun boolean NOT NULL DEFAULT false,
     -- The attempt's position, which shows in which order the attempts began.
-    ADD COLUMN lane_seq bigint;
+    ADD COLUMN lane_seq bigint,
+    ADD COLUMN took_s float8;  -- null: the job has failed for good
 
 -- The size of the first wave, which doubles each time that a recovery fails. pause_s is no longer
--- used, and for a breaker turn_at is the time of its last probes.
+-- used, and for a breaker turn_at is the time of its last probes or wave.
 ALTER TABLE awa.rule_values ADD COLUMN first_wave int NOT NULL DEFAULT 5;
