@@ -41,3 +41,10 @@ def test_percentiles_of_uniform_waiting_times_are_accurate() -> None:
     assert median is not None
     assert 45 < median < 55
     assert statistics.percentile_ms([0] * statistics.BUCKETS, 0.5) is None
+
+
+@pytest.mark.parametrize("counts", [[0, 0, 0.4], [0, 0.7, 2.6], [0.1, 0.2, 0.3]])
+def test_faded_histogram_has_a_percentile(counts):
+    assert (
+        statistics.lower_ms(2) <= statistics.percentile_ms(counts, 0.95) <= statistics.upper_ms(2)
+    )

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from itertools import accumulate
 from math import ceil, log2
 from typing import Any, Final
 
@@ -39,15 +40,15 @@ def add(into: list[int], more: Sequence[int]) -> None:
         into[bucket] += count
 
 
-def percentile_ms(counts: Sequence[int], share: float) -> float | None:
+def percentile_ms(counts: Sequence[float], share: float) -> float | None:
     """Return the percentile `share` (0 to 1), interpolated within its bucket, or None without
-    data.
+    data. The counts may be fractions, as in a histogram that fades.
     """
-    total = sum(counts)
+    total = max(accumulate(counts), default=0)  # rounded as in the loop, unlike `sum`
     if not total:
         return None
-    wanted = max(1, ceil(total * share))
-    below = 0
+    wanted = min(total, max(1, ceil(total * share)))
+    below = 0.0
     for bucket, count in enumerate(counts):
         if below + count >= wanted:
             part = (wanted - below) / count
