@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from time import monotonic
 from typing import Any, Final
@@ -19,10 +20,13 @@ from awa.core.db.pool import connection
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
+from awa.core.settings import Settings
 from awa.core.support.waiting import end_tasks
 from awa.core.tasks.task import Tasks
 from awa.cron import declarations
 from awa.rules import declarations as rules
+
+SLOW_HEARTBEAT_MAX_S: Final = 60.0
 
 log = Log("awa.node")
 
@@ -57,7 +61,7 @@ class Node:
             client.pool,
             client.tasks,
             options,
-            client.settings,
+            client.settings if "worker" in self.roles else _with_fewer_heartbeats(client.settings),
             roles=sorted(self.roles),
             max_workers=max_workers,
             connect=client.connect_listener,
@@ -145,3 +149,10 @@ def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
 
 
 RunMethods.node_factory = Node
+
+
+def _with_fewer_heartbeats(settings: Settings) -> Settings:
+    """Return the settings of a runtime without jobs, which may omit every second heartbeat."""
+    interval_s = 2 * settings.heartbeat_interval_s
+    has_margin = interval_s <= min(settings.runtime_stale_s / 3, SLOW_HEARTBEAT_MAX_S)
+    return replace(settings, heartbeat_interval_s=interval_s) if has_margin else settings

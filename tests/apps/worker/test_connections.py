@@ -249,3 +249,17 @@ async def test_pool_grows_at_once_while_jobs_run(client, conn, worker_of, monkey
     await client.insert({}, kind="borrowing")
     done = "SELECT count(*) FROM awa.jobs WHERE state = 'completed' AND attempt = 1"
     await eventually(lambda: value(conn, done))
+
+
+@pytest.mark.parametrize(
+    ("role", "stale_s", "interval_s"),
+    [("worker", 30, 5), ("maintenance", 30, 10), ("maintenance", 20, 5)],
+)
+async def test_only_maintenance_sends_fewer_heartbeats(
+    database_url, worker_of, role, stale_s, interval_s
+):
+    settings = awa.Settings(runtime_stale_s=stale_s)
+    async with awa.AsyncClient(database_url, settings=settings) as client:
+        await client.start(["default"] if role == "worker" else [], roles={role})
+        assert worker_of(client).settings.heartbeat_interval_s == interval_s
+        await client.shutdown(timeout=0)
