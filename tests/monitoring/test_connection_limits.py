@@ -20,7 +20,7 @@ async def test_no_finding_without_workers(conn):
     [
         (1, 4, "connections", None),
         (1, 0, "connection_limit", "AWA_MAX_CONNECTIONS=5"),
-        (3, 4, "connection_limit", "a deploy needs 24"),
+        (3, 4, "connection_limit", "stop each worker before its successor"),
     ],
 )
 async def test_bounds_of_workers_are_compared_with_the_limit_of_their_role(

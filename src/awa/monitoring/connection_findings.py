@@ -27,12 +27,12 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
         f"{quantity(tightest['workers'], 'worker')} may open {bound} connections, or {in_deploy} "
         f"during a deploy, and {owner} allows {allowed}"
     )
-    detail = "In a deploy, two releases run. The application and awa serve need their own."
+    detail = "Your application, awa serve and handlers that call the client need further ones."
     if unknown := tightest["not_counted"]:
         processes = quantity(unknown, "runtime")
         detail += f" Not counted: {processes} behind a pooler or of an older release."
     if in_deploy < allowed:
-        return [Finding("connections", Severity.OK, title, detail if unknown else "")]
+        return [Finding("connections", Severity.OK, title, detail)]
     return [Finding("connection_limit", Severity.WARNING, title, detail, _next_step(tightest))]
 
 
@@ -40,9 +40,9 @@ def _next_step(limit: Row) -> str:
     least = max(BUDGET_MIN_CONNECTIONS, PROCESS_MIN_CONNECTIONS * limit["processes"])
     workers = RELEASES_IN_DEPLOY * limit["workers"]
     if least * workers >= limit["allowed"]:
-        return (
-            f"Raise the limit, run fewer workers or processes, or connect through PgBouncer. Even "
-            f"with AWA_MAX_CONNECTIONS={least}, a deploy needs {least * workers}."
-        )
+        remedy = "Raise the limit, or connect through PgBouncer."
+        if least * limit["workers"] < limit["allowed"]:
+            remedy += " Or use that setting, and stop each worker before its successor starts."
+        return f"Even with AWA_MAX_CONNECTIONS={least}, a deploy needs {least * workers}. {remedy}"
     budget = max(least, int(limit["allowed"] * (1 - APPLICATION_SHARE)) // workers)
     return f"Set AWA_MAX_CONNECTIONS={budget} for each worker, or raise the limit."

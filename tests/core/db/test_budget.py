@@ -7,6 +7,7 @@ import pytest
 
 import awa
 from awa.core.db.budget import Layout
+from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import connection
 from tests.fixtures.limits import limited_role
 from tests.fixtures.pools import open_pool
@@ -47,6 +48,16 @@ async def test_pool_keeps_only_its_oldest_connection_after_a_peak(database_url, 
         await eventually(lambda: all(conn.closed for conn in others))
         async with connection(pool) as conn:
             assert conn is oldest
+
+
+async def test_client_in_a_worker_process_keeps_no_unused_connection(database_url, monkeypatch):
+    monkeypatch.setattr("awa.core.db.own_pool.UNUSED_MAX_S", 0.02)
+    monkeypatch.setattr(OwnPool, "is_in_worker_process", True)
+    async with awa.AsyncClient(database_url) as client:
+        for _ in range(2):
+            async with client.connection() as conn:
+                await conn.execute("SELECT")
+            await eventually(lambda conn=conn: conn.closed)
 
 
 async def test_refused_pool_leaves_a_connection_to_other_processes(database_url, caplog):

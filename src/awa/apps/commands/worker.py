@@ -38,6 +38,7 @@ from awa.apps.supervisor.link import PLACE_VARIABLE, STAND_IN, Place, Supervisor
 from awa.apps.worker.options import QueueOptions, queue_options
 from awa.apps.worker.stacks import line_of_import_error
 from awa.core.checks import QUEUE_DEFAULT, check_queue
+from awa.core.db.own_pool import release_client_pools
 from awa.core.errors import AwaError, ValidationError, nearest, no_database
 from awa.core.telemetry.metrics import read_metrics
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging, format_python_messages
@@ -312,6 +313,7 @@ def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) ->
     before_import = partial(format_python_messages, log_format)
     set_up_log = partial(configure_logging, log_format, debug=debug)
     before_import()
+    release_client_pools()
     client = load_client(spec)
     try:
         client._load_tasks()
@@ -319,7 +321,7 @@ def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) ->
         raise _broken("the tasks", error) from error
     set_up_log()
     import_module = partial(importlib.import_module, spec.partition(":")[0])
-    client.tasks.process_setup += [before_import, import_module, set_up_log]
+    client.tasks.process_setup += [before_import, release_client_pools, import_module, set_up_log]
     return client
 
 

@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager
 from contextvars import Context, ContextVar, copy_context
 from functools import cached_property
 from time import monotonic
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 from weakref import WeakSet, WeakValueDictionary
 
 import psycopg
@@ -52,6 +52,11 @@ _log = logging.getLogger("psycopg.pool")
 _own: Final[WeakValueDictionary[str, OwnPool]] = WeakValueDictionary()
 
 
+def release_client_pools() -> None:
+    """From now on, the clients of this process keep no connection that they don't use."""
+    OwnPool.is_in_worker_process = True
+
+
 class _Line(deque[Any]):
     """The callers that wait for a connection. Urgent ones go to the front."""
 
@@ -68,6 +73,7 @@ class OwnPool(AsyncConnectionPool[Connection]):
     """The `configure` of the application's pool, if this is a copy of one."""
     probe: Borrow | None = None
     """The connection that asks the server about silent ones. None opens a further connection."""
+    is_in_worker_process: ClassVar[bool] = False
     makes_room = False
     """After a refusal, it closes a connection, so that a process without any can start."""
     expects_work_until_s = math.inf
@@ -130,6 +136,8 @@ class OwnPool(AsyncConnectionPool[Connection]):
     def _start_workers(self) -> None:
         self._loop, self._context = asyncio.get_running_loop(), copy_context()
         self._waiting = _Line()
+        if self.is_in_worker_process:
+            self.max_idle = UNUSED_MAX_S
         self.run_task(Schedule(self, _CheckSilence(self), silence.CHECK_INTERVAL_S))
 
     def renew(self, borrowed: Connection) -> None:
@@ -209,6 +217,8 @@ class OwnPool(AsyncConnectionPool[Connection]):
 
     async def _shrink_pool(self) -> None:
         """Close all connections that weren't needed, where psycopg's pool closes one."""
+        if self.is_in_worker_process and not self.makes_room:  # a pool for the calls of handlers
+            self._min_size = 0
         await self._close_idle(self._nconns_min)
 
     async def _close_idle(self, count: int) -> None:
