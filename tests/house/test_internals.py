@@ -52,7 +52,7 @@ BOUNDED = {
     "psycopg-pool": {
         "core/db/own_pool.py": (
             "_add_connection _add_to_pool _close_connection _connect _created_at "
-            "_maybe_grow_pool _pool psycopg_pool.pool_async"
+            "_maybe_grow_pool _opened _pool psycopg_pool.pool_async"
         )
     },
 }

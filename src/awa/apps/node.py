@@ -26,12 +26,11 @@ from awa.core.tasks.task import Tasks
 from awa.cron import declarations
 from awa.rules import declarations as rules
 
-SLOW_HEARTBEAT_MAX_S: Final = 60.0
-
 log = Log("awa.node")
 
 # How long a shutdown may spend on putting the schedules of the remaining workers in force.
 HAND_OVER_MAX_S: Final = 1.0
+SLOW_HEARTBEAT_MAX_S: Final = 60.0
 
 
 class Node:
