@@ -19,6 +19,7 @@ RELEASES = (
     "ecda541f57691cea15213a088422c61f88065175",  # 0.3.1
     "4b4719a6fa2ecedfdb6b2e97e29883e78d24954d",  # 0.4.0
     "82254c89633bff19d5378d89f52d6e1420465194",  # 0.5.0
+    "a5843dc1c3f2805c087876d40a67c065734dd970",  # 0.5.1
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
