@@ -6,11 +6,13 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import StreamingResponse
+from starlette.types import Receive, Scope, Send
 
 from awa.core.formats.tables import CSV, NDJSON, Format
 from awa.toolkit.http.context import with_etag
 from awa.toolkit.http.fleet import with_gaps
 from awa.toolkit.http.openapi import as_text, problems
+from awa.toolkit.http.shares import IS_DOWNLOADING
 
 _FORMULAS: Final = " Cells that look like formulas begin with an apostrophe."
 
@@ -48,4 +50,15 @@ def format_of(request: Request) -> Format:
 def download(name: str, form: Format, blocks: AsyncIterator[bytes]) -> Response:
     """Return a streamed file. `name` has no suffix."""
     headers = {"Content-Disposition": f'attachment; filename="awa-{name}.{form.suffix}"'}
-    return StreamingResponse(blocks, media_type=form.media_type, headers=headers)
+    return _Download(blocks, media_type=form.media_type, headers=headers)
+
+
+class _Download(StreamingResponse):
+    """A response whose later pages wait for their turn at the database."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        token = IS_DOWNLOADING.set(True)
+        try:
+            await super().__call__(scope, receive, send)
+        finally:
+            IS_DOWNLOADING.reset(token)

@@ -9,6 +9,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
+from contextvars import ContextVar
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -21,7 +22,11 @@ COMMON_MIN_CONNECTIONS: Final = 3
 CROWDED_REQUESTS: Final = 4
 REST_MAX_S: Final = 10.0
 WAIT_MAX_S: Final = 5.0
+# A download that has begun can't be refused any more, only cut off.
+DOWNLOAD_WAIT_MAX_S: Final = 300.0
 WAITING_MAX_REQUESTS: Final = 200
+
+IS_DOWNLOADING: Final = ContextVar("is_downloading", default=False)
 
 
 class Use(Enum):
@@ -80,7 +85,7 @@ class Shares:
     async def taking(self, shares: Sequence[Share]) -> AsyncIterator[None]:
         """Take a place in each share. Raises TooMany if one doesn't become free in time."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + WAIT_MAX_S
+        deadline = loop.time() + (DOWNLOAD_WAIT_MAX_S if IS_DOWNLOADING.get() else WAIT_MAX_S)
         with ExitStack() as taken:
             for share in shares:
                 places = self._places.setdefault(share, asyncio.Semaphore(max(1, share.places)))
