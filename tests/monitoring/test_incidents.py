@@ -125,6 +125,7 @@ async def test_failing_queue_is_not_explained_by_pacing_or_by_the_kinds_of_other
         await world.finish(await world.claim(queue=name), "retried", error=error)
     found = {one.subject: one for one in await open_findings(world) if one.code == "many_failures"}
     assert "fail" not in found["paced"].title
+    assert "fail" in found["unguarded"].title
     assert [found[name].offer for name in ("paced", "held")] == [None, None]
     assert found["unguarded"].offer.search == "kind:unguarded"
     assert found["unguarded"].detail.endswith("Kinds: unguarded.")

@@ -91,7 +91,10 @@ def _pacing(queue: str, share: str, kinds: list[str]) -> Finding:
 
 def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     counts, by_kind = facts["recent"][queue], facts["recent_kinds"]
-    detail = f"Failed in the last {format_span(FAILURE_WINDOW_S)}: {share}."
+    # Without a job that shows an error, the attempts may only have asked to be repeated.
+    has_errors = counts["failed"] or any(row["queue"] == queue for row in facts["retried"])
+    verb, ended = ("fail", "Failed") if has_errors else ("are repeated", "Not completed")
+    detail = f"{ended} in the last {format_span(FAILURE_WINDOW_S)}: {share}."
     next_step = "Read the errors, and consider pausing the queue until their cause is fixed." + _WHY
     state = "retryable" if counts["retried"] > counts["failed"] else "failed"
     command = f"awa job list --state {state}"
@@ -110,7 +113,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     return Finding(
         "many_failures",
         Severity.WARNING,
-        f"Many attempts fail in {f'queue {queue}' if queue else _RARE}",
+        f"Many attempts {verb} in {f'queue {queue}' if queue else _RARE}",
         detail,
         next_step,
         command,

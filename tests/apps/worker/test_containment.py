@@ -153,6 +153,14 @@ def test_no_job_is_a_culprit_while_all_jobs_of_its_kind_crash():
     assert outcome_of(1) == "failed"
 
 
+async def test_restarted_worker_knows_that_all_jobs_of_a_kind_crash(client, conn):
+    await crash(conn, 5, "process", "video")
+    await crash(conn, 4, "process", "thumbnail")
+    await client.start([("default", 1)], roles=["worker"])
+    deaths = client._node.worker.processes.deaths
+    assert [deaths.is_broken(kind) for kind in ("video", "thumbnail")] == [True, False]
+
+
 @pytest.mark.parametrize(("max_attempts", "fails"), [(1, True), (3, False)])
 def test_crash_in_the_last_attempt_is_final_only_if_the_job_must_run_once(max_attempts, fails):
     row = SimpleNamespace(errors=None, attempt=max_attempts, max_attempts=max_attempts)

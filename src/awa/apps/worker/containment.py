@@ -103,6 +103,8 @@ class Containment:
             self.check_soon()
         # Only a worker that has just started has no other jobs to wait for.
         self._untried = set(self._kinds)
+        for kind, row in self._kinds.items():
+            self._worker.processes.deaths.note_culprits(kind, row["crashed_alone"])
 
     def check_soon(self) -> None:
         """Read the kinds again, because a crash was recorded."""

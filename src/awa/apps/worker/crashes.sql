@@ -8,8 +8,8 @@ SELECT o.id, o.pid FROM awa.runtimes r JOIN awa.runtimes o ON o.host = r.host
 
 -- name: crashing_kinds
 -- Returns the kinds that may crash the workers of a release, each with the queues that workers of
--- other releases serve without such crashes.
--- index: as awa.crashing_kinds
+-- other releases serve without such crashes, and some of its jobs that have crashed alone.
+-- index: crashes_by_time, and as awa.crashing_kinds
 -- params: release (null: workers without one), gone
 WITH kinds AS MATERIALIZED (SELECT * FROM awa.crashing_kinds(%(gone)s::uuid[]))
 SELECT k.kind, k.is_proven, k.crashes, k.seen_crashes, k.failed_trials,
@@ -21,7 +21,11 @@ SELECT k.kind, k.is_proven, k.crashes, k.seen_crashes, k.failed_trials,
                                  WHERE p.release = r.release AND p.paused_at IS NOT NULL)
                 AND NOT EXISTS (SELECT FROM kinds o WHERE o.kind = k.kind AND o.is_blamed
                                    AND o.release IS NOT DISTINCT FROM r.release))
-           AS served_by_others
+           AS served_by_others,
+       ARRAY(SELECT DISTINCT c.job_id FROM awa.crashes c
+              WHERE c.at > now() - interval '10 minutes' AND c.place = 'process'
+                AND c.release IS NOT DISTINCT FROM k.release AND c.kinds[1] = k.kind
+                AND c.job_id IS NOT NULL LIMIT 20) AS crashed_alone
   FROM kinds k WHERE k.release IS NOT DISTINCT FROM %(release)s
 
 

@@ -33,10 +33,15 @@ class Deaths:
         kind = attempts[0].row.kind
         self.in_a_row[kind] = self.in_a_row.get(kind, 0) + 1
         self._latest_s[kind] = monotonic()
-        if len(attempts) == 1 and not self.is_broken(kind):
-            self._crashed_alone.setdefault(kind, set()).add(attempts[0].row.job_id)
+        if len(attempts) == 1:
+            self.note_culprits(kind, [attempts[0].row.job_id])
         for observer in self.observers:
             observer(attempts, exit_reason)
+
+    def note_culprits(self, kind: str, job_ids: Sequence[int]) -> None:
+        """Record jobs that have crashed alone, here or before this worker started."""
+        if not self.is_broken(kind):
+            self._crashed_alone.setdefault(kind, set()).update(job_ids)
 
     def clear(self, kind: str) -> None:
         """Record that a job has ended without a crash."""
