@@ -237,8 +237,7 @@ class QueueLoop:
         """Claim jobs. Returns None after an error, which is kept in `_problem`."""
         self.slots.ask(limit)
         try:
-            gate = self._worker.gate
-            async with gate.in_turn() if self.wake.is_quiet else gate:
+            async with self._worker.gate:
                 return await self._call(limit)
         finally:
             self.slots.ask(0)
