@@ -230,6 +230,26 @@ async def test_end_of_an_outage_sums_it_up(leaders, mock, conn, database_url):
     assert re.search("billing\nHeld its jobs .* none failed", mock.documents[-1]["text"])
 
 
+async def test_end_of_a_breaker_that_opened_twice_covers_both_times(
+    leaders, mock, conn, database_url
+):
+    async with awa.AsyncClient(database_url) as client:
+        rule = await client.create_rule("breaker", {}, {"kind": "call"})
+    for delayed in (7, 2):
+        await conn.execute("SELECT awa.open_value(%s, 1, NULL, now())", [rule["id"]])
+        await conn.execute(
+            "INSERT INTO awa.rule_failures (rule_id, value_key, job_id) "
+            "SELECT %s, 1, generate_series(1, %s::int)",
+            [rule["id"], delayed],
+        )
+        (outage,) = [one for one in await examine(conn) if one.code == "breaker_open"]
+        await leaders.see(mock.url, outage, times=2, every_s=0.000001)
+        await conn.execute("UPDATE awa.rule_values SET state = 'closed'")
+    await leaders.see(mock.url, every_s=60)
+    totals = "opened 2 times.*at one time: 7.*in all: 0.*The last time: .* 2 jobs delayed"
+    assert re.search(totals, mock.documents[-1]["text"])
+
+
 async def test_each_database_of_a_fleet_names_itself(leaders, mock, conn):
     await conn.execute(
         "CREATE OR REPLACE FUNCTION awa.fleet_name() RETURNS text LANGUAGE sql RETURN 'eu'"

@@ -168,9 +168,17 @@ async def _outcome(conn: Connection, notice: Row) -> str | None:
     if (notice["event"], finding["code"]) != ("ended", "breaker_open") or finding.get("is_shared"):
         return None
     params = {"rule_id": finding["rule_id"], "since": finding.get("since")}
-    event = await run.row(conn, "monitoring/outage", params)
+    event = await run.row(conn, "monitoring/outage", params | {"began_at": notice["began_at"]})
+    if event is None:
+        return None
     # Only the title names the value, because it was checked for hidden values.
-    return None if event is None else f"{outage_words(event['details'], 'its jobs')}."
+    last = f"{outage_words(event['details'], 'its jobs')}."
+    if event["openings"] == 1:
+        return last
+    return (
+        f"It opened {event['openings']:,} times. Most jobs delayed at one time: "
+        f"{event['most_delayed']:,}. Failed in all: {event['failed']:,}. The last time: {last}"
+    )
 
 
 def _open(found: Sequence[Finding]) -> list[Finding]:

@@ -163,11 +163,20 @@ HAVING bool_or(n.error IS NOT NULL AND n.retry_at > now() - interval '10 minutes
 
 
 -- name: outage
--- Returns the details of the event that sums up the outage of a breaker's finding.
+-- Returns the details of the event that sums up the last outage of a breaker's finding, and the
+-- totals of all its outages.
 -- index: events_without_jobs
--- bound: the events since the outage began
--- params: rule_id, since (when the breaker opened for the value)
-SELECT e.details FROM awa.events e
+-- bound: the events since the finding began
+-- params: rule_id, since (when the breaker last opened for the value), began_at
+-- The same jobs may be delayed each time, so those numbers can't be added.
+SELECT e.details, totals.* FROM awa.events e
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS openings, max((o.details ->> 'delayed')::bigint) AS most_delayed,
+              sum((o.details ->> 'failed')::bigint) AS failed
+         FROM awa.events o
+        WHERE NOT starts_with(o.action, 'job.') AND o.action = e.action AND o.subject = e.subject
+          AND o.at BETWEEN least(%(began_at)s, e.at) AND e.at
+          AND o.details -> 'value' IS NOT DISTINCT FROM e.details -> 'value') totals
  WHERE NOT starts_with(e.action, 'job.') AND e.action = 'rule.closed' AND e.subject = %(rule_id)s
    AND e.at > %(since)s::text::timestamptz
    AND (e.details ->> 'opened_at')::timestamptz = %(since)s::text::timestamptz
