@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from time import monotonic
 from typing import Final, TypeVar
 
@@ -21,8 +21,6 @@ from awa.core.support.waiting import Backoff, wait
 T = TypeVar("T")
 
 EMPTYING_TIMEOUT_S: Final = 5.0
-# A claim that hangs delays those of other queues for at most this long.
-TURN_MAX_S: Final = 0.25
 
 
 class Gate:
@@ -31,11 +29,10 @@ class Gate:
     `async with gate:` surrounds a call. `async with gate.emptied() as quiet:` keeps new ones out.
     """
 
-    __slots__ = ("_empty", "_inside", "_open", "_turn")
+    __slots__ = ("_empty", "_inside", "_open")
 
     def __init__(self) -> None:
         self._inside = 0
-        self._turn = asyncio.Lock()
         self._open = asyncio.Event()
         self._open.set()
         self._empty = asyncio.Event()
@@ -51,20 +48,6 @@ class Gate:
         self._inside -= 1
         if self._inside == 0:
             self._empty.set()
-
-    @asynccontextmanager
-    async def in_turn(self) -> AsyncIterator[None]:
-        """Enter after the other calls that take turns, so that polls share one connection."""
-        has_turn = False
-        with suppress(TimeoutError):
-            async with asyncio.timeout(TURN_MAX_S):
-                has_turn = await self._turn.acquire()
-        try:
-            async with self:
-                yield
-        finally:
-            if has_turn:
-                self._turn.release()
 
     @asynccontextmanager
     async def emptied(self) -> AsyncIterator[bool]:
