@@ -101,6 +101,8 @@ async def test_nothing_is_claimed_ahead_with_a_single_slot(clock: Clock) -> None
 
 async def test_size_of_a_claim_is_limited(clock: Clock) -> None:
     slots = Slots(10_000)
+    assert slots.room == worker.FIRST_CLAIM_MAX_JOBS
+    slots.claim_had(jobs=10, args_bytes=20)
     assert slots.room == CLAIM_MAX_JOBS
 
 
@@ -110,9 +112,9 @@ async def test_large_arguments_limit_claims_and_the_jobs_claimed_ahead(clock: Cl
     await run_at(slots, clock, 10_000, 1.0)
     assert (slots.ahead, slots.room) == (4, 4)
     slots.claim_had(jobs=1, args_bytes=2 * worker.CLAIM_MAX_BYTES)
-    assert slots.room == 1
+    assert (slots.room, slots.has_large_jobs) == (1, True)
     slots.claim_had(jobs=1, args_bytes=2)
-    assert slots.claim_max == CLAIM_MAX_JOBS
+    assert not slots.has_large_jobs
 
 
 async def test_wait_for_room_ends_when_a_slot_becomes_free() -> None:

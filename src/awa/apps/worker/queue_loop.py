@@ -306,7 +306,7 @@ class QueueLoop:
             for attempt in known:
                 self._ended(attempt, RETURNED, 0.0)
             return
-        self.runners.add(known)
+        self.runners.add(known, are_large=self.slots.has_large_jobs)
         self._worker.watch_closely()
 
     def _known(self, attempts: list[Attempt]) -> list[Attempt]:

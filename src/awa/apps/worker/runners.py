@@ -29,6 +29,8 @@ from awa.workflows.definition import PARENT_KEY
 
 # A runner yields to the event loop after this time without a pause.
 YIELD_AFTER_S: Final = 0.01
+# A socket holds only about twenty large jobs, and the server stops until they have been read.
+LARGE_YIELD_AFTER_S: Final = 0.0007
 THREAD_CHECK_S: Final = 0.1
 
 OnEnd: TypeAlias = Callable[[Attempt, AttemptResult, float], None]
@@ -52,6 +54,7 @@ class Runners:
         self._parked: list[asyncio.Future[None]] = []
         self._waking = False
         self._closed = False
+        self._yield_after_s = YIELD_AFTER_S
         self.running: dict[Attempt, asyncio.Task[None]] = {}
         watch_logs(self)
 
@@ -59,8 +62,9 @@ class Runners:
         """Return the hidden values of the running jobs."""
         return [attempt.secrets() for attempt in self.running.copy()]
 
-    def add(self, attempts: list[Attempt]) -> None:
-        """Run these attempts, in order."""
+    def add(self, attempts: list[Attempt], *, are_large: bool = False) -> None:
+        """Run these attempts, in order. `are_large` is about their arguments."""
+        self._yield_after_s = LARGE_YIELD_AFTER_S if are_large else YIELD_AFTER_S
         self._buffer.extend(attempts)
         self._wake_one()
 
@@ -121,7 +125,7 @@ class Runners:
                 await self._park()
                 rested_s = uptime_s()
                 continue
-            if (now_s := uptime_s()) - rested_s > YIELD_AFTER_S:
+            if (now_s := uptime_s()) - rested_s > self._yield_after_s:
                 # If all runners went on, each turn of the event loop would last for all of them.
                 await (self._park() if self._waking and not self._closed else asyncio.sleep(0))
                 rested_s = uptime_s()

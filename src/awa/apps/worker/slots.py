@@ -78,6 +78,7 @@ def divide(slots: float, queues: list[Slots]) -> dict[Slots, float]:
 CLAIM_MAX_JOBS: Final = 2_000
 # The arguments of one claim, and those of the jobs claimed in advance, judged by the last claim.
 CLAIM_MAX_BYTES: Final = 4 * 1024 * 1024
+FIRST_CLAIM_MAX_JOBS: Final = 500
 # If more jobs wait than there are free slots, a claim waits this long for more slots.
 LINGER_S: Final = 0.002
 # How often a full queue checks whether jobs claimed in advance wait too long.
@@ -128,7 +129,7 @@ class Slots:
         if shared is not None:
             shared.queues.append(self)
         self.held = 0
-        self.claim_max = CLAIM_MAX_JOBS
+        self.claim_max = FIRST_CLAIM_MAX_JOBS
         self.ahead = 0
         self.ahead_s = CLAIM_AHEAD_S
         self.round_trip_s = 0.005
@@ -144,6 +145,11 @@ class Slots:
         """Return how many jobs may be claimed now."""
         room = min(self.limit + self.ahead - self.held, self.claim_max)
         return room if self._shared is None else min(room, self._shared.room(self))
+
+    @property
+    def has_large_jobs(self) -> bool:
+        """True if the size of their arguments limits how many jobs a claim takes."""
+        return self.claim_max < CLAIM_MAX_JOBS
 
     @property
     def used(self) -> int:
