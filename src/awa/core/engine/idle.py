@@ -60,11 +60,6 @@ class Sleeper:
         self._streak = 0
         self._sleeps = 0
 
-    @property
-    def is_quiet(self) -> bool:
-        """True if no work was found since the start or the last sleep."""
-        return not self._streak
-
     def listen(self, listener: Listener | None) -> None:
         """Set the working listener, or None. The lock is lost with the old one."""
         self._listener = listener
