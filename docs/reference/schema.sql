@@ -105,6 +105,21 @@ CREATE TYPE awa.job_options AS (
 	concurrency_key text,
 	concurrency_limit integer
 );
+CREATE TYPE awa.job_stamps AS (
+	ids bigint[],
+	stamps jsonb[]
+);
+CREATE TYPE awa.lane_head AS (
+	claim_no bigint,
+	cursor bigint,
+	owed int8multirange,
+	total bigint,
+	due int8multirange,
+	high bigint,
+	snap pg_snapshot,
+	trusted bigint,
+	open_slot smallint
+);
 CREATE TYPE awa.locked_job AS (
 	job_id bigint,
 	source text,
@@ -150,6 +165,31 @@ CREATE TYPE awa.locked_row AS (
 	concurrency_key text,
 	concurrency_limit smallint,
 	replaced_at timestamp with time zone
+);
+CREATE TYPE awa.move_plan AS (
+	lanes integer[],
+	shards smallint[],
+	befores jsonb[],
+	stamps jsonb[],
+	widths integer[],
+	firsts integer[],
+	targets integer[]
+);
+CREATE TYPE awa.new_places AS (
+	ids bigint[],
+	lanes integer[],
+	seqs bigint[],
+	slot smallint,
+	routed bigint[],
+	shards smallint[]
+);
+CREATE TYPE awa.new_rows AS (
+	seqs int8multirange,
+	jobs integer,
+	slot smallint,
+	cursor bigint,
+	passed int8multirange,
+	has_more boolean
 );
 CREATE TABLE awa.batch_operations (
     id uuid DEFAULT gen_random_uuid() NOT NULL,
@@ -206,6 +246,17 @@ CREATE TABLE awa.batch_operations (
     CONSTRAINT batch_operations_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.crashes (
+    at timestamp with time zone NOT NULL,
+    place text NOT NULL,
+    release text,
+    worker_started_at timestamp with time zone NOT NULL,
+    kinds text[] NOT NULL,
+    job_id bigint,
+    exit_reason text,
+    CONSTRAINT crashes_place_check CHECK ((place = ANY (ARRAY['worker'::text, 'trial'::text, 'process'::text])))
+);
+ALTER TABLE ONLY awa.crashes REPLICA IDENTITY FULL;
 CREATE TABLE awa.approval_policies (
     id bigint NOT NULL,
     at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -399,6 +450,7 @@ CREATE TABLE awa.rule_values (
     running integer DEFAULT 0 NOT NULL,
     counted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     turn_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    first_wave integer DEFAULT 5 NOT NULL,
     CONSTRAINT rule_values_state_check CHECK ((state = ANY (ARRAY['noisy'::text, 'limited'::text, 'open'::text, 'recovering'::text, 'overdue'::text, 'closed'::text])))
 )
 WITH (fillfactor='30', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
@@ -434,6 +486,12 @@ CREATE TABLE awa.runtimes (
     started bigint[],
     started_in_process integer,
     release text,
+    on_trial boolean,
+    vouched_at timestamp with time zone,
+    max_connections integer,
+    connection_budget integer,
+    supervisor_pid integer,
+    connected_as text,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');
@@ -447,6 +505,32 @@ CREATE TABLE awa.rule_declarations (
     first_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     last_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+CREATE TABLE awa.rules (
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    action text NOT NULL,
+    spec jsonb NOT NULL,
+    filter jsonb NOT NULL,
+    queues text[],
+    reason text,
+    created_by text DEFAULT SESSION_USER NOT NULL,
+    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    expires_at timestamp with time zone,
+    swept_at timestamp with time zone,
+    ended_at timestamp with time zone,
+    ended_by text,
+    ended_reason text,
+    release_gap_s double precision,
+    release_at timestamp with time zone,
+    closed_at timestamp with time zone,
+    databases text[],
+    guards_up_to bigint,
+    job_ids int8multirange,
+    to_erase boolean DEFAULT false NOT NULL,
+    app text,
+    name text,
+    version text
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.cron_jobs (
     name text NOT NULL,
     app text NOT NULL,
@@ -527,39 +611,30 @@ CREATE TABLE awa.workflow_chores (
     runtime_id uuid
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
-CREATE TABLE awa.rules (
-    id uuid DEFAULT gen_random_uuid() NOT NULL,
-    action text NOT NULL,
-    spec jsonb NOT NULL,
-    filter jsonb NOT NULL,
-    queues text[],
-    reason text,
-    created_by text DEFAULT SESSION_USER NOT NULL,
-    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    expires_at timestamp with time zone,
-    swept_at timestamp with time zone,
-    ended_at timestamp with time zone,
-    ended_by text,
-    ended_reason text,
-    release_gap_s double precision,
-    release_at timestamp with time zone,
-    closed_at timestamp with time zone,
-    databases text[],
-    guards_up_to bigint,
-    job_ids int8multirange,
-    to_erase boolean DEFAULT false NOT NULL,
-    app text,
-    name text,
-    version text
+CREATE TABLE awa.rule_tallies (
+    rule_id uuid NOT NULL,
+    is_merged boolean DEFAULT false NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    size integer NOT NULL,
+    keys bigint[] NOT NULL,
+    succeeded integer[] NOT NULL,
+    failed integer[] NOT NULL,
+    undecided integer[]
 )
-WITH (fillfactor='50');
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.rule_tallies REPLICA IDENTITY FULL;
 CREATE TABLE awa.rule_failures (
     rule_id uuid NOT NULL,
     value_key bigint NOT NULL,
     at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     job_id bigint NOT NULL,
     run_at timestamp with time zone,
-    value text
+    value text,
+    is_requested boolean DEFAULT false NOT NULL,
+    is_urgent boolean DEFAULT false NOT NULL,
+    has_overrun boolean DEFAULT false NOT NULL,
+    lane_seq bigint,
+    took_s double precision
 );
 ALTER TABLE ONLY awa.rule_failures REPLICA IDENTITY FULL;
 CREATE TABLE awa.attempts (
@@ -958,18 +1033,6 @@ CREATE VIEW awa.job_claims AS
            FROM awa.attempt_closures x
           WHERE ((x.slot = r.slot) AND (x.lane_id = r.lane_id) AND (x.claim_no = c.claim_no) AND (x.outcome = 'returned'::awa.attempt_outcome) AND (x.seqs @> r.lane_seq))
          OFFSET 0)));
-CREATE TABLE awa.rule_tallies (
-    rule_id uuid NOT NULL,
-    is_merged boolean DEFAULT false NOT NULL,
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    size integer NOT NULL,
-    keys bigint[] NOT NULL,
-    succeeded integer[] NOT NULL,
-    failed integer[] NOT NULL,
-    undecided integer[]
-)
-WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
-ALTER TABLE ONLY awa.rule_tallies REPLICA IDENTITY FULL;
 CREATE TABLE awa.workflow_inbox (
     workflow_id bigint NOT NULL,
     step_id bigint DEFAULT 0 NOT NULL,
@@ -2574,6 +2637,7 @@ CREATE INDEX celery_jobs_task_id_idx ON awa.celery_jobs USING btree (task_id);
 CREATE INDEX celery_parts_job_id_idx ON awa.celery_parts USING btree (job_id);
 CREATE INDEX celery_results_expires_at_idx ON awa.celery_results USING btree (expires_at);
 CREATE INDEX celery_results_job_id_idx ON awa.celery_results USING btree (job_id);
+CREATE INDEX crashes_by_time ON awa.crashes USING btree (at);
 CREATE INDEX cron_jobs_next_fire_at_idx ON awa.cron_jobs USING btree (next_fire_at) WHERE ((paused_at IS NULL) AND (retired_at IS NULL));
 CREATE INDEX cron_ticks_check_at_idx ON awa.cron_ticks USING btree (check_at) WHERE (check_at IS NOT NULL);
 CREATE INDEX cron_ticks_name_tick_idx ON awa.cron_ticks USING btree (name, tick) WHERE (state = 'queued'::text);
@@ -2641,12 +2705,13 @@ CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.events FOR EACH STAT
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.rule_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, action, filter, queues, reason, created_by, created_at, guards_up_to, job_ids ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, action, queues, reason, created_by, created_at, guards_up_to, job_ids ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER apply_policy BEFORE INSERT ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.apply_policy();
 CREATE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.rules FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, filter, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+CREATE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules FOR EACH ROW WHEN ((NOT awa.may_follow_filter(new.*))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules FOR EACH ROW WHEN ((old.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
