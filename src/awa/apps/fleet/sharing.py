@@ -200,6 +200,11 @@ class MemberSlots(Slots):
         self.round_trip_s, self._responds = seconds, True
         self._queue.slots.claim_took(seconds)
 
+    def claim_had(self, jobs: int, args_bytes: int) -> None:
+        """Record the size of a claim, which also limits the claims from the other databases."""
+        super().claim_had(jobs, args_bytes)
+        self._queue.slots.claim_had(jobs, args_bytes)
+
     def take(self, attempts: int) -> None:
         """Record claimed attempts."""
         queue = self._queue

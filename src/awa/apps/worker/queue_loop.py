@@ -276,6 +276,7 @@ class QueueLoop:
             ledger.claim_ends(number, ())
             return claimed
         self.slots.claim_had(len(claimed.jobs), sum(map(len, map(_ARGS, claimed.jobs))))
+        self.runners.expect(large_jobs=self.slots.has_large_jobs)
         attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
         self._take(attempts, ledger, number)
         # Recorded after the first handler has started.
@@ -306,7 +307,7 @@ class QueueLoop:
             for attempt in known:
                 self._ended(attempt, RETURNED, 0.0)
             return
-        self.runners.add(known, are_large=self.slots.has_large_jobs)
+        self.runners.add(known)
         self._worker.watch_closely()
 
     def _known(self, attempts: list[Attempt]) -> list[Attempt]:

@@ -62,9 +62,12 @@ class Runners:
         """Return the hidden values of the running jobs."""
         return [attempt.secrets() for attempt in self.running.copy()]
 
-    def add(self, attempts: list[Attempt], *, are_large: bool = False) -> None:
-        """Run these attempts, in order. `are_large` is about their arguments."""
-        self._yield_after_s = LARGE_YIELD_AFTER_S if are_large else YIELD_AFTER_S
+    def expect(self, *, large_jobs: bool) -> None:
+        """Yield to the event loop as often as jobs of this size need."""
+        self._yield_after_s = LARGE_YIELD_AFTER_S if large_jobs else YIELD_AFTER_S
+
+    def add(self, attempts: list[Attempt]) -> None:
+        """Run these attempts, in order."""
         self._buffer.extend(attempts)
         self._wake_one()
 
