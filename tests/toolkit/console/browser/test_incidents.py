@@ -220,7 +220,7 @@ async def find_a_slow_job(user: Operator, site: Site) -> None:
         await user.click(name)
     await shoot(user.page, "incident-running")
     await user.click("export", user.page.locator("tbody tr").first)
-    await user.click("Show stack")
+    await user.click("(Show|Refresh) stack")  # the check for stalled queues may have taken one
     stack = user.page.get_by_label("Handler stack")
     await expect(stack).to_contain_text(f"process {os.getpid()}")
     await expect(stack.locator("strong")).to_contain_text("# the slow line")
