@@ -40,7 +40,7 @@ BEGIN
 END $$;
 
 -- Returns whether an attempt has only asked to be repeated later: with RetryAfter, or with Celery's
--- `retry(countdown=…)` and no exception.
+-- `retry(countdown=...)` and no exception.
 -- params: as in awa.finish
 CREATE OR REPLACE FUNCTION awa.is_pacing(p_outcome text, p_error jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE

@@ -61,7 +61,7 @@ _COMPENSATION_ENDS: Final = Case(
 )
 # Celery's tasks all have this hook, which only reports the failure.
 _HAS_ON_FAILED: Final = (
-    "j.state = 'failed' AND j.kind IN (SELECT unnest(r.on_failed) FROM awa.runtimes r)"
+    "j.state = 'failed' AND j.kind IN (SELECT pg_catalog.unnest(r.on_failed) FROM awa.runtimes r)"
     " AND NOT j.metadata ? 'celery'"
 )
 _FAILURE_HANDLED: Final = Case(
