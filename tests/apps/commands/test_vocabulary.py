@@ -20,7 +20,7 @@ OLDER = re.compile(
 EXEMPT = (
     "apps/commands/older.py",
     "apps/commands/table.py",
-    "toolkit/fleet.py",
+    "toolkit/hints.py",
     "dead_letters/cli.py",
     "migrations/",
     "kinds/coverage.py",
