@@ -36,7 +36,8 @@ def test_only_a_task_with_acks_late_starts_again(idle, end):
         assert late.get(timeout=WAIT_S) == "again"
         with pytest.raises(WorkerLostError):
             early.get(timeout=WAIT_S)
-    assert idle.job(early) == "failed"
+        # The result can be read before the task's hooks run, and so before its job ends.
+        until(lambda: idle.job(early) == "failed", invariant=True)
 
 
 def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):
