@@ -20,6 +20,7 @@ RELEASES = (
     "4b4719a6fa2ecedfdb6b2e97e29883e78d24954d",  # 0.4.0
     "82254c89633bff19d5378d89f52d6e1420465194",  # 0.5.0
     "a5843dc1c3f2805c087876d40a67c065734dd970",  # 0.5.1
+    "06795520889021a81613274e9784f7c2edfbb76a",  # 0.6.0
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
