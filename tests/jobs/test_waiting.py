@@ -1,6 +1,7 @@
 """Waiting for jobs: notifications, their races, and polling without them."""
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import pytest
@@ -96,6 +97,23 @@ async def test_waiting_survives_lost_connections(client: awa.AsyncClient, world:
     )
     await world.finish(await world.claim(), "completed")
     assert [job.state for job in await waiting] == ["completed"]
+
+
+async def test_listener_closes_without_waiters_and_opens_again(
+    client: awa.AsyncClient, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.core.db.own_pool.UNUSED_MAX_S", 0.01)
+
+    async def has_closed(pid: int) -> bool:
+        sessions = f"SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"
+        return await world.fetch(sessions) == (0,)
+
+    for job_id in await world.enqueue(2):
+        waiting = await asleep(client, job_id)
+        (pid,) = await world.fetch(f"SELECT min(pid) {LOCKS}")
+        await world.finish(await world.claim(1), "completed")
+        assert [job.state for job in await waiting] == ["completed"]
+        await eventually(partial(has_closed, pid))
 
 
 async def test_timeout_leaves_a_polling_waiter_alone(database_url: str, world: World) -> None:

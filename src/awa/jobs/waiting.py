@@ -17,7 +17,7 @@ from uuid import uuid4
 
 import psycopg
 
-from awa.core.db import run
+from awa.core.db import own_pool, run
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.listener import Connect, Listener
 from awa.core.engine import metrics
@@ -98,10 +98,8 @@ class Waiters:
         """Close the listener. Calls that still wait raise Conflict."""
         for job_id in list(self._watches):
             self._end(job_id, Conflict(f"the client was closed while it waited for job {job_id}"))
-        for task in (self._reading, self._listening):
-            # The pool ignores a cancellation that arrives together with a connection.
-            while task is not None and task.cancel():
-                await asyncio.wait((task,), timeout=CANCEL_AGAIN_S)
+        await _cancel(self._reading)
+        await _cancel(self._listening)
 
     async def _run(self) -> None:
         outage = Backoff(RECONNECT_S, ANNOUNCED_SLEEP_S)
@@ -122,8 +120,16 @@ class Waiters:
             connect = self._client.connect_listener
             if self._watches and connect and (self._listening is None or self._listening.done()):
                 self._listening = asyncio.create_task(self._listen(connect), name="awa listener")
-            due_s = min((watch.due_s for watch in self._watches.values()), default=None)
-            await wait(self._changed, None if due_s is None else due_s - monotonic())
+            await self._sleep()
+
+    async def _sleep(self) -> None:
+        """Wait for a change or the next read. Close the listener if nobody has needed it lately."""
+        if self._watches:
+            due_s = min(watch.due_s for watch in self._watches.values())
+            await wait(self._changed, due_s - monotonic())
+        elif not await wait(self._changed, own_pool.UNUSED_MAX_S):
+            await _cancel(self._listening)
+            await self._changed.wait()
 
     async def _lock_buckets(self) -> None:
         """Hold the locks of the awaited jobs, and record which jobs no longer need polling."""
@@ -220,3 +226,9 @@ class Waiters:
         for watch in self._watches.values():
             watch.marked_by, watch.announced, watch.due_s = None, False, 0.0
         self._changed.set()
+
+
+async def _cancel(task: asyncio.Task[None] | None) -> None:
+    # The pool ignores a cancellation that arrives together with a connection.
+    while task is not None and task.cancel():
+        await asyncio.wait((task,), timeout=CANCEL_AGAIN_S)
