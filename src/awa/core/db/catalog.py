@@ -131,7 +131,7 @@ def _size_check(call: re.Match[str]) -> str:
 @cache
 def _calls() -> dict[str, str]:
     calls: dict[str, str] = {}
-    for file, source in definitions():
+    for file, source in definitions(LANES):  # with the argument, as others have cached it
         if file.endswith("_deprecated"):
             continue  # other signatures of the same names
         for kind, name, declared in _ROUTINE.findall(source):
