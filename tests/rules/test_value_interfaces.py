@@ -1,5 +1,8 @@
 """Rules for each value from Python, SQL, the command line, HTTP and the console."""
 
+import asyncio
+
+import orjson
 import psycopg
 import pytest
 from psycopg.types.json import Jsonb
@@ -7,6 +10,7 @@ from psycopg.types.json import Jsonb
 import awa as package
 from awa.core.query.masking import DEFAULT_MASKED_KEYS
 from awa.core.query.values import subject_of
+from awa.rules import holding
 from awa.rules.actions import ACTIONS, holds_jobs, is_adjustable
 from tests.batch.kit import new_runner, operate, rows
 from tests.fixtures.api import TOKENS, fields_of
@@ -15,11 +19,12 @@ from tests.rules.kit import create, fail, held, later, serve, states, story, tak
 CREATE = 'SELECT awa.create_rule(%s, %s, \'{"kind": "k"}\')'
 
 
-async def open_breaker(world, name="acme"):
-    rule = await create(world, "breaker", {"per": "tag:tenant", "min_attempts": 1}, kind="k")
-    await world.enqueue(**tenant(name))
+async def open_breaker(world, name="acme", per="tag:tenant"):
+    rule = await create(world, "breaker", {"per": per, "min_attempts": 1}, kind="k")
+    options = tenant(name) if per == "tag:tenant" else {"args_json": orjson.dumps({"tenant": name})}
+    await world.enqueue(**options)
     await fail(world, await take(world))
-    jobs = await world.enqueue(2, **tenant(name))
+    jobs = await world.enqueue(2, **options)
     await serve(world)
     # No probe starts during the test. After two minutes, the time would count as a wrong clock.
     await world.conn.execute("UPDATE awa.rule_values SET due_at = now() + interval '110 s'")
@@ -107,6 +112,28 @@ async def test_console_creates_and_changes_a_breaker_and_explains_why_a_job_wait
     await console.send(form, "/rules/new")
     stored = await world.fetch("SELECT spec, expires_at FROM awa.rules WHERE action = 'fair'")
     assert stored == ({"per": "arg:tenant"}, None)
+
+
+@pytest.mark.parametrize("password", ["hunter2pw", "hunter2pw" * 30], ids=["whole", "cut-off"])
+async def test_password_of_a_url_is_in_no_description_and_no_export(
+    world, client, awa, tmp_path, password
+):
+    rule, jobs = await open_breaker(world, f"https://bob:{password}@bad.example/hook", "arg:tenant")
+    export = tmp_path / "events.csv"
+    commands = [
+        ("events",),
+        ("--json", "events"),
+        ("events", "--output", str(export)),
+        ("rule", "show", str(rule)),
+        ("doctor",),
+        ("status",),
+    ]
+    texts = {words: (await asyncio.to_thread(awa, *words)).out for words in commands}
+    texts[commands[2]] = export.read_text()
+    texts["list_events"] = str([event["description"] for event in await client.list_events()])
+    texts["why"] = (await holding(world.conn, jobs[0]))["why"]
+    assert [name for name, text in texts.items() if "tenant=https://" not in text] == []
+    assert [name for name, text in texts.items() if "hunter2" in text] == []
 
 
 def test_value_is_shown_on_one_short_line():

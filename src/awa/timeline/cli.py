@@ -12,7 +12,7 @@ from awa.timeline.service import Event, Wanted
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, short_time
-from awa.toolkit.cli.session import Session, run
+from awa.toolkit.cli.session import Session, hiding_secrets, run
 from awa.toolkit.cli.values import wrong
 
 _TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
@@ -23,6 +23,7 @@ _COLUMNS: Final = (
 )
 
 
+@hiding_secrets()
 def events(
     context: typer.Context,
     *,

@@ -6,11 +6,14 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.core.errors import invalid_field
-from awa.core.query.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
+from awa.core.query.url_secrets import without_open_password
 from awa.core.units.formatting import quantity
 
 PER_MAX_CHARS: Final = 200
 SHOWN_MAX_CHARS: Final = 80
+# As in awa.open_value.
+STORED_MAX_CHARS: Final = 200
 PER_EXAMPLES: Final = "kind, tag:tenant or arg:customer.id"
 # As `awa.is_spec_value`.
 _PER: Final = re.compile(r"kind|tag:[^*]*[^*:\s]|arg:(?!\$\.)[^].=[*]+(\.[^].=[*]+)*")
@@ -56,13 +59,24 @@ def hide_value(row: dict[str, Any], spec: object) -> None:
     per = spec.get("per") if isinstance(spec, Mapping) else None
     if (value := row.get("value")) is not None:
         mask = hidden_in_output.get()
-        row["value"] = MASKED if may_be_hidden(per, mask) else mask.urls(value)
+        row["value"] = MASKED if may_be_hidden(per, mask) else _without_secrets(value, mask)
+
+
+def _without_secrets(value: str, mask: Mask) -> str:
+    """Hide the secrets in a value's URLs, also if it was cut off inside of a password."""
+    is_cut = mask.names and len(value) >= STORED_MAX_CHARS
+    start = without_open_password(value) if is_cut else value
+    return mask.text(start) + ("" if start == value else MASKED)
 
 
 def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | None) -> str:
-    """Return a short name for the jobs of a value, such as "charge" or "tenant=acme"."""
+    """Return a short name for the jobs of a value, such as "charge" or "tenant=acme".
+
+    People copy such names into chats and tickets, so no role sees the secrets of a URL in them.
+    """
     if (per := spec.get("per")) is not None:
-        name, shown = per.partition(":")[2], "(none)" if value is None else one_line(value)
+        name = per.partition(":")[2]
+        shown = "(none)" if value is None else one_line(_without_secrets(value, DEFAULT_MASK))
         return f"{name}={shown}" if name else shown
     if kinds := [filter["kind"]] if filter.get("kind") else filter.get("kinds"):
         return ", ".join(kinds)
