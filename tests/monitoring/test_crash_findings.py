@@ -1,5 +1,7 @@
 """Crashes are reported with their cause, and aren't held against the other kinds."""
 
+import asyncio
+
 import pytest
 
 from tests.apps.worker.test_containment import crash
@@ -21,6 +23,18 @@ async def test_kind_is_named_once_it_has_crashed_more_often_than_one_job_can(wor
     assert "v7" in finding.title
     await worker_of(world.conn, "v8")
     assert await open_findings(world) == []
+
+
+async def test_finding_and_status_count_the_jobs_that_are_put_off(world, awa):
+    await crash(world.conn, 5, "process", "thumbnail")
+    for kind, jobs, delay_s in (("thumbnail", 7, 200), ("thumbnail", 2, 9000), ("mail", 3, 200)):
+        await world.enqueue(jobs, "email", kind=kind)
+        await world.finish(await world.claim(jobs, "email"), "snoozed", delay_s=float(delay_s))
+    (finding,) = await open_findings(world)
+    assert "7 jobs" in finding.detail
+    status = " ".join((await asyncio.to_thread(awa, "status")).out.split())
+    assert finding.title in status
+    assert "7 jobs" in status
 
 
 async def test_finding_ends_when_a_canary_is_rolled_back(world):

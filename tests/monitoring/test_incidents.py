@@ -134,6 +134,34 @@ async def test_failing_queue_is_not_explained_by_pacing_or_by_the_kinds_of_other
     assert "awa rule list" not in [one.command for one in await open_findings(world) if one.queues]
 
 
+async def test_repeated_attempts_of_a_finished_backlog_point_to_no_errors(world):
+    for scope in ("'queue', 'email'", "'kind', 'paced'"):
+        repeated = FAILURES.replace("70, 5, 25", "70, 0, 30")
+        await world.conn.execute(repeated.replace("'queue', 'default'", scope))
+    (finding,) = await open_findings(world)
+    assert (finding.code, finding.offer) == ("many_failures", None)
+    assert "Read the errors" not in finding.next_step
+    assert finding.command == "awa queue stats email"
+
+
+@pytest.mark.parametrize("options", [{}, {"concurrency_key": "bank"}], ids=["lane", "key"])
+async def test_unknown_kind_is_reported_while_its_job_waits_for_a_slot(world, monkeypatch, options):
+    async def unknown():
+        return [one.detail for one in await open_findings(world) if one.code == "unknown_kind"]
+
+    monkeypatch.setattr(queue_findings, "RETURNED_WAIT_S", -1)
+    await world.enqueue(1, "email", kind="chrage", **options)
+    error = {"kind": "UnknownJobKind", "error": "no handler"}
+    await world.finish(await world.claim(queue="email"), "snoozed", error=error, delay_s=60.0)
+    await world.enqueue(1, "email", kind="charge", **options)
+    await world.promote(now=await world.now(later_s=120))
+    assert await world.fetch("SELECT count(*) FROM awa.jobs WHERE state = 'available'") == (2,)
+    (detail,) = await unknown()
+    assert "1 of kind chrage in email" in detail
+    await world.conn.execute("UPDATE awa.runtimes SET kinds = '{chrage}'")
+    assert await unknown() == []
+
+
 @pytest.mark.parametrize(
     ("change", "expected"),
     [

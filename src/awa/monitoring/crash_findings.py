@@ -20,11 +20,14 @@ CULPRIT_WINDOW_S: Final = 24 * 60 * 60
 SEPARATE_MAX_CULPRITS: Final = 2
 EVENTS_MAX_ROWS: Final = 1_000
 COUNT_MAX_ROWS: Final = 100_000
+# Workers put off the jobs of a contained kind for at most this long.
+PUT_OFF_MAX_S: Final = 300
 
 
 def queries() -> dict[str, Query[Any]]:
     """Return the queries for `about_crashes`."""
-    return {"crashing_kinds": Query("monitoring/crashing_kinds", {}, list)} | {
+    limits = {"due_within_s": PUT_OFF_MAX_S, "max_rows": COUNT_MAX_ROWS}
+    return {"crashing_kinds": Query("monitoring/crashing_kinds", limits, list)} | {
         name: Query(f"monitoring/{name}", {"window_s": window_s, "max_rows": EVENTS_MAX_ROWS}, list)
         for name, window_s in (("crashes", CRASH_WINDOW_S), ("culprits", CULPRIT_WINDOW_S))
     }
@@ -66,7 +69,8 @@ def _kinds(kinds: list[Row]) -> Iterator[Finding]:
             Severity.PROBLEM,
             f"Jobs of the kind {kind} crash" + (f" in the release {release}" if release else ""),
             f"They were running in {row['crashes']:,} of the last hour's crashes. "
-            f"{format_span(row['age_s'])} ago, the process {how}. {_containment(row)}",
+            f"{format_span(row['age_s'])} ago, the process {how}. {_containment(row)}"
+            f"{_put_off(row)}",
             "Fix the task or roll back. After a segmentation fault, the stack is in the log.",
             f"awa job list --kind={quote(kind)}",
             subject=kind,
@@ -80,6 +84,15 @@ def _containment(row: Row) -> str:
     if held_s := hold_s(row["failed_trials"]):
         return f"Workers hold its jobs back for {format_span(held_s)}, and then try one."
     return "If another of its jobs crashes a worker, workers hold the kind back."
+
+
+def _put_off(row: Row) -> str:
+    """Count the jobs that no backlog shows, because workers have made them scheduled."""
+    if not row["put_off"]:
+        return ""
+    at_least = "at least " if row["looked"] == COUNT_MAX_ROWS else ""
+    jobs = f"{at_least}{quantity(row['put_off'])}"
+    return f" Held back, or scheduled for the next {format_span(PUT_OFF_MAX_S)}: {jobs}."
 
 
 def _culprits(jobs: list[Row]) -> Iterator[Finding]:

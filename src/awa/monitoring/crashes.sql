@@ -1,9 +1,21 @@
 -- name: crashing_kinds
 -- Returns the kinds that are blamed for crashes, unless another release has replaced theirs.
--- index: as awa.crashing_kinds
--- bound: as awa.crashing_kinds, and the runtimes of the last day
+-- `put_off` counts their jobs that are due within a time, among the `looked` jobs of all kinds.
+-- index: as awa.crashing_kinds, deferred_jobs (run_at, job_id)
+-- bound: as awa.crashing_kinds, the runtimes of the last day, and max_rows jobs if a kind is blamed
+-- params: due_within_s, max_rows
 -- A crashed worker may be about to restart, so that takes a later start or a shutdown.
-SELECT k.*, extract(epoch FROM now() - k.last_at)::float8 AS age_s
+WITH due AS MATERIALIZED (
+    SELECT j.kind, count(*) AS jobs
+      FROM (SELECT x.kind FROM awa.deferred_jobs x
+             WHERE x.state IN ('scheduled', 'retryable')
+               AND x.run_at <= now() + make_interval(secs => %(due_within_s)s)
+             ORDER BY x.run_at LIMIT %(max_rows)s) j
+     GROUP BY j.kind
+)
+SELECT k.*, extract(epoch FROM now() - k.last_at)::float8 AS age_s,
+       (SELECT j.jobs FROM due j WHERE j.kind = k.kind) AS put_off,
+       (SELECT sum(j.jobs)::bigint FROM due j) AS looked
   FROM awa.crashing_kinds('{}') k
  CROSS JOIN LATERAL (
        SELECT bool_or(r.is_own AND r.state = 'alive') AS runs,

@@ -56,7 +56,7 @@ async def examine(
         search = {"stranded": stranded.jobs_query(search=thorough)}
         facts = await run_queries(conn, queries(stale_after_s) | search)
         waiting = await queues.whole_backlog(conn, None, facts["lanes"])
-        facts["tags"] = await queue_findings.dominating_tags(conn, facts, waiting)
+        facts |= await queue_findings.sample_backlogs(conn, facts, waiting)
     return findings(facts, waiting)
 
 
@@ -126,6 +126,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
     """Return the findings for these facts and per-queue backlogs, the most severe first."""
     backlogs = {name: backlog for name, backlog in waiting.items() if backlog.total.jobs}
     responding = [row for row in facts["trouble"] if not row["stale"]]
+    returned = [*facts["unknown_kinds"], *facts["returned"]]
     return by_severity(
         [
             *map(_foreign_lock, facts["locks"]),
@@ -139,7 +140,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_lost_slots([row for row in responding if row["lost_slots"]]),
             *_blocked([row for row in responding if row["blocked_s"]]),
             *queue_findings.about_queues(facts, backlogs),
-            *queue_findings.about_unknown_kinds(facts["unknown_kinds"], facts["now"]),
+            *queue_findings.about_unknown_kinds(returned, facts["now"]),
             *queue_findings.about_tags(facts["tags"], facts["rules"]),
             *about_operations(facts),
             *about_rules(facts["troubled_rules"]),

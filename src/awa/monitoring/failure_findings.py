@@ -10,7 +10,7 @@ from awa.core.db.run import Row
 from awa.core.engine import statistics
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring import offers
-from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
+from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
 
 # A few failed attempts are normal, and a share of very few attempts says little.
 FAILURE_WINDOW_S: Final = 5 * 60
@@ -23,6 +23,9 @@ NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "Worke
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
 _WHY: Final = " To find what the failures have in common, run awa why."
+_NO_ERRORS: Final = (
+    "No job has failed or is in a backoff. If a service has a quota, give the queue a rate limit."
+)
 
 
 def queries() -> dict[str, Query[Any]]:
@@ -104,6 +107,10 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
         kinds = []  # they may only have been the neighbours of its cause
     detail += f" Kinds: {some(kinds)}." if kinds else ""
     unguarded = {name: offer for name in kinds if (offer := offers.breaker(facts["rules"], name))}
+    offer = next((one for name, one in unguarded.items() if by_kind[name]["retried"]), None)
+    if not has_errors:
+        next_step, offer = _NO_ERRORS, None
+        command = f"awa queue stats {as_argument(queue)}" if queue else "awa queue list"
     open_rules = [rule for rule in facts["rules"] if _is_open_for(rule, queue, kinds, facts)]
     if not unguarded and any(
         rules.may_cover(open_rules, "breaker", kind or None, queue or None)
@@ -120,7 +127,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
         page="queues",
         queues=(queue,) if queue else (),
         subject=queue,
-        offer=next((one for name, one in unguarded.items() if by_kind[name]["retried"]), None),
+        offer=offer,
     )
 
 

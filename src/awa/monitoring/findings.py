@@ -5,6 +5,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
+from shlex import quote
 from typing import Any, Final
 
 from awa.core.units.formatting import quantity
@@ -124,3 +125,8 @@ def some(names: list[str]) -> str:
     shown = ", ".join(names[:NAMES_MAX])
     more = len(names) - NAMES_MAX
     return f"{shown} and {more} more" if more > 0 else shown
+
+
+def as_argument(name: str) -> str:
+    """Return a name as the last argument of a command."""
+    return f"-- {quote(name)}" if name.startswith("-") else quote(name)

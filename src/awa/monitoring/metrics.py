@@ -102,7 +102,7 @@ async def _update_findings(conn: Connection, waiting: Mapping[str, queues.Backlo
     try:
         async with bounded(conn, "the diagnosis", "try again in a moment"):
             facts = await run_queries(conn, queries)
-            facts["tags"] = await queue_findings.dominating_tags(conn, facts, waiting)
+            facts |= await queue_findings.sample_backlogs(conn, facts, waiting)
     except TooSlow as problem:
         engine.duty_failed("findings", problem)
         return

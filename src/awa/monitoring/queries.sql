@@ -155,6 +155,30 @@ SELECT k.kind, k.queue, (
          GROUP BY r.kind, r.queue) k
 
 
+-- name: returned_in_backlogs
+-- Returns the same as engine/unknown_kinds, for the returned jobs that are available again.
+-- index: those of awa.lane_backlog_of and awa.parked_backlog_of; runtimes is small
+-- bound: for each queue, max_rows jobs in lanes and as many that are parked
+-- params: queues, max_rows
+SELECT k.*, w.*
+  FROM (SELECT q.queue, j.kind, count(*) AS jobs,
+               min(awa.iso_time(j.errors -> -1 ->> 'at')) AS since
+          FROM unnest(%(queues)s::text[]) q(queue)
+         CROSS JOIN LATERAL (
+               (SELECT b.kind, b.attempt, b.errors FROM awa.lane_backlog_of(ARRAY[q.queue], NULL) b
+                 LIMIT %(max_rows)s)
+               UNION ALL
+               (SELECT p.kind, p.attempt, p.errors
+                  FROM awa.parked_backlog_of(ARRAY[q.queue], NULL) p LIMIT %(max_rows)s)) j
+         WHERE j.errors -> -1 ->> 'kind' = 'UnknownJobKind'
+           AND j.errors -> -1 -> 'attempt' = to_jsonb(j.attempt + 1)
+         GROUP BY q.queue, j.kind) k
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS workers, count(*) FILTER (WHERE k.kind = ANY (r.kinds)) AS knowing
+         FROM awa.runtimes r WHERE r.state = 'alive' AND r.queues ? k.queue) w
+ WHERE k.since IS NOT NULL
+
+
 -- name: missing_rights
 -- Returns for each purpose of awa.grant_role the objects on which the current role lacks rights.
 -- bound: the objects of one schema

@@ -8,11 +8,12 @@ from shlex import quote
 from typing import Any, Final
 
 from awa import queues
+from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.search_words import word
 from awa.core.units.formatting import format_span
 from awa.monitoring import offers, stall_findings
-from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
+from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
 
 # Workers often need some minutes for a burst of jobs.
 LONG_WAIT_S: Final = 10 * 60
@@ -21,6 +22,11 @@ FLOOD_WAIT_S: Final = 30
 FLOOD_MIN_JOBS: Final = 100
 FLOOD_SHARE: Final = 0.5
 SAMPLED_MAX_QUEUES: Final = 3
+# A job of an unknown kind becomes due from time to time, and then waits for a slot like any other.
+# So a backlog that is this old is searched for such jobs.
+RETURNED_WAIT_S: Final = 2
+RETURNED_MAX_QUEUES: Final = 10
+RETURNED_MAX_JOBS: Final = 5_000
 
 Backlogs = Mapping[str, queues.Backlog]
 
@@ -36,8 +42,7 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
 
 
 def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Finding | None:
-    now, quoted = facts["now"], quote(name)
-    argument = f"-- {quoted}" if name.startswith("-") else quoted
+    now, quoted, argument = facts["now"], quote(name), as_argument(name)
     oldest = format_span(backlog.age_s(now))
     waiting = f"Waiting jobs: {backlog.total.words()} in {name} (oldest {oldest})."
     finding = partial(Finding, page="queues", queues=(name,), subject=name)
@@ -100,7 +105,22 @@ def _after_a_deploy(waited_s: float) -> Severity:
     return Severity.PROBLEM if waited_s > LONG_WAIT_S else Severity.WARNING
 
 
-async def dominating_tags(
+async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs) -> Row:
+    """Return the facts that need a look at the waiting jobs of delayed queues."""
+    return {
+        "tags": await _dominating_tags(conn, facts, backlogs),
+        "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
+    }
+
+
+async def _returned_in_backlogs(conn: Connection, now: datetime, backlogs: Backlogs) -> list[Row]:
+    oldest_first = sorted(backlogs, key=lambda name: -backlogs[name].age_s(now))
+    delayed = [name for name in oldest_first if backlogs[name].age_s(now) > RETURNED_WAIT_S]
+    params = {"queues": delayed[:RETURNED_MAX_QUEUES], "max_rows": RETURNED_MAX_JOBS}
+    return await run.rows(conn, "monitoring/returned_in_backlogs", params) if delayed else []
+
+
+async def _dominating_tags(
     conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs
 ) -> list[Row]:
     """Return the tags such as `tenant:acme` behind which the jobs of other tenants wait."""
@@ -120,7 +140,7 @@ async def dominating_tags(
 
 
 def about_tags(tags: list[Row], rules: list[Row]) -> Iterator[Finding]:
-    """Report the result of `dominating_tags`, except in queues that have a fair rule."""
+    """Report the tags that dominate a backlog, except in queues that have a fair rule."""
     for row in tags:
         if offer := offers.fair(rules, row["queue"], row["tag"]):
             yield Finding(
@@ -173,7 +193,7 @@ def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
                 page="kinds",
                 subject=kind,
                 kind=kind,
-                queues=tuple(row["queue"] for row in unknown[:NAMES_MAX]),
+                queues=tuple(sorted({row["queue"] for row in unknown})[:NAMES_MAX]),
             )
         if partly := [row for row in rows if 0 < row["knowing"] < row["workers"]]:
             yield Finding(
@@ -184,15 +204,19 @@ def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
                 "Wait for the deploy to finish. If this is permanent, use a separate queue.",
                 page="runtimes",
                 subject=kind,
-                queues=tuple(row["queue"] for row in partly[:NAMES_MAX]),
+                queues=tuple(sorted({row["queue"] for row in partly})[:NAMES_MAX]),
             )
 
 
 def _returned(found: list[Row], now: datetime) -> str:
+    """Describe the jobs of one kind. A queue has two rows if only some of its jobs are due."""
+    by_queue: dict[str, list[Row]] = defaultdict(list)
+    for row in found:
+        by_queue[row["queue"]].append(row)
     return some(
         [
-            f"{row['jobs']:,} of kind {row['kind']} in {row['queue']} (for "
-            f"{format_span((now - row['since']).total_seconds())})"
-            for row in found
+            f"{sum(row['jobs'] for row in rows):,} of kind {rows[0]['kind']} in {queue} (for "
+            f"{format_span((now - min(row['since'] for row in rows)).total_seconds())})"
+            for queue, rows in by_queue.items()
         ]
     )

@@ -81,7 +81,7 @@ async def overview(conn: Connection, *, stale_after_s: float = runtimes.STALE_AF
     async with bounded(conn, "the overview", "try again in a moment"):
         results = await run_queries(conn, {**diagnosis.queries(stale_after_s), **_queries()})
         waiting = await queues.whole_backlog(conn, None, results["lanes"])
-        results["tags"] = await queue_findings.dominating_tags(conn, results, waiting)
+        results |= await queue_findings.sample_backlogs(conn, results, waiting)
         counts = merged(results[place] for place in ("deferred", "running", "finished", "noted"))
         results["counts"] = await Counting(JobFilter()).estimated(conn, counts)
     return _seen(results, waiting)

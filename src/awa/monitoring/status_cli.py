@@ -70,6 +70,8 @@ def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
     findings = seen["diagnosis"]["findings"]
     titles = (f"{finding.title}." for finding in findings if finding.code in _OF_RULES)
     out.warn(dict.fromkeys(titles))
+    # The jobs of such a kind are scheduled, so no column counts them.
+    out.warn(f"{one.title}. {one.detail}" for one in findings if one.code == "kind_crashes")
     if seen["diagnosis"]["severity"] != Severity.OK:
         out.say(f"\n{seen['diagnosis']['summary']}. For details, run: awa doctor")
 
