@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from awa.apps.worker import containment, process_deaths, process_kind
-from awa.apps.worker.crashes import crash_in_process
+from awa.apps.worker.crashes import Crashes, crash_in_process
 from awa.apps.worker.execution import is_final
 from awa.apps.worker.process_child import frame
 from awa.apps.worker.process_kind import KindProcess, KindProcesses
@@ -54,6 +54,35 @@ async def test_proof_against_one_kind_clears_its_neighbours(conn):
     assert await suspected(conn) == [("thumbnail", True)]
     await conn.execute("UPDATE awa.crashes SET at = at - interval '10 minutes'")
     assert await suspected(conn) == []
+
+
+@pytest.mark.parametrize(
+    ("lone_jobs", "is_separated"),
+    [
+        ([None, None, None], False),
+        ([None, None, None, 1], False),
+        ([1, 1, 1, 1], False),
+        ([None, None, None, None], True),
+        ([1, 2, None], True),
+        ([1, 1, None, 1, None], True),
+    ],
+    ids=["shared", "then-alone", "one-job", "four-shared", "two-jobs", "five"],
+)
+async def test_kind_gets_a_process_only_after_crashes_that_one_job_can_not_cause(
+    client, conn, monkeypatch, lone_jobs, is_separated
+):
+    separated = []
+    monkeypatch.setattr(KindProcesses, "can_run", lambda *_: True)
+    for name in ("assign", "assign_alone"):
+        monkeypatch.setattr(KindProcesses, name, lambda *_, name=name: separated.append(name))
+    client.task(dict, kind="label")(lambda job: None)
+    await crash(conn, len(lone_jobs), "worker", "label")
+    await conn.execute("UPDATE awa.crashes SET job_id = (%s::bigint[])[job_id]", [lone_jobs])
+    await client.start([("default", 1)], roles=["worker"])
+    attempt = SimpleNamespace(row=SimpleNamespace(kind="label", queue="default", max_attempts=25))
+    for crashes in (Crashes(), Crashes(3, was_seen=True)):
+        client._node.worker.suspects.containment.admit(attempt, crashes)
+    assert separated == (["assign", "assign_alone"] if is_separated else [])
 
 
 async def test_loss_of_a_host_with_many_processes_makes_no_kind_a_suspect(conn):

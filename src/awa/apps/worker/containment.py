@@ -76,6 +76,7 @@ class Containment:
         self._worker = worker
         self._kinds: dict[str, Row] = {}
         self._has_proven = False
+        self._separated: set[str] = set()
         self._held_until_s: dict[str, float] = {}
         self._untried: set[str] = set()
         self._trials: dict[str, Attempt] = {}
@@ -204,9 +205,9 @@ class Containment:
             if is_restarting and not processes.deaths.is_slowed(kind):
                 return False
         elif not (is_suspect and self._has_proven):  # otherwise the crashes have a likelier cause
-            if crashes.number >= ALONE_FROM_CRASHES:
+            if crashes.number >= ALONE_FROM_CRASHES and self._separated:
                 return processes.kinds.assign_alone(attempt)
-            if not known.get("seen_crashes"):
+            if kind not in self._separated:
                 return True
         processes.kinds.assign(attempt)
         return True
@@ -241,6 +242,10 @@ class Containment:
             rows = await run.rows(conn, "worker/crashing_kinds", params)
         before, self._kinds = self._kinds, {row["kind"]: row for row in rows}
         self._has_proven = any(row["is_proven"] for row in rows)
+        # A single culprit is found within the worker, where jobs share their locks and memory.
+        self._separated = {
+            row["kind"] for row in rows if row["seen_crashes"] and row["has_several_causes"]
+        }
         self._held_until_s = {
             row["kind"]: monotonic() + hold_s(row["failed_trials"]) - row["trial_age_s"]
             for row in rows

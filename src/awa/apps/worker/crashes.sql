@@ -11,9 +11,15 @@ SELECT o.id, o.pid FROM awa.runtimes r JOIN awa.runtimes o ON o.host = r.host
 -- other releases serve without such crashes, and some of its jobs that have crashed alone.
 -- index: crashes_by_time, and as awa.crashing_kinds
 -- params: release (null: workers without one), gone
+-- `has_several_causes`: one job can't have caused the kind's crashes, because a job causes at most
+-- four, and runs alone in the last.
 WITH kinds AS MATERIALIZED (SELECT * FROM awa.crashing_kinds(%(gone)s::uuid[]))
 SELECT k.kind, k.is_proven, k.crashes, k.seen_crashes, k.failed_trials,
        extract(epoch FROM now() - k.last_trial_at)::float8 AS trial_age_s,
+       (SELECT count(DISTINCT c.job_id) > 1 OR k.crashes - count(DISTINCT c.job_id) >= 4
+          FROM awa.crashes c
+         WHERE c.at > now() - interval '1 hour' AND c.release IS NOT DISTINCT FROM k.release
+           AND k.kind = ANY (c.kinds)) AS has_several_causes,
        ARRAY(SELECT DISTINCT jsonb_object_keys(r.queues) FROM awa.runtimes r
               WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
                 AND r.release IS DISTINCT FROM k.release
