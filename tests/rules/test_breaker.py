@@ -61,6 +61,18 @@ async def test_probes_are_different_jobs_use_no_attempt_and_come_at_growing_inte
     await world.audit()
 
 
+@pytest.mark.parametrize("outcome", ["completed", "retried"])
+async def test_probe_that_ended_while_no_leader_ran_is_followed_by_the_next(world, outcome):
+    await opened(world)
+    await world.enqueue(10)
+    await later(world, 5)
+    await world.finish(await take(world), outcome)
+    await world.conn.execute("UPDATE awa.rule_tallies SET at = at - interval '31 s'")
+    await later(world, 2)
+    assert await take(world) != []
+    assert await states(world) == {None: "open"}
+
+
 async def test_probe_with_one_attempt_doesnt_start_again_after_a_crash(world):
     await opened(world)
     (job,) = await world.enqueue(max_attempts=1)

@@ -2,7 +2,8 @@
 -- docs/adr/0085-breakers-open-on-missing-successes.md.
 
 -- Merges the tallies that workers have added into one row, and returns it.
--- Those from a time without a leader are dropped, because they may describe an outage that is over.
+-- Attempts from a time without a leader count as undecided, because they may describe an outage
+-- that is over. They can't be dropped, or the watcher would go on waiting for the end of a probe.
 CREATE OR REPLACE FUNCTION awa.merge_tallies(p_rule uuid) RETURNS awa.rule_tallies
 LANGUAGE sql VOLATILE AS $$
     WITH new AS (
@@ -15,11 +16,14 @@ LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.rule_tallies (rule_id, is_merged, size, keys, succeeded, failed, undecided)
     SELECT p_rule, true, count(*), array_agg(k.key), array_agg(k.succeeded), array_agg(k.failed),
            array_agg(k.undecided)
-      FROM (SELECT u.key, sum(u.succeeded) AS succeeded, sum(u.failed) AS failed,
-                   coalesce(sum(u.undecided), 0) AS undecided
-              FROM new n, unnest(n.keys, n.succeeded, n.failed, n.undecided)
-                          u(key, succeeded, failed, undecided)
-             WHERE n.at > clock_timestamp() - interval '30 seconds' GROUP BY 1) k
+      FROM (SELECT u.key, sum(u.succeeded * (1 - o.old)) AS succeeded,
+                   sum(u.failed * (1 - o.old)) AS failed,
+                   sum(coalesce(u.undecided, 0) + (u.succeeded + u.failed) * o.old) AS undecided
+              FROM new n
+             CROSS JOIN LATERAL (SELECT (n.at <= clock_timestamp() - interval '30 s')::int) o(old)
+             CROSS JOIN LATERAL unnest(n.keys, n.succeeded, n.failed, n.undecided)
+                                u(key, succeeded, failed, undecided)
+             GROUP BY 1) k
     HAVING count(*) > 0
     RETURNING *;
 $$;
