@@ -1,6 +1,7 @@
 """An argument arrives unchanged, or enqueueing warns."""
 
 import enum
+import math
 import random
 import warnings
 from collections import Counter
@@ -247,3 +248,22 @@ async def test_every_way_to_enqueue_warns_at_its_caller_and_stores_the_job(datab
     assert [(one.filename, one.lineno - first) for one in caught] == [
         (__file__, n) for n in range(11)
     ]
+
+
+class Untyped(pydantic.BaseModel):
+    given: Any
+
+
+@pytest.mark.parametrize("value", [math.nan, [math.inf], {"mean": -math.inf}])
+def test_number_that_a_model_writes_as_null_is_reported(value):
+    for args in (Untyped(given=value), Untyped(given=Untyped(given=value))):
+        with pytest.warns(ArgumentWarning, match="argument given"):
+            prepare(args, {})
+
+
+@pytest.mark.parametrize(
+    "value", ["\ud83d", b"\xff", object()], ids=["surrogate", "bytes", "object"]
+)
+def test_model_without_a_json_form_is_refused(value):
+    with pytest.raises(awa.ValidationError, match="arguments of type Untyped can't be stored"):
+        prepare(Untyped(given=value), {})

@@ -63,7 +63,10 @@ def encode(args: object) -> bytes:
 
 
 def _model(args: pydantic.BaseModel) -> bytes:
-    text = args.model_dump_json(by_alias=True).encode()
+    try:
+        text = args.model_dump_json(by_alias=True).encode()
+    except ValueError as problem:
+        raise _unsupported(args, str(problem)) from problem
     nan_mode = args.model_config.get("ser_json_inf_nan", "null")
     if (nan_mode == "null" and b"null" in text) or nan_mode == "constants":
         try:

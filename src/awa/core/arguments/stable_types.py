@@ -23,6 +23,7 @@ from pydantic.fields import FieldInfo
 
 from awa.core.arguments.arrival import PLAIN, follows_rules, has_text_keys, is_plain, per_class
 from awa.core.arguments.decorators import decorators_of
+from awa.core.json import are_exact
 
 Check: TypeAlias = Callable[[Sequence[Any]], bool]
 
@@ -44,7 +45,9 @@ def check_of(hint: Any, outer: tuple[Any, ...] = ()) -> Check:
     if origin is dict and inner[:1] == (str,):
         return _collections(dict, check_of(inner[1], outer))
     if _is_plain_type(hint):
-        return _of_types(hint) if hint in _EXACT else _is_json
+        if hint in _EXACT:
+            return _of_types(hint)
+        return _is_finite_json if any(issubclass(kind, BaseModel) for kind in outer) else _is_json
     if origin in (Union, UnionType) and len(inner) == 2 and NoneType in inner:
         present = check_of(inner[inner[0] is NoneType], outer)
         return lambda values: present([one for one in values if one is not None])
@@ -80,6 +83,11 @@ def _uncertain(values: Sequence[Any]) -> bool:
 
 def _is_json(values: Sequence[Any]) -> bool:
     return is_plain(values) and has_text_keys(values)
+
+
+def _is_finite_json(values: Sequence[Any]) -> bool:
+    """Under `Any`, a model writes NaN and infinity as null before they can be refused."""
+    return has_text_keys(values) and are_exact(values)
 
 
 def _of_types(kind: type[Any]) -> Check:
