@@ -150,8 +150,9 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
         case PoolTimeout() | TooManyRequests():
             return DatabaseError(
                 "no database connection became available in time",
-                hint="check that the server is running, raise AWA_POOL_MAX_SIZE, or find the code "
-                "that holds connections for too long",
+                hint="check that the server is running, raise AWA_POOL_MAX_SIZE (or "
+                "AWA_MAX_CONNECTIONS, if it is set), or find the code that holds connections for "
+                "too long",
             )
         case PoolClosed():
             return DatabaseError("the client is closed", hint="create a new client")
