@@ -42,6 +42,3 @@ async def test_no_part_of_a_password_is_a_group(client):
         ("amqp://ada:•••@mq", 1, True),
         (f"{padding} amqp://…", 1, True),
     ]
-    for by in ("arg:args.0", "arg:it.+0.1", "arg:task.args.-1"):
-        with pytest.raises(awa.ValidationError, match="is hidden"):
-            await client.count_jobs(by=by)

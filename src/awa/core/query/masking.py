@@ -96,6 +96,8 @@ class Mask:
     """More fields, by their exact names."""
     is_by_name_only: bool = False
     """For filters and specs, which name a field without knowing what each job has there."""
+    shows_positional: bool = False
+    """For counts and comparisons whose reader may see all arguments anyway."""
     setting: str | None = field(default=None, compare=False)
 
     @classmethod
@@ -128,6 +130,10 @@ class Mask:
         names = frozenset(str(path).rpartition(".")[2] for pair in hidden for path in pair)
         return replace(self, renamed=names)
 
+    def for_reader(self, *, sees_all: bool) -> "Mask":
+        """Return the mask for counting and comparing the jobs of a reader."""
+        return replace(self, shows_positional=sees_all)
+
     def hides(self, name: str) -> bool:
         """Return whether the value of this field is hidden."""
         if not self.names:
@@ -145,8 +151,9 @@ class Mask:
 
     def may_hide(self, path: str) -> bool:
         """Return whether a path leads into a hidden field, or into what may be positional."""
-        is_positional = bool(self.names and _INTO_POSITIONAL.search(path))
-        return is_positional or any(map(self.hides, path.split(".")))
+        if self.names and not self.shows_positional and _INTO_POSITIONAL.search(path):
+            return True
+        return any(map(self.hides, path.split(".")))
 
     def hides_field(self, name: str, holder: Mapping[Any, Any]) -> bool:
         """Return whether a field of an object is hidden as a whole."""
@@ -155,7 +162,7 @@ class Mask:
             return False
         if isinstance(value, list | tuple) and value and _POSITIONAL.fullmatch(str(name)):
             has_no_names = name != "it" or isinstance(holder.get("task"), dict)
-            if has_no_names and not self.is_by_name_only:
+            if has_no_names and not (self.is_by_name_only or self.shows_positional):
                 return True
         return self.hides(str(name))
 

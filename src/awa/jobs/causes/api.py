@@ -8,6 +8,7 @@ from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.query import remarks
 from awa.jobs.api.models import Counted, filter_fields, from_query
 from awa.jobs.causes import groups, hints, why
+from awa.jobs.causes.panels import counting_mask
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
 from awa.toolkit.http.fleet import target_of, unreachable, with_gaps
@@ -91,10 +92,11 @@ async def count_jobs_by(
 ) -> Response:
     """Count the matching jobs by a value, the largest groups first.
 
-    Large numbers are estimated from a sample. Hidden arguments are refused.
+    Large numbers are estimated from a sample. Hidden arguments are refused, and only admins see
+    the values of positional ones.
     """
     async with target_of(request, Use.SEARCH) as target:
-        wanted, mask = await from_query(request, target), mask_of(request)
+        wanted, mask = await from_query(request, target), counting_mask(request)
         counted = await groups.count_by(target, wanted, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
         warnings = await hints.about_groups(target, wanted, counted, mask=mask, without=gaps)

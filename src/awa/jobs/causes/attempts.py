@@ -150,7 +150,7 @@ def attempts_of(
     database: str, failed: list[Row], alike: list[Row], others: list[Row], mask: Mask
 ) -> Iterator[Attempt]:
     """Yield the attempts that were drawn from a database, without their hidden values."""
-    mask = _CachingMask(mask.names, mask.renamed)
+    mask = _CachingMask(mask.names, mask.renamed, shows_positional=mask.shows_positional)
 
     def attempt(row: Row, **flags: Any) -> Attempt:
         return Attempt(

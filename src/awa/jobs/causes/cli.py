@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import typer
 
 from awa.core.query import remarks
-from awa.core.query.masking import Mask
+from awa.core.query.masking import Mask, hidden_in_output
 from awa.core.query.values import one_line
 from awa.core.settings import Settings
 from awa.core.units.formatting import counted, quantity, share
@@ -36,10 +36,11 @@ def count(
     """Count the jobs of a search by kind, tag, argument, release or cause."""
     from awa.jobs.causes import hints  # slow to import, and `awa why` doesn't need it
 
-    wanted, mask = read_search(words), Mask.of(Settings.from_env().masked_keys)
-    groups.check_by(by, mask)
+    wanted = read_search(words)
+    groups.check_by(by, _mask())
 
     async def work(session: Session) -> None:
+        mask = _mask()
         counts = await session.call(
             groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact
         )
@@ -53,6 +54,12 @@ def count(
             session.out.warn(warnings)
 
     run(context, work)
+
+
+def _mask() -> Mask:
+    """Return the mask of the database role, which is known once the session has begun."""
+    sees_all = not hidden_in_output.get().names
+    return Mask.of(Settings.from_env().masked_keys).for_reader(sees_all=sees_all)
 
 
 def _show_groups(out: Output, counts: Groups) -> None:
@@ -94,11 +101,10 @@ def why(
     Looks at tags, arguments, releases, kinds and queues, but never at hidden values. Changes
     nothing: the commands that it suggests show a preview and ask.
     """
-    wanted, mask = read_search(words), Mask.of(Settings.from_env().masked_keys)
-    start = read_since(since, None)
+    wanted, start = read_search(words), read_since(since, None)
 
     async def work(session: Session) -> None:
-        explanation = await session.call(explain, wanted, mask=mask, since=start)
+        explanation = await session.call(explain, wanted, mask=_mask(), since=start)
         warnings = wanted.warnings()
         if not explanation["failures"]:
             warnings = await session.call(remarks.about, wanted, without=session.errors)

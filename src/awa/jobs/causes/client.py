@@ -47,7 +47,7 @@ class CauseMethods(ClientBase):
         """
         if limit is not None:
             check_whole_number(limit, "limit", 1, JOB_ID_MAX)
-        given, mask = JobFilter.parse(filter), Mask.of(self.settings.masked_keys)
+        given, mask = JobFilter.parse(filter), self._counting_mask()
         count = partial(groups.count_by, self._databases, given, by, mask=mask, limit=limit)
         counted = await count(exact=exact)
         # An empty list can't say that it comes from a sample.
@@ -68,5 +68,8 @@ class CauseMethods(ClientBase):
         `retry`. `since` is a time, or a duration before now such as "6h"; the default is an hour.
         Raises ValidationError and TooSlow.
         """
-        given, mask = JobFilter.parse(filter), Mask.of(self.settings.masked_keys)
+        given, mask = JobFilter.parse(filter), self._counting_mask()
         return await why.explain(self._databases, given, mask=mask, since=why.read_since(since))
+
+    def _counting_mask(self) -> Mask:
+        return Mask.of(self.settings.masked_keys).for_reader(sees_all=True)

@@ -12,11 +12,11 @@ from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import gather
 from awa.core.query.count import AT_MOST_JOBS
 from awa.core.query.filter import JobFilter
-from awa.core.query.masking import Mask
+from awa.core.query.masking import MASKED, Mask
 from awa.core.query.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.sample import SAMPLE_JOBS
 from awa.core.query.url_secrets import without_open_password
-from awa.core.query.values import SHOWN_MAX_CHARS, check_per, may_be_hidden, one_line
+from awa.core.query.values import SHOWN_MAX_CHARS, check_per, is_hidden, may_be_hidden, one_line
 from awa.core.query.walk import NARROW_HINT
 from awa.core.units.formatting import Bound, Count, quantity
 from awa.toolkit.fleet import Target
@@ -68,7 +68,7 @@ def check_by(given: object, mask: Mask) -> str:
             f"expected {BY_EXAMPLES}, got {str(given)[:100]!r}",
             hint="tag:tenant counts the tags that start with tenant:, and tags counts every tag",
         ) from None
-    if may_be_hidden(by, mask):
+    if is_hidden(by, mask):
         raise invalid_field("by", f"{by} is hidden, because it may be a secret")
     return by
 
@@ -131,6 +131,7 @@ def _merged(
 ) -> Groups:
     is_sample = not all(exact for _, exact in parts)
     is_exact = is_whole and not is_sample
+    is_positional = may_be_hidden(by, mask)
     jobs: Counter[Any] = Counter()
     examples: dict[Any, str | None] = {}
     starts: dict[Any, tuple[str, bool]] = {}  # of long values, and whether they are cut off
@@ -146,7 +147,9 @@ def _merged(
     def group(key: Any) -> Group:
         value, is_cut = starts.get(key, (key, False))
         item = Group(value=value, jobs=jobs[key], exact=is_exact)
-        if isinstance(value, str):
+        if value is not None and is_positional:
+            item["value"], item["is_partial"] = MASKED, True
+        elif isinstance(value, str):
             shown = mask.text(without_open_password(value)) + "…" if is_cut else mask.text(value)
             if shown != value:
                 item["value"], item["is_partial"] = shown, True

@@ -10,12 +10,16 @@ from awa.core.errors import TooSlow, ValidationError
 from awa.core.query import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.masking import Mask
+from awa.core.query.values import may_be_hidden
 from awa.jobs import fleet
 from awa.jobs.causes import groups
 from awa.toolkit.fleet import Target
 
 OFFERED_MAX_NAMES: Final = 6
 EXAMPLE_JOBS: Final = 50
+_POSITIONAL: Final = (
+    "The values are hidden, because a positional argument may be a secret. Admins can see them."
+)
 
 
 async def about_groups(
@@ -26,7 +30,7 @@ async def about_groups(
         return await remarks.about(target, given, without=without)
     by = found["by"]
     if found["values"] > 1 or found["items"][0]["value"] is not None or by in groups.NAMED:
-        return given.warnings()
+        return given.warnings() + ([_POSITIONAL] if may_be_hidden(by, mask) else [])
     if by.startswith("tag:"):
         missing = f"a tag that starts with {by.removeprefix('tag:')}:"
     else:

@@ -14,9 +14,11 @@ from awa.core.query.narrowing import narrowed
 from awa.core.query.search import Search
 from awa.jobs.causes import groups, hints, why
 from awa.toolkit.fleet import Target
+from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.route import mask_of
 from awa.toolkit.http.shares import Use
+from awa.toolkit.http.tokens import Role
 
 SHOWN_MAX_GROUPS: Final = 10
 
@@ -32,6 +34,11 @@ class Panels:
     since: str = ""
     explanation: why.Explanation | None = None
     refusal: AwaError | None = None
+
+
+def counting_mask(request: Request) -> Mask:
+    """Return the mask for a count by a value that the caller has named."""
+    return mask_of(request).for_reader(sees_all=actor_of(request).role is Role.ADMIN)
 
 
 async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Panels:
@@ -51,7 +58,7 @@ async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Pa
             settled = await near_matches.settle(target, wanted.filter)
             wanted = replace(wanted, filter=settled.filter)
             if panels.by:
-                exact = bool(query.get("exact"))
+                exact, mask = bool(query.get("exact")), counting_mask(request)
                 panels.groups = await _groups(target, wanted, panels.by, mask, exact=exact)
             else:
                 since = why.read_since(panels.since or None)
