@@ -27,12 +27,25 @@ def test_set_takes_the_whole_value(value: str) -> None:
     assert read_repeated(KINDS["edit_args"], "set", [f"url={value}"]) == {"url": value}
 
 
-@pytest.mark.parametrize(
-    "pair", ["v=1.20", "v=12e34", "v=False", "v=None", "v='a'", "a[0]=1", "v+=1", "$.c=x"]
-)
+@pytest.mark.parametrize("pair", ["v=False", "v=None", "v='a'", "a[0]=1", "v+=1", "$.c=x"])
 def test_set_refuses_the_spellings_of_other_languages(pair: str) -> None:
     with pytest.raises(ValidationError):
         read_repeated(KINDS["edit_args"], "set", [pair])
+
+
+@pytest.mark.parametrize(
+    ("text", "value", "warns"),
+    [("1.20", 1.2, True), ("1e3", 1000.0, True), ("1.2", 1.2, False), ('"1.20"', "1.20", False)],
+)
+def test_set_warns_about_a_number_that_may_be_a_text(awa: Awa, caplog, *, text, value, warns):
+    ran = awa("--json", "bulk", "edit-args", "kind:a", "--set", f"v={text}", "--preview")
+    assert ran.document["spec"] == {"set": {"v": value}}
+    assert ("as a number" in ran.err + caplog.text) is warns
+
+
+def test_form_refuses_a_number_that_may_be_a_text() -> None:
+    with pytest.raises(ValidationError, match="a number or a text"):
+        KINDS["edit_args"].parse_form({"set": "v=1.20"})
 
 
 def test_set_takes_several_arguments_with_a_warning(awa: Awa, caplog) -> None:

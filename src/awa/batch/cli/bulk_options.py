@@ -7,19 +7,21 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from decimal import Decimal
 from functools import cache
 from typing import Annotated, Any, Final
 
 import typer
 
 from awa.batch.kinds import Kind
-from awa.batch.kinds.edit_args import PYTHON_VALUE
+from awa.batch.kinds.edit_args import PYTHON_VALUE, is_plain_number
 from awa.core.errors import invalid_field
 from awa.core.json import loads_strictly
 from awa.core.logs import Log
 from awa.toolkit.cli.search import complete_queue
 from awa.toolkit.cli.values import future_time, seconds, wrong
 
+_FRACTION: Final = re.compile(r"-?(0|[1-9][0-9]*)(?=[.eE])(\.[0-9]+)?([eE][-+]?[0-9]{1,3})?")
 _MORE_PAIRS: Final = re.compile(r"[,\n]\s*[^\s=,]+\s*=")
 # `--queue` and `--kind` select jobs in other commands, so a destination is `--to`.
 _NAMES: Final = {"queue": "--to", "kind": "--to", "tags": "--tag"}
@@ -151,7 +153,7 @@ def read_repeated(kind: type[Kind], field: str, texts: Iterable[str]) -> Any:
     """Return the list or object of a repeated option. Each text is read as in the kind's form,
     except that all of `--set NAME=VALUE` after the name is one value.
     """
-    texts = map(_quoted, texts) if field == "set" else texts
+    texts = (_quoted(_plain_number(text)) for text in texts) if field == "set" else texts
     parts = [kind.parse_form({field: text}).to_json()[field] for text in texts]
     if all(isinstance(part, list) for part in parts):
         return [item for part in parts for item in part]
@@ -182,6 +184,17 @@ def _text_of(pair: str) -> str | None:
     except ValueError:
         return value.strip() if name.endswith(" ") else value
     return None
+
+
+def _plain_number(pair: str) -> str:
+    """Write a value such as 1.20 as the number that it is, with a warning. A form refuses it."""
+    name, _, value = (part.strip() for part in pair.partition("="))
+    if not _FRACTION.fullmatch(value) or is_plain_number(value):
+        return pair
+    if Decimal(repr(float(value))) != Decimal(value):  # it would lose digits
+        return pair
+    log.warning("--set reads the value of %s as a number; for a text, use double quotes", name)
+    return f"{name}={float(value)!r}"
 
 
 def _quoted(pair: str) -> str:

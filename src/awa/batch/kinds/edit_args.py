@@ -90,16 +90,18 @@ def _split_pairs(given: object, info: ValidationInfo) -> object:
     return pairs
 
 
+def is_plain_number(text: str) -> bool:
+    """Return whether a fraction is written as numbers are, unlike a version such as 1.20."""
+    return text in (repr(float(text)), f"{float(text):.9f}".rstrip("0"))
+
+
 def _value_at(text: str, start: int, *, is_json: bool) -> tuple[Any, int]:
     """Return a value, and where the next pair begins. A value that isn't JSON is a text."""
     value, past = None, start
     with suppress(ValueError, RecursionError):
         value, past = STRICT.raw_decode(text, start)
     if is_json and past > start and (end := _NEXT_PAIR.match(text, past)):
-        if isinstance(value, float) and text[start:past] not in (
-            repr(value),
-            f"{value:.9f}".rstrip("0"),
-        ):
+        if isinstance(value, float) and not is_plain_number(text[start:past]):
             raise PydanticCustomError("awa", _DIGITS)
         return value, end.end()
     if text[start : start + 1] in ('"', "{", "["):
