@@ -21,6 +21,7 @@ from awa.batch.undoing.undo import preview_undo
 from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.actions import ACTIONS
 from awa.testing import drain
+from tests.batch.kinds.states import end
 from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, undone, value
 from tests.fixtures.waiting import eventually
 from tests.rules import kit as rules
@@ -288,3 +289,24 @@ async def test_retry_after_on_failed_is_announced(database_url, conn):
         await eventually(lambda: value(conn, failed))
     assert said(await preview(conn, "retry", WORK, {})) == [("compensation", 1, None)]
     assert said(await preview(conn, "retry", {"kind": "plain"}, {})) == []
+
+
+@pytest.mark.parametrize("op_kind", ["retry", "retry_from_dlq", "rerun"])
+async def test_spread_that_removes_an_expiry_is_announced(conn, runner, op_kind):
+    await conn.execute("""SELECT awa.enqueue('work', metadata => '{"_awa_expires": 3600}')""")
+    await end(conn, "default", "completed" if op_kind == "rerun" else "failed")
+    if op_kind == "retry_from_dlq":
+        await operate(conn, runner, "move_to_dlq", {}, WORK)
+    for spread_s, expected in ((60, []), (7_200, [("expiring", 1, None)])):
+        assert said(await preview(conn, op_kind, WORK, {"spread_seconds": spread_s})) == expected
+
+
+async def test_postponed_debounced_call_is_announced(database_url, conn):
+    async with awa.AsyncClient(database_url) as client:
+
+        @client.task(kind="work", debounce=awa.Debounce(key="p-{n}", seconds=600))
+        async def index(n: int): ...
+
+        await index.enqueue(7)
+    for shift_s, expected in ((-60, []), (86_400, [("debounced", 1, None)])):
+        assert said(await preview(conn, "reschedule", WORK, {"shift_seconds": shift_s})) == expected

@@ -8,6 +8,15 @@ from awa.batch.kinds.effects import Effect
 
 
 @dataclass(frozen=True, slots=True)
+class Stop:
+    """A way in which a change stops jobs for good, so that a policy for `cancel` covers it."""
+
+    why: str
+    would_run: str
+    """A cheap condition, false for a job `j` that this can't stop, or that wouldn't run anyway."""
+
+
+@dataclass(frozen=True, slots=True)
 class Case:
     """A warning about some jobs with a tie or, with `skips`, the reason for skipping them.
 
@@ -33,6 +42,7 @@ class Case:
     has_search: bool = True
     """False if the jobs needn't have the tie before the change, so no term leaves them out."""
     needs_consent: bool = False
+    stops: Stop | None = None
     if_named: bool | None = None
     """True if it only applies when the filter names the tie, and false if only when it doesn't."""
     in_rules: bool | None = None

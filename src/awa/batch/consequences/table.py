@@ -15,11 +15,12 @@ from awa.batch.consequences.cases import (
     Case,
     Cell,
     Row,
+    Stop,
     irreplaceable,
 )
 from awa.batch.consequences.flows import FLOWS
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
-from awa.core.query.ties import columns_of
+from awa.core.query.ties import TIES, columns_of
 
 _RULES_BEFORE: Final = f"awa.rules_of_job({columns_of('j')})"
 _RULES_AFTER: Final = f"awa.rules_of_job({columns_of('n')})"
@@ -40,16 +41,21 @@ def _escapes(holding: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
     )
 
 
-def _meets(action: str) -> Case:
+def _meets(action: str, stops: Stop | None = None) -> Case:
     return Case(
         f"After this change, a {action} rule will {action} {{jobs}}: awa rule show {{detail}}",
         WILL_WAIT,
         detail=f"(SELECT min(a.rule_id::text) FROM {_RULES_AFTER} a WHERE a.action = '{action}'"
         f" AND ({ENDED} OR a.rule_id NOT IN (SELECT b.rule_id FROM {_RULES_BEFORE} b)))",
         has_search=False,
+        stops=stops,
     )
 
 
+_BY_RULE: Final = Stop(
+    "a rule would cancel jobs after this change",
+    f"(SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'cancel')) AND NOT {ENDED}",
+)
 _RULED: Final[Cell] = (
     _escapes("b.holds", in_rules=False),
     _escapes(
@@ -59,16 +65,25 @@ _RULED: Final[Cell] = (
     ),
     # A hold comes before a rule that changes jobs.
     _escapes("b.holds AND b.action <> 'hold'", in_rules=True),
-    _meets("cancel"),
+    _meets("cancel", _BY_RULE),
     _meets("hold"),
 )
 
 # Equal calls with a delay or a relative expiry get times that differ by moments.
 _SAME_TIME: Final = "interval '1 minute'"
 _EXPIRY: Final = "awa.expiry_time(j.metadata, j.created_at)"
-_EXPIRES_FIRST: Final = (
-    "$tie AND awa.expiry_time(j.metadata, n.created_at) <= greatest(now(), n.run_at)"
+_NEW_EXPIRY: Final = "awa.expiry_time(j.metadata, n.created_at)"
+_EXPIRES_FIRST: Final = f"$tie AND {_NEW_EXPIRY} <= greatest(now(), n.run_at)"
+_EXPIRES_IN_SPREAD: Final = (
+    f"n.spread_s > 0 AND $tie AND {_NEW_EXPIRY} > greatest(now(), n.run_at)"
+    f" AND {_NEW_EXPIRY} <= greatest(now(), n.run_at) + make_interval(secs => n.spread_s)"
 )
+_BY_EXPIRY: Final = Stop(
+    "jobs can expire before their new time",
+    f"{TIES['expiring'].sql} AND NOT {ENDED} AND {_EXPIRY} > greatest(now(), j.run_at)",
+)
+# The worker that cancels an expired job replaces its limit with null.
+_HAS_EXPIRED: Final = "j.state = 'cancelled' AND j.metadata -> '_awa_expires' = 'null'"
 _HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
 
 _RUNS_TWICE: Final = Case(
@@ -157,12 +172,22 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "The time in `expires` has passed for {jobs}. Running them again removes that "
                 "limit.",
-                f"{_EXPIRES_FIRST} AND {_HAS_OWN_EXPIRY}",
+                f"{_EXPIRES_FIRST} AND {_HAS_OWN_EXPIRY} OR $tie AND {_HAS_EXPIRED}",
             ),
             Case(
                 "Celery will revoke {jobs} instead of running them, because the time in `expires` "
                 "has passed.",
                 f"{_EXPIRES_FIRST} AND NOT {_HAS_OWN_EXPIRY}",
+            ),
+            Case(
+                "Because of the spread, {jobs} can be due after the time in `expires`. That "
+                "removes the limit.",
+                f"{_EXPIRES_IN_SPREAD} AND {_HAS_OWN_EXPIRY}",
+            ),
+            Case(
+                "Because of the spread, {jobs} can be due after the time in `expires`. Celery then "
+                "revokes them.",
+                f"{_EXPIRES_IN_SPREAD} AND NOT {_HAS_OWN_EXPIRY}",
             ),
         ),
         RESTORES: (Case("{jobs} will have expired, and won't run.", _EXPIRES_FIRST),),
@@ -171,12 +196,13 @@ TABLE: Final[dict[str, Row]] = {
                 "{jobs} will expire before the new time, and won't run.",
                 _EXPIRES_FIRST,
                 in_rules=False,
+                stops=_BY_EXPIRY,
             ),
             Case(
                 "Because of the spread, {jobs} can expire before the new time, and then won't run.",
-                f"$tie AND {_EXPIRY} > greatest(now(), n.run_at) AND {_EXPIRY}"
-                " <= greatest(now(), n.run_at) + make_interval(secs => n.spread_s)",
+                _EXPIRES_IN_SPREAD,
                 in_rules=False,
+                stops=_BY_EXPIRY,
             ),
             Case("{jobs} can expire while held, and then won't run.", in_rules=True),
         ),
@@ -223,7 +249,15 @@ TABLE: Final[dict[str, Row]] = {
                 f"n.has_new_args AND NOT {ENDED} AND $tie",
             ),
         ),
-        STOPS | DELETES | MOVES | TIMES: CARRIES,
+        TIMES: (
+            Case(
+                "This postpones {jobs} of debounced calls. A later call with the same key replaces "
+                "the new time with its own.",
+                "(n.run_at > greatest(now(), j.run_at) OR n.spread_s > 0) AND $tie",
+                in_rules=False,
+            ),
+        ),
+        STOPS | DELETES | MOVES: CARRIES,
     },
     **FLOWS,
     "duplicate": {

@@ -42,6 +42,7 @@ CIRCUMSTANCES = values(
     has_new_args="false", has_new_limit="false", is_replaced="false", spread_s="0::float8"
 )
 """What the table has to know about a change besides the new values, with the defaults."""
+SPREAD = values(spread_s="%(spread_s)s::float8")
 RELOCATED = values(
     queue="coalesce(%(to_queue)s::text, j.queue)",
     priority="coalesce(%(to_priority)s::smallint, j.priority)",

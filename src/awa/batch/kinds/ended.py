@@ -9,6 +9,7 @@ from awa.batch.kinds.base import (
     Priority,
     QueueName,
     Read,
+    Sentences,
     Spread,
     check_due_times,
     past_warnings,
@@ -17,7 +18,7 @@ from awa.batch.kinds.base import (
     spread_words,
 )
 from awa.batch.kinds.changes import DEAD_LETTER, DUE, GONE, Changes
-from awa.batch.kinds.effects import RELOCATED, Effect, values
+from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
 from awa.batch.kinds.retry import Retry, retry_warnings
 from awa.batch.kinds.sources import DEAD_LETTERS, FAILED, FAILED_OR_CANCELLED
 from awa.core.checks import check_dlq_reason
@@ -77,6 +78,7 @@ class RetryFromDlq(EndedKind):
         attempt="0::smallint",
         run_at="greatest(%(to_run_at)s::timestamptz, now())",
         **RELOCATED,
+        **SPREAD,
     )
     source = DEAD_LETTERS
     expects_conflicts = True
@@ -141,6 +143,10 @@ class Discard(EndedKind):
     undoable = leads_to_runs = False
     for_dead_letters: ClassVar[str | None] = "purge_dlq"
     descendants = "cancelled"
+    relatives: ClassVar[Sentences] = {
+        "open": "Unless they are running, {open} of the selected workflows will be cancelled for "
+        "good, with their own descendants.",
+    }
 
     def params(self) -> dict[str, Any]:
         return {"eligible": sorted(self.eligible), "letters": self.source.letters}

@@ -15,7 +15,7 @@ from awa.batch.kinds.base import (
     spread_words,
 )
 from awa.batch.kinds.changes import DUE, Changes
-from awa.batch.kinds.effects import RELOCATED, Effect, values
+from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
 from awa.batch.kinds.sources import COMPLETED, UNDONE_COPIES
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
@@ -40,6 +40,7 @@ class Rerun(Kind):
         created_at="now()",
         run_at="now()",
         **RELOCATED,
+        **SPREAD,
     )
     eligible = frozenset({JobState.COMPLETED})
     source = COMPLETED

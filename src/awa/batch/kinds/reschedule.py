@@ -16,7 +16,7 @@ from awa.batch.kinds.base import (
     spread_words,
 )
 from awa.batch.kinds.changes import DUE, Changes
-from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.effects import SPREAD, Effect, values
 from awa.core.query.filter import Moment
 from awa.core.units.formatting import format_span
 
@@ -36,7 +36,7 @@ class Reschedule(Kind):
     after = values(
         run_at="coalesce(%(to_run_at)s::timestamptz,"
         " greatest(j.run_at, now()) + make_interval(secs => %(shift_s)s::float8))",
-        spread_s="%(spread_s)s::float8",
+        **SPREAD,
     )
     sql = "reschedule"
     holds_by_default = True

@@ -15,7 +15,7 @@ from awa.batch.kinds.base import (
     spread_words,
 )
 from awa.batch.kinds.changes import DUE, Changes
-from awa.batch.kinds.effects import Effect, values
+from awa.batch.kinds.effects import SPREAD, Effect, values
 from awa.batch.kinds.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.query import variants
 from awa.core.states import JobState
@@ -41,7 +41,7 @@ class Retry(Kind):
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
     effect = Effect.RERUNS
-    after = values(state="'available'", run_at="now()")
+    after = values(state="'available'", run_at="now()", **SPREAD)
     sql = "retry"
     eligible = frozenset({JobState.FAILED, JobState.CANCELLED, JobState.RETRYABLE})
     source = RETRIABLE
@@ -53,6 +53,8 @@ class Retry(Kind):
     relatives: ClassVar[Sentences] = {
         "failed": "The selected workflows continue from their journals. Before that, {failed} that "
         "didn't complete will run again.",
+        "expired": "The time in `expires` has passed for {expired} of the selected workflows. "
+        "Running them again removes that limit.",
         "letters": "The dead letter queue has {letters} of the selected workflows. Retry them "
         "first, or their workflows see the failure again.",
     }

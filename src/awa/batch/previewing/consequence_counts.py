@@ -75,6 +75,16 @@ async def _count_group(
     return [replace(c, jobs=min(c.jobs * step, hinted), is_estimate=True) for c in counted]
 
 
+async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | None:
+    """Return how a change stops some job for good, or None. It never uses a sample."""
+    for stop in dict.fromkeys(applied.case.stops for applied in change.cases):
+        if stop is not None:
+            cases = [applied for applied in change.cases if applied.case.stops == stop]
+            if any(c.jobs for c in await _read(conn, change, jobs, cases, hint=stop.would_run)):
+                return stop.why
+    return None
+
+
 async def of_job(
     conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id: int
 ) -> list[Counted]:

@@ -17,7 +17,7 @@ from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
 from awa.batch.previewing import consequence_counts as cases
 from awa.batch.previewing import consequence_words as words
-from awa.batch.previewing import lists, relatives
+from awa.batch.previewing import indirect_stops, lists, relatives
 from awa.batch.records.arguments import shown_sample
 from awa.batch.records.parts import refuse_old_ids, total
 from awa.batch.rows import Estimate, FilterCost, Preview
@@ -80,6 +80,7 @@ SAMPLE_ROWS: Final = 10
 BREAKDOWN_MAX_VALUES: Final = 100
 INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
+_APPROVAL: Final = "Somebody else must approve this operation, because "
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +92,8 @@ class Part:
     counted: list[cases.Counted]
     findings: Sequence[str] = ()
     """The kind's own warnings, whose numbers can't be added to those of other databases."""
+    why: str | None = None
+    """The reason for an approval that only the jobs give."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
@@ -202,6 +205,7 @@ def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
     findings = remarks.by_database({name: part.findings for name, part in parts.items()})
     counted = [case for part in parts.values() for case in part.counted]
     change = next(iter(parts.values())).change
+    findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
     return words.added_to(seen | {"warnings": seen["warnings"] + findings}, change, counted)
 
 
@@ -247,8 +251,8 @@ async def with_policy(target: Target, seen: Preview) -> Preview:
     descendants = seen["descendants"] or 0
     if why := await approval.reason_for(reachable, seen, seen["total_matched"] + descendants):
         why += f", counting {quantity(descendants, 'descendant')}" if descendants else ""
-        warning = f"Somebody else must approve this operation, because {why}."
-        return seen | {"warnings": [*seen["warnings"], warning]}
+        others = [text for text in seen["warnings"] if not text.startswith(_APPROVAL)]
+        return seen | {"warnings": [*others, f"{_APPROVAL}{why}."]}
     return seen
 
 
@@ -294,6 +298,9 @@ async def preview_candidates(
         token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
+        why = None
+        if descendants is not None and not change.is_rule:
+            why = await indirect_stops.reason(conn, subject, jobs, descendants)
         sample = await _sample(conn, change, jobs, has_skips=count.skipped > 0)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
@@ -322,7 +329,7 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": until,
     }
-    return Part(seen, change, counted, warnings)
+    return Part(seen, change, counted, warnings, why)
 
 
 async def _sample(

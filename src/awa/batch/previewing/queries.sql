@@ -11,3 +11,8 @@ SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN '
            AND %(letters)s <> EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id))
  GROUP BY j.state
  ORDER BY j.state
+
+
+-- name: policy_for_cancel
+-- Returns why the policy requires an approval of every cancellation, or null.
+SELECT awa.approval_reason('cancel', NULL, NULL, NULL)

@@ -10,7 +10,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.units.formatting import quantity
 
-_NOUNS: Final = {"workflows": "workflow", "on_cancel": "job"}
+_NOUNS: Final = {"workflows": "workflow", "on_cancel": "job", "expired": "descendant"}
 _UNCOUNTED: Final = "The children of the workflows among these jobs could not be counted in time."
 
 

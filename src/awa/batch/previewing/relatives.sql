@@ -9,7 +9,7 @@ SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found
 -- index: that of {jobs}; those of awa.open_steps; finished_jobs_failed_children
 -- bound: as selecting/preview_counts; the caller sets a short statement timeout
 -- params: those of the filter
-WITH started AS MATERIALIZED (
+WITH RECURSIVE started AS MATERIALIZED (
     SELECT awa.with_journal(ARRAY(
         SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter})) AS ids
 ), steps AS MATERIALIZED (
@@ -20,9 +20,20 @@ WITH started AS MATERIALIZED (
            SELECT count(*) AS ended,
                   count((SELECT true FROM awa.dlq_entries q WHERE q.job_id = f.job_id)) AS letters
              FROM awa.finished_jobs f WHERE f.parent_step = s.step_id AND f.state <> 'completed') e
+), revived(id, has_expired) AS (
+    SELECT unnest(w.ids), false FROM started w
+    UNION
+    SELECT f.* FROM revived r CROSS JOIN LATERAL awa.open_steps(ARRAY[r.id]) s
+     CROSS JOIN LATERAL (
+           SELECT x.job_id, awa.is_expired(x.metadata, x.created_at, now())
+                            OR x.state = 'cancelled' AND x.metadata -> '_awa_expires' = 'null'
+             FROM awa.finished_jobs x
+            WHERE x.parent_step = s.step_id AND x.state <> 'completed'
+              AND x.metadata ?| '{{_awa_workflow,_awa_expires}}' OFFSET 0) f
 )
 SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
        (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
+       (SELECT count(*) FROM revived r WHERE r.has_expired) AS expired,
        (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
        (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
        (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters

@@ -21,7 +21,7 @@ from awa.batch.erasing import last_phase
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
-from awa.batch.previewing import relatives
+from awa.batch.previewing import indirect_stops, relatives
 from awa.batch.records import read as batch
 from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_chunk
 from awa.batch.running.order import Earlier
@@ -139,8 +139,8 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
 async def _needs_approval_now(
     conn: Connection, operation: BatchOperation, parsed: ParsedOperation
 ) -> bool:
-    """Apply the approval policy to an operation that SQL has submitted, or whose workflows have
-    started more children while it waited.
+    """Apply the approval policy to an operation that SQL has submitted, or whose jobs have changed
+    while it waited: they have more children, or are nearer to their expiry.
     """
     jobs, subject = candidates(parsed.spec, parsed.filter), parsed.subject
     counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
@@ -150,10 +150,11 @@ async def _needs_approval_now(
         return await apply_policy(conn, operation.id, subject, jobs)
     only = None if operation.confirmed is None else operation.id
     descendants = await relatives.descendants(conn, subject, jobs.read, only)
-    if descendants <= known:
+    why = await indirect_stops.reason(conn, subject, jobs, descendants)
+    if descendants <= known and why is None:
         return False
     stored = None if only is None else approval.counts_of(operation.approval)
-    return await apply_policy(conn, operation.id, subject, jobs, stored=stored)
+    return await apply_policy(conn, operation.id, subject, jobs, stored=stored, why=why)
 
 
 async def scan(

@@ -21,7 +21,7 @@ from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
 from awa.batch.operation import SubmitOptions
-from awa.batch.previewing import relatives
+from awa.batch.previewing import indirect_stops, relatives
 from awa.batch.previewing.preview import PREVIEW_MAX_MS
 from awa.batch.selecting import plan
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
@@ -192,6 +192,7 @@ async def apply_policy(
     counts = stored or await jobs.read(conn, jobs.counts)
     only = operation_id if stored and subject.op_kind != UNDO else None
     descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    why = why or await indirect_stops.reason(conn, subject, jobs, descendants)
     if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
         await approval.note_preview(conn, operation_id, counts, descendants)
         return False

@@ -19,7 +19,7 @@ from psycopg.types.json import Jsonb
 from awa.batch import wording
 from awa.batch.gates import approval
 from awa.batch.gates.trial import JOBS_DEFAULT
-from awa.batch.previewing import lists
+from awa.batch.previewing import indirect_stops, lists
 from awa.batch.records import read
 from awa.batch.records.parts import (
     get,
@@ -126,6 +126,8 @@ class _Checked:
     descendants: int = 0
     plan_token: str | None = None
     subject: Row = field(default_factory=dict)
+    why: str | None = None
+    """The reason for an approval that only the jobs give."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +223,8 @@ class Rounds:
             return None
         jobs += sum(part.descendants for part in checked.results.values())
         reachable = only(self.databases, checked.results)
-        return await approval.reason_for(reachable, subjects[0], jobs, uncounted)
+        why = await approval.reason_for(reachable, subjects[0], jobs, uncounted)
+        return why or next((part.why for part in checked.results.values() if part.why), None)
 
     async def check(self, targets: Databases, plan_token: str | None) -> Gathered[_Checked]:
         """Run the first round, which changes nothing."""
@@ -245,11 +248,14 @@ class Rounds:
                     return replace(checked, is_planned=False)
                 recorded = await submission.insert(conn, tokens[name]) if tokens else None
                 params = submission.params
-                if has_policy:
-                    checked = replace(checked, subject=submission.for_policy)
                 if has_policy or params["max_jobs"] is not None or params["trial"]:
                     jobs, descendants = await submission.count(conn, recorded)
                     checked = replace(checked, jobs=jobs, descendants=descendants)
+                if has_policy:
+                    why = await indirect_stops.reason(
+                        conn, submission.subject, submission.candidates, checked.descendants
+                    )
+                    checked = replace(checked, subject=submission.for_policy, why=why)
             return checked
 
         gathered = await gather({name: targets[name] for name in policies.results}, check_one)
