@@ -75,6 +75,13 @@ async def test_preview_of_jobs_without_ties_counts_no_case(conn, op_kind, monkey
     assert said(await preview(conn, op_kind, WORK, KINDS[op_kind].example())) == []
 
 
+async def test_preview_of_plain_cancelled_jobs_reads_them_for_no_case(conn, runner, monkeypatch):
+    await add_jobs(conn, 2)
+    await operate(conn, runner, "cancel", {}, WORK)
+    monkeypatch.setattr(count, "_read", None)
+    assert said(await preview(conn, "retry", WORK, {})) == [("cancelled", 2, None)]
+
+
 async def test_retry_skips_duplicates_unless_they_are_selected(conn, runner):
     _, first, _ = await add_jobs(conn, 3)
     await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)

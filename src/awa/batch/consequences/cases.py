@@ -43,6 +43,8 @@ class Case:
     """False if the jobs needn't have the tie before the change, so no term leaves them out."""
     needs_consent: bool = False
     stops: Stop | None = None
+    is_usual: bool = False
+    """True if `when` is only the tie, and so many jobs have it that it gets a hint of its own."""
     if_named: bool | None = None
     """True if it only applies when the filter names the tie, and false if only when it doesn't."""
     in_rules: bool | None = None

@@ -53,6 +53,8 @@ class Group:
     cases: tuple[Applied, ...]
     is_costly: bool = False
     is_skipping: bool = False
+    is_exact: bool = False
+    """True if the only case applies to every job with the hint that isn't skipped."""
 
 
 def cases_of(effects: Effect) -> Iterator[Applied]:
@@ -86,7 +88,8 @@ class Change:
         """The cases by the statement that counts them."""
         cheap = [applied for applied in self.cases if applied.hint is None]
         skips = tuple(applied for applied in cheap if applied.case.skips)
-        warnings = tuple(applied for applied in cheap if not applied.case.skips)
+        usual = [(applied,) for applied in cheap if applied.case.is_usual]
+        warnings = tuple(a for a in cheap if not (a.case.skips or a.case.is_usual))
         costly = defaultdict(list)
         for applied in self.cases:
             if applied.hint is not None:
@@ -94,6 +97,7 @@ class Change:
         groups = [
             Group(_any_tie(skips), skips, is_skipping=True),
             Group(_any_tie(warnings), warnings),
+            *(Group(_any_tie(cases), cases, is_exact=True) for cases in usual),
             *(Group(hint, tuple(cases), is_costly=True) for hint, cases in costly.items()),
         ]
         return [group for group in groups if group.cases]
@@ -102,7 +106,10 @@ class Change:
     def hints(self) -> str:
         """The SQL for a number with a bit for each group whose hint the job `j` passes."""
         bits = (f"CASE WHEN {g.hint} THEN {1 << n} ELSE 0 END" for n, g in enumerate(self.groups))
-        return f"({' + '.join(bits) or '0'})"
+        hints = " + ".join(bits) or "0"
+        # For the many jobs without metadata, the planner evaluates most of the tests in advance.
+        plain = hints.replace("j.metadata", "'{}'::jsonb")
+        return f"(CASE WHEN j.metadata = '{{}}' THEN {plain} ELSE {hints} END)"
 
     @property
     def skips_jobs(self) -> bool:

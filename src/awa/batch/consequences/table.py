@@ -280,6 +280,7 @@ TABLE: Final[dict[str, Row]] = {
                 "This includes {jobs}, which somebody may have stopped on purpose.",
                 noun="cancelled job",
                 needs_consent=True,
+                is_usual=True,
                 if_named=False,
             ),
         ),

@@ -47,9 +47,13 @@ async def count(
     if jobs.before_comparison:  # its skips, and the jobs that it keeps, aren't among the jobs
         rows = await with_hints(change, jobs.before_comparison).read(conn, "consequences/hints")
         hints = {row["hints"]: row["jobs"] for row in rows}
-    counted = []
+    counted, may_skip = [], False  # the group of the skips comes first
     for number, group in enumerate(change.groups):
-        if hinted := sum(n for bits, n in hints.items() if int(bits) >> number & 1):
+        hinted = sum(n for bits, n in hints.items() if int(bits) >> number & 1)
+        if hinted and group.is_exact and not may_skip:
+            counted += [Counted(applied, hinted) for applied in group.cases]
+        elif hinted:
+            may_skip |= group.is_skipping
             counted += await _count_group(conn, change, group, jobs, hinted=hinted, total=total)
     return counted
 
