@@ -3,9 +3,10 @@
 import asyncio
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from celery import Task
+from celery import Task, signals
 from celery.exceptions import Ignore, Reject, Retry
 
 from tests.contrib.celery.shop import app, hang, note
@@ -69,3 +70,14 @@ def retry_quietly(self, way):
     if way == "ignored":
         raise Ignore
     return asked if way == "returned" else None
+
+
+@app.task(name="hang_until_postrun", shared=False)
+def hang_until_postrun():
+    hang()
+
+
+@signals.task_postrun.connect(sender=hang_until_postrun)
+def _read_state(task_id, **_):
+    with ThreadPoolExecutor(1) as other:  # as another program would
+        note(task_id, "reads", other.submit(lambda: app.AsyncResult(task_id).state).result())

@@ -50,6 +50,13 @@ def test_a_task_at_its_time_limit_is_not_repeated_if_on_failure_raises(working):
     assert ending(working, result)[:3] == ("failed", 1, "TimeLimitExceeded")
 
 
+@pytest.mark.long
+def test_task_postrun_can_read_the_failure_at_a_hard_time_limit(working):
+    result = hooked.hang_until_postrun.apply_async(time_limit=2)
+    assert ending(working, result)[:3] == ("failed", 1, "TimeLimitExceeded")
+    assert working.notes(result.id) == ["reads FAILURE"]
+
+
 @pytest.mark.skipif(VERSION < (5, 7), reason="needs a Celery that passes on the Reject of a hook")
 def test_a_task_that_runs_again_after_its_hooks_publishes_its_next_task_once(working):
     last = (hooked.charge_late.s(hook="on_success", does="requeue") | total.s("once")).delay()

@@ -15,6 +15,10 @@ class Ended(SystemExit):
     """Ends a task. As with Celery's SIGTERM, its `finally` blocks run before its process exits."""
 
 
+class TimedOut(Ended):
+    """Ends a task at its hard time limit."""
+
+
 _due: Final[list[type[BaseException]]] = []
 
 
@@ -56,7 +60,7 @@ def interruptible(
         interrupt(SoftTimeLimitExceeded)
 
     timers = [threading.Timer(soft_s, at_soft_limit)] if soft_s else []
-    timers += [threading.Timer(hard_s, interrupt, [Ended])] if hard_s else []
+    timers += [threading.Timer(hard_s, interrupt, [TimedOut])] if hard_s else []
     try:
         _Task.is_running = True
         for timer in timers:

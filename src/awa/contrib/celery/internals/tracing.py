@@ -34,7 +34,7 @@ from awa.contrib.celery.internals import hooks
 from awa.contrib.celery.internals.control import requested_signal
 from awa.contrib.celery.internals.differences import NO_BATCHES, is_batched
 from awa.contrib.celery.internals.hooks import call_hook
-from awa.contrib.celery.internals.interrupts import interruptible
+from awa.contrib.celery.internals.interrupts import TimedOut, interruptible
 from awa.contrib.celery.internals.reports import Call, Report, error_of, failed, report_of
 from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.internals.steps import HostedWorker
@@ -145,15 +145,33 @@ class Tracer:
         return request
 
     def _limits(self, task: Any, request: dict[str, Any], own: Any) -> Any:
-        hard_s, soft_s = request["timelimit"] or (None, None)
+        _, soft_s = request["timelimit"] or (None, None)
         soft_s = soft_s or task.soft_time_limit or self.worker.soft_time_limit
-        hard_s = hard_s or task.time_limit or self.worker.time_limit
+        hard_s = self._hard_limit(task, request["timelimit"])
 
         def on_soft() -> None:
             if own is not None:
                 call_hook(own.on_timeout, True, soft_s)
 
         return interruptible(soft_s, hard_s, on_soft)
+
+    def _hard_limit(self, task: Any, limits: Any) -> Any:
+        return (limits and limits[0]) or task.time_limit or self.worker.time_limit
+
+    def _store_timeout(self, task: Any, attempt: Running) -> None:
+        """Store the failure at a hard time limit before this process sends `task_postrun`.
+
+        The main process reports it afterwards, with all other hooks. A `Request` of the
+        application may choose another outcome there.
+        """
+        request = task.request
+        is_certain = task.Request == hooks.USUAL_REQUEST and not attempt.is_probe
+        is_ignored = task.ignore_result or request.ignore_result
+        is_kept = task.store_errors_even_if_ignored or not is_ignored
+        if is_certain and is_kept and hooks.has_receivers(task, [signals.task_postrun]):
+            problem = TimeLimitExceeded(self._hard_limit(task, request.timelimit))
+            attempt.is_recording, attempt.is_in_function = True, False
+            call_hook(task.backend.mark_as_failure, request.id, problem)
 
     def announce(self, call: Call) -> None:
         """Send the signal `task_received`. Arguments that can't be read are reported by `run`."""
@@ -323,6 +341,10 @@ class Tracer:
                 with attempt.limits:
                     value = function(*args, **kwargs)
             except TaskPredicate:
+                raise
+            except TimedOut:
+                if attempt.retry is None:
+                    self._store_timeout(task, attempt)
                 raise
             except Exception as problem:
                 attempt.cause = problem
