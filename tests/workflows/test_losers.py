@@ -95,9 +95,12 @@ async def test_refund_waits_for_the_handler_of_a_child(client, way):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("has_removed_call", [False, True])
 @pytest.mark.parametrize("way", ["step", "child"])
-async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(client, way):
-    bank, is_done = Bank(client, "task"), asyncio.Event()
+async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(
+    client, way, has_removed_call
+):
+    bank, is_done, is_deployed = Bank(client, "task"), asyncio.Event(), not has_removed_call
 
     @client.task(queue="bank")
     async def refund() -> None:
@@ -113,9 +116,15 @@ async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(client,
 
     @client.workflow(queue="bank")
     async def beside():
+        if not is_deployed:
+            await awa.receive("old", timeout=600)
         await awa.gather(pay_or_refund(), awa.step(report))
 
     job = await beside.enqueue()
+    if has_removed_call:
+        await drain(client, "bank")
+        is_deployed = True
+        await client.signal(job, "old")
     try:
         await client.start([("bank", 3)])
         await eventually(lambda: bank.charges)

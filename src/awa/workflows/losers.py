@@ -38,7 +38,8 @@ def stop_for_losers(replay: Replay, losers: list[Entry]) -> None:
         return
     # A replay can't stop before its steps end, and one that races this branch may never do so.
     if any(not (step.done() or step.cancelling()) for step in replay.running):
-        if not replay.host.verifies and not replay.unreached.entries:
+        # With suspects, a probe comes before the next effect, and the next replay gets here again.
+        if not replay.host.verifies and (replay.is_probed or not replay.unreached.suspects()):
             for entry in losers:
                 replay.add(entry)
             replay.add_round()
