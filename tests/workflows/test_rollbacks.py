@@ -173,6 +173,44 @@ async def by_class(app):
         await charge(app)
 
 
+async def none_guard(app):
+    if await awa.step(print) is None:
+        raise awa.TerminalError("unknown customer")
+    await charge(app)
+
+
+async def field_guard(app):
+    customer = await awa.step(dict)
+    await awa.step(is_fraud)
+    if customer["address"] is None or customer["risk"] > 5:
+        raise ValueError(f"can't ship to {customer['id']}")
+    await charge(app)
+
+
+async def none_skips(app):
+    if (await awa.step(dict)).get("payment") is not None:
+        await charge(app)
+
+
+async def effect_and_failure(app):
+    if await awa.step(is_fraud):
+        await app.mail.options(step="charge").run("charge")
+        raise awa.TerminalError("fraud")
+    await charge(app)
+
+
+async def crash_hides_effect(app):
+    if amount := await awa.step(int):
+        await app.mail.options(step="charge").run(amount**2)
+    else:
+        await charge(app)
+
+
+async def only_failure(app):
+    await awa.step(is_fraud)
+    raise awa.TerminalError("closed")
+
+
 async def by_key(app):
     if await awa.step(str) not in {"paid", "free"}:
         await charge(app)
@@ -182,7 +220,9 @@ async def by_key(app):
     ("body", "is_safe"),
     [(body, True) for body in (unused, passed_on, tolerated, extended)]
     + [(body, False) for body in (renamed, switched, fallback, other_arguments)]
-    + [(body, False) for body in (condition, optional, polled, second_choice, skipped_by_error)]
+    + [(body, True) for body in (condition, none_guard, field_guard)]
+    + [(body, False) for body in (none_skips, effect_and_failure, crash_hides_effect, only_failure)]
+    + [(body, False) for body in (optional, polled, second_choice, skipped_by_error)]
     + [(body, False) for body in (by_identity, by_class, by_key)],
 )
 async def test_strict_check_accepts_only_added_calls(app, client, body, is_safe):

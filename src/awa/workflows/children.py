@@ -230,6 +230,8 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
         else:
             entry.digest = _digest(replay, first, first.number, len(series))
         entry.function, entry.compensates = first.task.kind, replay.is_compensating()
+        if replay.unreached.entries:
+            replay.unreached.new_keys.add(first.key)
         if not first.is_named and (replay.unreached.entries or replay.unreached.displaced):
             each = replay.digests[first.name][first.number - 1 : series[-1].number]
             alike = {entry.digest, *(combined([one]) for one in each)}

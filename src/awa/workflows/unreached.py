@@ -55,6 +55,7 @@ class Unreached:
         self.is_shuffled = False
         self.taken_over: dict[str, str] = {}  # by key, the other call that has got its entry
         self.longer_sleeps: set[str] = set()  # the keys without their count
+        self.new_keys: set[str] = set()  # of the calls that were made while there were entries
         self._repeats: dict[str, str] = {}  # new calls, by the recorded call that they equal
         self._by_signature: dict[CallSignature, list[str]] | None = None
         for entry in entries:
@@ -68,6 +69,7 @@ class Unreached:
 
     def note_new(self, key: str, signatures: Iterable[CallSignature]) -> None:
         """Note a new call, which may be a recorded one that has moved."""
+        self.new_keys.add(key)
         if self._by_signature is None:
             self._by_signature = {}
             for recorded, entry in self.entries.items():
