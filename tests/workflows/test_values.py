@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import IntEnum, StrEnum
-from typing import Any
+from typing import Any, NotRequired, Required, TypedDict
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -261,3 +261,32 @@ async def test_calls_in_another_order_stop_before_an_effect(client, way, recorde
     await client.signal(job, "go")
     error = (await drain(client))[0].exception
     assert (type(error), "sort it" in error.hint, used) == (awa.WorkflowChanged, True, [])
+
+
+class InvoiceLine(TypedDict):
+    price: Decimal
+    note: NotRequired[str]
+
+
+class Invoice(TypedDict, total=False):
+    lines: Required[list[InvoiceLine]]
+    replaces: "Invoice | None"
+
+
+@pytest.mark.parametrize("source", ["step", "child", "signal"])
+async def test_typed_dict_of_the_standard_library(offline, source):
+    invoice = {"lines": [{"price": Decimal("1.50")}], "replaces": {"lines": []}}
+
+    def issue() -> Invoice | None:
+        return invoice
+
+    child = offline.task(issue)
+
+    @offline.workflow
+    async def flow():
+        if source == "signal":
+            return repr(await awa.receive("invoice", Invoice))
+        return repr(await (awa.step(issue) if source == "step" else child.run()))
+
+    ran = await run_job(offline, flow, signals={"invoice": invoice}, children={child: invoice})
+    assert ran.returned == repr(invoice)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import json
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, timedelta
@@ -34,6 +35,7 @@ from awa.workflows.exact import classes_of, has_classes, in_zone, is_same
 from awa.workflows.payloads import fields_by_key, unknown_keys
 from awa.workflows.private import differences, private_of, put_private
 from awa.workflows.typed import build
+from awa.workflows.typed_dicts import with_usable_typed_dicts
 
 CACHED_MAX_FUNCTIONS: Final = 2_048
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
@@ -121,6 +123,13 @@ class Stored(NamedTuple):
     value: Any
 
 
+def _usable(hint: Any) -> Any:
+    try:
+        return hint if sys.version_info >= (3, 12) else with_usable_typed_dicts(hint, {})
+    except NameError as problem:
+        raise ValueError(f"the type of a key can't be resolved: {problem}") from None
+
+
 class Reader:
     """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
 
@@ -133,9 +142,12 @@ class Reader:
         self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
-            self.adapter = pydantic.TypeAdapter(hint)
-        except pydantic.PydanticUserError:
-            raise ValueError(f"the type {self._name} has no JSON form") from None
+            self.adapter = pydantic.TypeAdapter(_usable(hint))
+        except pydantic.PydanticUserError as problem:
+            reason = ""
+            if problem.code == "typed-dict-version":  # in a field of another class
+                reason = " before Python 3.12, unless its TypedDict is from typing_extensions"
+            raise ValueError(f"the type {self._name} has no JSON form{reason}") from None
         self._validator = self.adapter.validator
         self.annotation = Annotation(self.adapter.core_schema)
 

@@ -1,0 +1,34 @@
+"""Before Python 3.12, pydantic accepts only the `TypedDict` of `typing_extensions`."""
+
+from __future__ import annotations
+
+import typing
+from types import GenericAlias, UnionType
+from typing import Annotated, Any, NotRequired, Required, Union, get_args, get_origin
+
+import typing_extensions
+
+
+def with_usable_typed_dicts(hint: Any, made: dict[type, Any]) -> Any:
+    """Return an annotation with an equal class for each TypedDict. Raises NameError."""
+    if typing.is_typeddict(hint):
+        return made.get(hint) or _equal_class(hint, made)
+    origin, arguments = get_origin(hint), get_args(hint)
+    usable = tuple(with_usable_typed_dicts(argument, made) for argument in arguments)
+    if usable == arguments:
+        return hint
+    if origin in (Required, NotRequired):
+        return origin[usable[0]]
+    if origin is Annotated:
+        return origin[usable]
+    return Union[usable] if origin in (Union, UnionType) else GenericAlias(origin, usable)  # noqa: UP007
+
+
+def _equal_class(given: Any, made: dict[type, Any]) -> Any:
+    hints = typing.get_type_hints(given, include_extras=True)
+    optional = given.__optional_keys__
+    keys = {name: NotRequired[Any] if name in optional else Any for name in hints}
+    # The types come afterwards, because they may refer to the class itself.
+    made[given] = equal = typing_extensions.TypedDict(given.__name__, keys)  # type: ignore[operator]
+    equal.__annotations__ |= {name: with_usable_typed_dicts(hints[name], made) for name in hints}
+    return equal
