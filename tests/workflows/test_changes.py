@@ -268,3 +268,41 @@ async def test_value_without_an_annotation_is_shown_plainly(app, client):
     value = uuid4()
     await app.start(lambda app: awa.step(lambda: value))
     assert (await client.get_workflow(app.job.id))["steps"][0]["value"] == str(value)
+
+
+def two_versions(old: str, new: str):
+    """Return the functions of a workflow that makes these calls of `send` before it waits."""
+    source = "async def flow():\n {}\n await awa.receive('go')\n await awa.step(lambda: send('c'))"
+    sent = []
+    scopes = [{"awa": awa, "send": sent.append, "__name__": __name__} for _ in range(2)]
+    for calls, scope in zip((old, new), scopes, strict=True):
+        steps = [f"await awa.step(lambda: send('{text}'))" for text in calls]
+        exec(source.format("; ".join(steps)), scope)
+    return sent, *(scope["flow"] for scope in scopes)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_edit"),
+    [
+        ("a", "A", True),
+        ("ab", "AB", True),
+        ("a", "", False),
+        ("a", "ba", False),
+        ("ab", "ba", False),
+    ],
+)
+async def test_lambda_can_be_edited_but_not_replaced_by_a_neighbour(
+    client, database_url, caplog, *, old, new, is_edit
+):
+    sent, before, after = two_versions(old, new)
+    job = await client.workflow(before).enqueue()
+    await drain(client, reraise=True)
+    async with awa.AsyncClient(database_url) as deployed:
+        deployed.workflow(after)
+        await deployed.signal(job, "go")
+        error = (await drain(deployed))[0].exception
+    if is_edit:
+        assert (error, sent) == (None, [*old, "c"])
+        assert "<lambda>#1 for an edited lambda" in caplog.text
+    else:
+        assert (type(error), sent) == (awa.WorkflowChanged, [*old])

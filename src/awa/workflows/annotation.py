@@ -40,7 +40,9 @@ class Annotation:
         nodes = list(_nodes(schema))
         self.names = {node["cls"].__name__ for node in nodes if node["type"] in _CLASSES}
         self.has_private = any(
-            getattr(node.get("cls"), "__private_attributes__", None) for node in nodes
+            getattr(node.get("cls"), name, None)
+            for node in nodes
+            for name in ("__private_attributes__", "__post_init__")
         )
         self.has_factories = self.has_private or any(
             node.get("default_factory") not in _CONSTANT_FACTORIES for node in nodes

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from contextlib import suppress
+from types import CellType
+from typing import Any, ClassVar, Final, TypeAlias
 
 from awa.core.arguments.details import fields_of, is_model, with_part
 from awa.core.job import Job
-from awa.workflows.private import differences, private_of, put_private
+from awa.workflows.private import Private, differences, private_of, put_private
 from awa.workflows.typed import typed_if_exact, untyped
 from awa.workflows.values import digest_of
 
@@ -28,11 +30,35 @@ class Snapshot:
     Unless it `is_as_called`, another branch has changed the value, and a replay has other paths.
     """
 
+    has_private: ClassVar[bool] = True
+
     def __init__(self, value: object, *, is_as_called: bool = True) -> None:
-        self._value, self._private = value, private_of(value)
-        self._objects = {path: held for path, *held in _objects(value, (), ())}
-        self._is_as_called = is_as_called
+        self._value = value
+        self._private: Private = {}
+        if self.has_private:
+            self._private = private_of(value, of_dataclasses=False)
+        self._objects = {path: held for path, *held in self._walk(value, (), ())}
+        self.is_as_called = is_as_called
         self._noted_by_others: dict[int, dict[Any, None]] = {}  # keys, by their container's id
+
+    def objects(self) -> dict[int, object]:
+        """Return the objects in the value, by their ids."""
+        return {id(held): held for held, _ in self._objects.values()}
+
+    def _walk(self, value: Any, path: _Path, around: tuple[int, ...]) -> Iterator[Any]:
+        """Yield each object in a value with its path and, if it is a container, its members."""
+        if type(value) in _SCALARS or id(value) in around:
+            return
+        yield path, value, (members := self._members(value))
+        for key, member in (members or {}).items():
+            if type(member) not in _SCALARS:
+                yield from self._walk(member, (*path, _name(key)), (*around, id(value)))
+
+    def _members(self, value: Any) -> dict[Any, Any] | None:
+        return members_of(value)
+
+    def _counts(self, container: Any, key: Any) -> bool:
+        return True
 
     def changes(self, others: Iterable[Snapshot] = ()) -> list[Any]:
         """Return for each changed container its path, the removed keys, and the new members.
@@ -47,11 +73,12 @@ class Snapshot:
         for path, (container, before) in self._objects.items():
             if before is None or isinstance(container, tuple):
                 continue
-            now = _members(container) or {}
+            now = self._members(container) or {}
             changed = dict.fromkeys(
                 key
                 for key in before | now
                 if not _is_unchanged(before.get(key, _ABSENT), now.get(key, _ABSENT))
+                and self._counts(container, key)
             )
             for other in others if changed else ():
                 other._noted_by_others.setdefault(id(container), {}).update(changed)
@@ -62,7 +89,9 @@ class Snapshot:
                     for number, key in enumerate(key for key in now if key in keys)
                 ]
                 changes.append([path, removed, added])
-        if private := differences(self._value, self._private):
+        if self.has_private and (
+            private := differences(self._value, self._private, of_dataclasses=False)
+        ):
             changes.append([None, [], private])
         return changes
 
@@ -71,12 +100,12 @@ class Snapshot:
         links: list[Any] = []
         made: dict[int, _Path] = {}
         linked: _Path | None = None
-        for inner, held, members in _objects(member, (), ()):
+        for inner, held, members in _objects(member, ()):
             if linked is not None and inner[: len(linked)] == linked:
                 continue
             if (target := paths.get(id(held)) or made.get(id(held))) is None:
                 made[id(held)] = (*path, *inner)
-            elif self._is_as_called or target[0] == _NEW:
+            elif self.is_as_called or target[0] == _NEW:
                 links.append([linked := inner, target])
             elif members is not None:  # a copy would miss later changes
                 return [None]
@@ -102,7 +131,7 @@ class Snapshot:
             container, before = self._objects.get(tuple(path), (None, None))
             if before is None:
                 raise ValueError("its arguments lack an object that it has changed")
-            now, is_list = _members(container) or {}, isinstance(container, list | deque)
+            now, is_list = self._members(container) or {}, isinstance(container, list | deque)
             gone = [untyped(key) for key in removed]
             members = dict.fromkeys(sorted(gone, reverse=True) if is_list else gone, _ABSENT)
             for number, (key, *stored) in enumerate(added):
@@ -123,12 +152,15 @@ class Snapshot:
                 repeated[id(container), key] = entry_id, member, container
 
 
+_PLAIN: Final = Snapshot(None)
+
+
 def _read(stored: list[Any], path: _Path, known: dict[_Path, Any], lost: Callable[[], Any]) -> Any:
     """Return a new member with the known objects in it, and add its own objects to those."""
     typed, *links = stored
     member = lost() if typed is None else untyped(typed)
     if typed is not None:
-        known |= {inner: held for inner, held, _ in _objects(member, path, ())}
+        known |= {inner: held for inner, held, _ in _objects(member, path)}
     for inner, target in links:
         if tuple(target) not in known:
             raise ValueError("its arguments lack an object that it has moved")
@@ -136,7 +168,12 @@ def _read(stored: list[Any], path: _Path, known: dict[_Path, Any], lost: Callabl
     return member
 
 
-def _members(value: Any) -> dict[Any, Any] | None:
+def members_of(value: Any) -> dict[Any, Any] | None:
+    """Return the members of a container, and None for other values."""
+    if type(value) is CellType:
+        with suppress(ValueError):  # the variable isn't assigned yet
+            return {"value": value.cell_contents}
+        return {}
     if isinstance(value, dict):
         return dict(value)
     if isinstance(value, list | tuple | deque):
@@ -146,14 +183,9 @@ def _members(value: Any) -> dict[Any, Any] | None:
     return None if isinstance(value, Job) else fields_of(value)
 
 
-def _objects(value: Any, path: _Path, around: tuple[int, ...]) -> Iterator[Any]:
-    """Yield each object in a value with its path and, if it is a container, its members."""
-    if type(value) in _SCALARS or id(value) in around:
-        return
-    yield path, value, (members := _members(value))
-    for key, member in (members or {}).items():
-        if type(member) not in _SCALARS:
-            yield from _objects(member, (*path, _name(key)), (*around, id(value)))
+def _objects(value: Any, path: _Path) -> Iterator[Any]:
+    """Yield each object in a new member, as a snapshot of arguments does."""
+    return _PLAIN._walk(value, path, ())
 
 
 def _name(key: Any) -> Any:
@@ -163,7 +195,7 @@ def _name(key: Any) -> Any:
 def _with_object(value: Any, path: list[Any], held: object) -> Any:
     if not path:
         return held
-    members = _members(value) or {}
+    members = members_of(value) or {}
     key = path[0] if path[0] in members else {_name(key): key for key in members}.get(path[0])
     if key not in members:
         raise ValueError("a class in its arguments has lost a field")
@@ -183,6 +215,10 @@ def _typed_key(key: object) -> Any:
 def _remove(container: Any, key: Any) -> None:
     if isinstance(container, set):
         container.discard(key)
+    elif type(container) is CellType:
+        del container.cell_contents
+    elif not is_model(container) and fields_of(container) is not None:
+        object.__delattr__(container, key)
     else:
         del (container.model_extra if is_model(container) else container)[key]
 
@@ -190,6 +226,8 @@ def _remove(container: Any, key: Any) -> None:
 def _put(container: Any, key: Any, member: object) -> None:
     if isinstance(container, set):
         container.add(key)
+    elif type(container) is CellType:
+        container.cell_contents = member
     elif isinstance(container, list | deque) and key >= len(container):
         container.append(member)
     else:

@@ -39,6 +39,7 @@ class Workflow:
     steps: dict[object, Any] = field(default_factory=dict, repr=False)  # see `values.describe`
     # The descriptions of functions that are the same in each replay; see `identity.step_function`.
     functions: dict[object, Any] = field(default_factory=dict, repr=False)
+    warned: set[str] = field(default_factory=set, repr=False)  # names of steps; see `held`
 
     is_workflow: ClassVar[bool] = True
 

@@ -18,6 +18,7 @@ from uuid import UUID
 from awa.core.job import Job
 from awa.core.tasks.task import is_async
 from awa.workflows.definition import Workflow
+from awa.workflows.journal import Entry
 from awa.workflows.unreached import Unavailable
 from awa.workflows.values import (
     CACHED_MAX_FUNCTIONS,
@@ -36,6 +37,7 @@ _VALUES: Final = (str, int, UUID, Decimal, date, PurePath)
 _OUTSIDE: Final = (type, ModuleType, Job, Unavailable)
 HELD_MAX_LEVELS: Final = 2
 HELD_MAX_PARTS: Final = 50
+LAMBDA_DIGEST_CHARS: Final = 6
 
 
 class StepFunction(NamedTuple):
@@ -116,6 +118,13 @@ def held_values(function: Any, arguments: Iterable[object]) -> str | None:
     return digest_of(values).hex() if values else None
 
 
+def state_of(step: Any, workflow: Workflow) -> object:
+    """Return what the function and the arguments of a step hold now."""
+    arguments = *step.args, *step.kwargs.values()
+    identity = with_objects(step_function(step.function, workflow).identity, arguments)
+    return identity, held_values(step.function, arguments)
+
+
 def _values_in(value: Any, levels: int) -> Iterator[object]:
     """Leave out collections that can grow, and private attributes."""
     if isinstance(value, Enum):  # its value may have no text form
@@ -133,7 +142,44 @@ def _values_in(value: Any, levels: int) -> Iterator[object]:
             yield from _values_in(part, levels - 1)
 
 
-def has_moved(recorded: str, function: Any, own_module: str) -> bool:
+def successor(entry: Entry, identity: str, function: Any, workflow: Workflow) -> str | None:
+    """Describe a function that has moved or was edited since its entry. None for another one."""
+    recorded = (entry.function or "").partition(STATE)[0]
+    if _has_moved(recorded, function, workflow.signature.function.__module__):
+        return f"{identity}, which was {recorded}"
+    before, now = entry.noted("lambdas"), lambdas_around(function, workflow)
+    if before is None or now is None or recorded.partition("(")[2] != identity.partition("(")[2]:
+        return None
+    # An edit keeps the lambda's place, and no lambda that the workflow had has changed places.
+    (was_at, old), (place, new) = before, now
+    is_edit = (was_at, len(old)) == (place, len(new)) and all(
+        was == digest or (was not in new and digest not in old)
+        for was, digest in zip(old, new, strict=True)
+    )
+    return "an edited lambda" if is_edit else None
+
+
+def lambdas_around(function: Any, workflow: Workflow) -> tuple[int, list[str]] | None:
+    """Return the place of a lambda among those in the workflow's function, and their digests."""
+    code = getattr(unwrapped(function), "__code__", None)
+    if code is None or code.co_name != "<lambda>":
+        return None
+    lambdas = _lambdas_in(getattr(unwrapped(workflow.signature.function), "__code__", code))
+    if code not in lambdas:
+        return None
+    return lambdas.index(code), [_code_digest(other)[:LAMBDA_DIGEST_CHARS] for other in lambdas]
+
+
+@lru_cache(CACHED_MAX_FUNCTIONS)
+def _lambdas_in(code: CodeType) -> list[CodeType]:
+    found = []
+    for inner in code.co_consts:
+        if type(inner) is CodeType:
+            found += [inner] * (inner.co_name == "<lambda>") + _lambdas_in(inner)
+    return sorted(found, key=lambda inner: inner.co_firstlineno)
+
+
+def _has_moved(recorded: str, function: Any, own_module: str) -> bool:
     """Return whether a function has left the module in its recorded identity."""
     inner = unwrapped(function)
     name = _identity(function, getattr(inner, "__module__", None)).partition(STATE)[0]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future
 from contextlib import nullcontext, suppress
@@ -24,20 +23,23 @@ from awa.workflows.children import NOT_DETERMINISTIC
 from awa.workflows.defaults import with_defaults
 from awa.workflows.errors import StepFailed, Stopped, WorkflowError
 from awa.workflows.exact import EXACT_HINT
+from awa.workflows.held import Held, watch
 from awa.workflows.identity import (
     STATE,
     StepFunction,
-    has_moved,
     held_values,
+    lambdas_around,
     name_of,
+    state_of,
     step_function,
+    successor,
     with_objects,
 )
 from awa.workflows.journal import OUTCOME, Entry, as_notes, read_job, write_job
 from awa.workflows.private import restored
 from awa.workflows.replay import Host, Replay, current_replay
 from awa.workflows.step_errors import lost, read_error, write_error
-from awa.workflows.threads import CURRENT_STEP, outlast, still_running
+from awa.workflows.threads import CURRENT_STEP, awaited, outlast, still_running, within
 from awa.workflows.unreached import NEW_NAME
 from awa.workflows.values import are_scalars, call_digest, unwrapped
 from awa.workflows.wait import RECORDED_S
@@ -74,6 +76,8 @@ class Step(Call[T_co]):
         "_has_run",
         "_held",
         "_identity",
+        "_is_plain",
+        "_objects",
         "_options",
         "_retry_at_s",
         "_value",
@@ -103,9 +107,10 @@ class Step(Call[T_co]):
         self._has_objects = not are_scalars(args) or not are_scalars(kwargs.values())
         if self._has_objects:
             self._identity = with_objects(self._identity, (*args, *kwargs.values()))
-        is_plain = known is not None and not self._has_objects
-        self._held = None if is_plain else held_values(function, (*args, *kwargs.values()))
+        self._is_plain = known is not None and not self._has_objects
+        self._held = None if self._is_plain else held_values(function, (*args, *kwargs.values()))
         self._arguments: Snapshot | None = None  # before the step, while its changes are needed
+        self._objects: Held | None = None  # likewise
         self._compensates = replay.is_compensating()
         self._value: Any = _UNREAD
         self._cause: BaseException | None = None
@@ -139,6 +144,8 @@ class Step(Call[T_co]):
                 self._compare(replay, recorded)
                 if recorded.notes is not None:
                     self._arguments = Snapshot((self.args, self.kwargs))
+                    if recorded.noted("own"):
+                        self._objects = watch(replay, self, self._arguments)
                 self.has_ended = replay.events.has_no_choice()
         if not self.has_ended:
             await replay.events.wait_for([self])
@@ -173,11 +180,13 @@ class Step(Call[T_co]):
 
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
         """Do what the workflow has seen of the step besides its outcome."""
-        self._arguments = None
+        objects, self._arguments, self._objects = self._objects, None, None
         what = f"a value that step {self.key} has put into its arguments"
         arguments.apply(
             entry.noted("changes") or [], partial(lost, what), entry.id, replay.repeated
         )
+        if objects is not None:
+            objects.repeat(entry.noted("own") or [], entry.id)
         if (followers := entry.noted("followers")) and replay.host is not None:
             replay.host.add_followers([read_job(text) for text in followers])
 
@@ -193,12 +202,6 @@ class Step(Call[T_co]):
     def _refuse_displaced(self, replay: Replay) -> None:
         call = self._identity, self._digest
         replay.unreached.refuse_displaced(replay, self.key, call, (*call, self._held))
-
-    def _state(self, replay: Replay) -> object:
-        """Return what its function and its arguments hold now."""
-        arguments = *self.args, *self.kwargs.values()
-        identity = with_objects(step_function(self.function, replay.workflow).identity, arguments)
-        return identity, held_values(self.function, arguments)
 
     def _host_if_alone(self, replay: Replay) -> Host | None:
         """Return the host if nothing can happen while the step runs, so that it needn't park."""
@@ -228,13 +231,13 @@ class Step(Call[T_co]):
         if entry.function is not None and entry.function != self._identity:
             was, now = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
             if was != now and self._options._name is None:
-                if not has_moved(was, self.function, replay.workflow.signature.function.__module__):
+                if (call_now := successor(entry, now, self.function, replay.workflow)) is None:
                     hint = (
                         f"{NEW_NAME}; if only the function has changed, write "
                         f"awa.step.options(name={self.name!r})"
                     )
                     replay.changed(self.key, f"has run {was}, but now calls {now}", hint)
-                unreached.taken_over[self.key] = f"{now}, which was {was}"
+                unreached.taken_over[self.key] = call_now
             self._refuse_displaced(replay)
             unreached.displacing[call] = self.key
         elif entry.notes is not None and (held := entry.noted("held")) not in (None, self._held):
@@ -281,7 +284,7 @@ class Step(Call[T_co]):
         self.threads: set[Future[None]] = set()
         self.followers: list[NewJob] = self.followers if self._has_run else []
         self._has_run, own = True, CURRENT_STEP.set(self)
-        state = self._state(replay) if replay.unreached.displacing else None
+        state = state_of(self, replay.workflow) if replay.unreached.displacing else None
         try:
             call = partial(self._call, replay, host, entry)
             if tracing.step is nullcontext:
@@ -303,10 +306,12 @@ class Step(Call[T_co]):
                 CURRENT_STEP.reset(own)
             except ValueError:  # the garbage collector closes it in another context
                 pass
-        if state is not None and state != self._state(replay):  # then it identifies no call
+        if state is not None and state != state_of(
+            self, replay.workflow
+        ):  # then it identifies no call
             replay.unreached.displacing.clear()
         if entry.key == self.key:
-            self._arguments = None
+            self._arguments = self._objects = None
         try:  # noqa: SIM105 -- faster than `suppress`
             replay.add(entry)
         except Stopped:
@@ -318,14 +323,16 @@ class Step(Call[T_co]):
         if self._has_objects and self._arguments is None:
             is_as_called = not replay.running or call_digest(self.args, self.kwargs) == self._digest
             self._arguments = Snapshot((self.args, self.kwargs), is_as_called=is_as_called)
+        if not self._is_plain and self._objects is None:
+            self._objects = watch(replay, self, self._arguments)
         if self.is_async:
             work = self.function(*transaction, *self.args, **self.kwargs)
         else:
-            work = _in_thread(partial(self.function, *transaction, *self.args, **self.kwargs), host)
+            call = partial(self.function, *transaction, *self.args, **self.kwargs)
+            work = awaited(host.call_in_thread(call))
+        timeout_s = self._options._timeout_s
         try:
-            result = await (
-                work if self._options._timeout_s is None else self._within_timeout(work)
-            )
+            result = await (work if timeout_s is None else within(timeout_s, work))
         except (asyncio.CancelledError, TimeoutError):
             # Whatever the workflow does next may be meant to undo what the thread is still doing.
             if calls := still_running(self):
@@ -345,29 +352,27 @@ class Step(Call[T_co]):
                 f"the result of step {self.key} can't be stored: {problem}",
                 f"return a JSON value or an id, or annotate the result with its type; {EXACT_HINT}",
             )
-        if details or self._held or self._has_objects or self.followers:
+        if details or self.followers or not self._is_plain:
             entry.notes = self._notes(replay, details)
 
     def _notes(self, replay: Replay, details: Details | None) -> str | None:
-        others = (step._arguments for step in replay.running.values() if step is not self)
+        others = [step for step in replay.running.values() if step is not self]
+        arguments = filter(None, (step._arguments for step in others))
+        objects = filter(None, (step._objects for step in others))
         try:
-            changes = self._arguments and self._arguments.changes(filter(None, others))
+            changes = self._arguments and self._arguments.changes(arguments)
         except ValueError as problem:
             what = f"step {self.key} has changed its arguments in a way that can't be stored"
             replay.refuse(f"{what}: {problem}", "change a copy")
-        own = replay.followers()  # a test's eager jobs have run in the step, too
-        followers = [write_job(job).decode() for job in self.followers if job in own]
-        return as_notes(details=details, held=self._held, changes=changes, followers=followers)
-
-    async def _within_timeout(self, work: Coroutine[Any, Any, object]) -> object:
-        limit = asyncio.timeout(self._options._timeout_s)
-        try:
-            async with limit:
-                return await work
-        except TimeoutError as problem:
-            if limit.expired():
-                problem.args = (f"cancelled at its timeout of {self._options._timeout_s:g} s",)
-            raise
+        added = replay.followers()  # a test's eager jobs have run in the step, too
+        return as_notes(
+            details=details,
+            held=self._held,
+            changes=changes,
+            own=self._objects and self._objects.own_changes(objects),
+            followers=[write_job(job).decode() for job in self.followers if job in added],
+            lambdas=lambdas_around(self.function, replay.workflow),
+        )
 
     def _note_failure(self, replay: Replay, entry: Entry, problem: Exception) -> bool:
         """Turn the entry into that of a failure. Returns False if the workflow's attempt ends."""
@@ -391,8 +396,3 @@ class Step(Call[T_co]):
         with suppress(Stopped):
             entry.notes = self._notes(replay, None) if entry.key == self.key else None
         return True
-
-
-async def _in_thread(call: Callable[[], Any], host: Host) -> object:
-    result = await host.call_in_thread(call)
-    return await result if inspect.isawaitable(result) else result

@@ -1,4 +1,5 @@
-"""Carry the private attributes of pydantic's models, which JSON leaves out, to later replays.
+"""Carry the attributes that JSON leaves out to later replays: the private attributes of pydantic's
+models, and the attributes of dataclasses that aren't fields.
 
 Only those are recorded that a replay wouldn't have anyway. One without a JSON form, such as a
 connection, is left as the model sets it.
@@ -20,26 +21,28 @@ Private: TypeAlias = dict[tuple[str, ...], Any]
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
-def private_of(value: object) -> Private:
-    """Return the private attributes of all models in a value, as they would be stored."""
+def private_of(value: object, *, of_dataclasses: bool = True) -> Private:
+    """Return these attributes of all objects in a value, as they would be stored."""
     return {
         (*path, name): _stored(member)
-        for path, attributes in _attributes(value, (), ())
+        for path, attributes, fields in _attributes(value, (), ())
+        if of_dataclasses or fields is None
         for name, member in attributes.items()
+        if name not in (fields or ())
     }
 
 
-def differences(value: object, others: Private) -> list[Any]:
-    """Return the private attributes of a value that differ from these, for `put_private`."""
-    own = private_of(value).items()
+def differences(value: object, others: Private, *, of_dataclasses: bool = True) -> list[Any]:
+    """Return the attributes of a value that differ from these, for `put_private`."""
+    own = private_of(value, of_dataclasses=of_dataclasses).items()
     return [[place, typed] for place, typed in own if typed not in (None, others.get(place))]
 
 
 def put_private(value: object, recorded: list[Any] | None) -> None:
-    """Give the models in a value their recorded private attributes. Raises ValueError."""
-    models = dict(_attributes(value, (), ())) if recorded else {}
+    """Give the objects in a value their recorded attributes. Raises ValueError."""
+    by_path = {path: own for path, own, _ in _attributes(value, (), ())} if recorded else {}
     for (*path, name), typed in recorded or ():
-        attributes = models.get(tuple(path))
+        attributes = by_path.get(tuple(path))
         if attributes is not None and (
             name not in attributes or _stored(attributes[name]) != typed
         ):
@@ -59,15 +62,22 @@ def _stored(member: object) -> Any:
 
 def _attributes(
     value: Any, path: tuple[str, ...], around: tuple[int, ...]
-) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
+) -> Iterator[tuple[tuple[str, ...], dict[str, Any], dict[str, Any] | None]]:
+    """Yield the path of each object, its attributes, and the fields that a dataclass has there."""
     if id(value) in around or isinstance(value, Job):
         return
-    if is_model(value) and getattr(value, "__pydantic_private__", None) is not None:
-        yield path, value.__pydantic_private__
     if isinstance(value, list | tuple | deque):
         parts: Any = enumerate(value)
+    elif isinstance(value, dict):
+        parts = value.items()
+    elif (fields := fields_of(value)) is not None:
+        parts = fields.items()
+        if not is_model(value):
+            yield path, getattr(value, "__dict__", {}), fields
+        elif getattr(value, "__pydantic_private__", None) is not None:
+            yield path, value.__pydantic_private__, None
     else:
-        parts = (value if isinstance(value, dict) else fields_of(value) or {}).items()
+        return
     for key, part in parts:
         if type(part) not in _SCALARS:
             yield from _attributes(part, (*path, str(key)), (*around, id(value)))

@@ -116,6 +116,7 @@ class Replay:
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
         self.children: dict[str, Any] = {}  # the waits for the children of entries, by key
         self.repeated: dict[Any, Any] = {}  # see `changes`
+        self.shared: dict[int, object] | None = None  # see `held`
         self.open_races = 0
         self.is_racing = False  # the function itself waits in `awa.first`
         self.untimed: dict[Any, None] = {}  # children that have ended in a race, at an unknown time

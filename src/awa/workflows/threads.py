@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import inspect
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
@@ -54,3 +55,21 @@ async def outlast(calls: list[Future[None]]) -> None:
         while not ended.done():
             with suppress(asyncio.CancelledError):  # the caller raises the first one afterwards
                 await asyncio.wait([ended])
+
+
+async def awaited(call: Awaitable[object]) -> object:
+    """Return the result of a call in a thread, which may itself have to be awaited."""
+    result = await call
+    return await result if inspect.isawaitable(result) else result
+
+
+async def within(timeout_s: float, work: Awaitable[object]) -> object:
+    """Return the result of a step's attempt, or raise a TimeoutError that names its limit."""
+    limit = asyncio.timeout(timeout_s)
+    try:
+        async with limit:
+            return await work
+    except TimeoutError as problem:
+        if limit.expired():
+            problem.args = (f"cancelled at its timeout of {timeout_s:g} s",)
+        raise

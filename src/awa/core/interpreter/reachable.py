@@ -1,0 +1,108 @@
+"""Find the objects that a function can reach without creating them.
+
+Only the garbage collector knows the contents of some objects, such as the cache of a function. If
+it stops reporting them, the search gives no answer.
+"""
+
+from __future__ import annotations
+
+import gc
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextvars import ContextVar
+from functools import cache, lru_cache
+from types import (
+    AsyncGeneratorType,
+    CodeType,
+    CoroutineType,
+    FrameType,
+    FunctionType,
+    GeneratorType,
+    ModuleType,
+    TracebackType,
+)
+from typing import Any, Final
+
+SEARCHED_MAX_OBJECTS: Final = 2_000
+MEMBERS_MAX_OBJECTS: Final = 10_000
+CACHED_MAX_FUNCTIONS: Final = 2_048
+_SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+# These lead to the variables of running code.
+_RUNNING: Final = (FrameType, CoroutineType, GeneratorType, AsyncGeneratorType, TracebackType)
+_RUNTIME_PACKAGES: Final = frozenset({"awa", "asyncio", "_asyncio", "uvloop", "logging"})
+
+
+def reachable_from(function: Any) -> dict[int, object] | None:
+    """Return, by their ids, the nearest objects behind a function's globals and closure.
+
+    The search follows the names in the application's code, and the data of other objects.
+    """
+    if not _reports_caches():
+        return None
+    home = package_of(function)
+    found, pending = {id(function): function}, deque([function])
+    for _ in range(SEARCHED_MAX_OBJECTS):
+        if not pending:
+            break
+        for part in _parts(pending.popleft(), home):
+            if type(part) not in _SCALARS and id(part) not in found:
+                found[id(part)] = part
+                pending.append(part)
+    return found
+
+
+def package_of(definition: object) -> str:
+    """Return the top-level package of a class or a function."""
+    return str(getattr(definition, "__module__", "")).partition(".")[0]
+
+
+def is_application(package: str, home: str) -> bool:
+    """Return whether a package is `home`, or is neither Python's nor an installed library."""
+    if package == "awa" or package in sys.stdlib_module_names:
+        return package == home
+    path = str(getattr(sys.modules.get(package), "__file__", ""))
+    return package == home or not ("site-packages" in path or "dist-packages" in path)
+
+
+def _parts(value: Any, home: str) -> Iterable[object]:
+    kind = type(value)  # `isinstance` would evaluate a lazy proxy
+    if kind is FunctionType:
+        own = [*(value.__closure__ or ()), value.__defaults__, value.__kwdefaults__, vars(value)]
+        return [*own, *_named_by(value)] if is_application(package_of(value), home) else own
+    if issubclass(kind, type):
+        is_own = is_application(package_of(value), home)
+        return [*vars(value).values(), *value.__bases__] if is_own else ()
+    if kind is ContextVar:
+        return [value.get(None)]
+    if issubclass(kind, (ModuleType, *_RUNNING)) or package_of(kind) in _RUNTIME_PACKAGES:
+        return ()
+    if kind in (dict, list, set) and len(value) > MEMBERS_MAX_OBJECTS:
+        return ()
+    return gc.get_referents(value)[:MEMBERS_MAX_OBJECTS]
+
+
+def _named_by(function: FunctionType) -> Iterator[object]:
+    """Yield the globals that a function names, also those of the modules that it names."""
+    names = _names_in(function.__code__)
+    scopes, seen = [function.__globals__, sys.modules], set()
+    for scope in scopes:
+        for value in (scope.get(name) for name in names):
+            if not issubclass(type(value), ModuleType):
+                yield value
+            elif id(value) not in seen:
+                seen.add(id(value))
+                scopes.append(vars(value))
+
+
+@lru_cache(CACHED_MAX_FUNCTIONS)
+def _names_in(code: CodeType) -> frozenset[str]:
+    inner = (_names_in(constant) for constant in code.co_consts if type(constant) is CodeType)
+    return frozenset(code.co_names).union(*inner)
+
+
+@cache
+def _reports_caches() -> bool:
+    cached = cache(object)
+    value = cached()
+    return any(part is value for part in gc.get_referents(*gc.get_referents(cached)))
