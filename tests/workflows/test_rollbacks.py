@@ -232,3 +232,19 @@ async def test_strict_check_accepts_only_added_calls(app, client, body, is_safe)
         pass
     assert (report.unfit + report.doubtful == 0) is is_safe, report.findings()
     assert app.sent == ["charge"]
+
+
+async def test_check_accepts_a_workflow_that_reports_its_progress(app, client):
+    async def reporting(app):
+        job = awa.current_job()
+        job.set_progress(50)
+        job.update_metadata({"stage": "charging"})
+        job.follow_up(app.mail.draft("done"))
+        await job.flush_progress()
+        await charge(app)
+
+    await app.start(reporting)
+    report = check.Report()
+    async for _ in check.check(client.connection, client.tasks, [app.job.id], report):
+        pass
+    assert (report.checked, report.findings()) == (1, [])

@@ -12,7 +12,7 @@ from awa.core.db.reading import snapshot
 from awa.core.db.run import Row
 from awa.core.errors import text_of
 from awa.core.fleet.gather import Borrow
-from awa.core.job import job_from_row
+from awa.core.job import CURRENT_JOB, JOB_COLUMNS, Job, job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.tasks.task import Task, Tasks
 from awa.workflows.additions import endangered_calls
@@ -46,6 +46,20 @@ class Remark(NamedTuple):
     step: str = ""
     detail: str = ""
     hint: str | None = None
+
+
+class _CheckedJob(Job[Any]):
+    """The job of a checked workflow, which drops what its function reports."""
+
+    __slots__ = ()
+
+    def _drop(self, *args: Any, **options: Any) -> None:
+        pass
+
+    set_progress = update_metadata = follow_up = flush_progress_sync = _drop
+
+    async def flush_progress(self) -> None:
+        pass
 
 
 @dataclass(slots=True)
@@ -100,7 +114,8 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
         for job in jobs:
             remarks = [Remark("missing", detail="the client has no workflow of this kind")]
             if job["id"] in known:
-                remarks = await _replay(tasks, *known[job["id"]], job, journals.pop(job["id"]))
+                replaying = _replay(tasks, *known[job["id"]], job, journals.pop(job["id"]))
+                remarks = await asyncio.create_task(replaying)  # which has its own current job
             report.add(job, remarks)
         yield len(batch)
 
@@ -109,7 +124,9 @@ async def _replay(
     tasks: Tasks, task: Task[Any], workflow: Workflow, row: Row, journal: Journal
 ) -> list[Remark]:
     def new_replay(loaded: Journal) -> Replay:
-        job = job_from_row(row | {"args": task.decode(row["args"])})
+        stored = job_from_row(row | {"args": task.decode(row["args"])})
+        job = _CheckedJob(**{name: getattr(stored, name) for name in (*JOB_COLUMNS, "parent_id")})
+        CURRENT_JOB.set(job)
         replay = Replay(workflow, job, tasks, loaded, lambda: row["now_s"])
         keep_arguments(replay, row["args"])
         return replay
