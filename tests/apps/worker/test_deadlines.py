@@ -1,14 +1,18 @@
 """Deadlines: attempts that have ended are forgotten, late ones are reported once."""
 
 import asyncio
+import gc
 from datetime import UTC, datetime
 from time import monotonic
 from typing import cast
 from uuid import uuid4
 
+import pytest
+
 from awa.apps.worker.attempt import Attempt, AttemptCallbacks, HeldAttempts
-from awa.apps.worker.cancellation import PURGE_FROM, Deadlines
+from awa.apps.worker.cancellation import Deadlines
 from awa.core.engine.claim import ClaimedJob
+from tests.fixtures.waiting import eventually
 
 
 async def never(attempt: Attempt) -> None: ...
@@ -26,20 +30,29 @@ def attempts(count: int, *, ended: bool = False) -> list[Attempt]:
     return made
 
 
-async def test_ended_attempts_are_forgotten_while_an_earlier_one_still_runs() -> None:
-    deadlines = Deadlines(lambda attempt: None)
-    deadlines.add(attempts(1), 3600)
-    for _ in range(100):
-        deadlines.add(attempts(100, ended=True), 3600)
-        assert len(deadlines) <= PURGE_FROM
+@pytest.mark.parametrize(
+    ("of_task", "of_queue"), [({"timeout": 3600}, {}), ({}, {"deadline_seconds": 3600})]
+)
+async def test_time_limit_does_not_keep_ended_jobs_in_memory(
+    client, monkeypatch, of_task, of_queue
+):
+    # asyncio removes cancelled timers only if there are more than this.
+    monkeypatch.setattr("asyncio.base_events._MIN_SCHEDULED_TIMER_HANDLES", 10**9)
+    kind = f"large_{uuid4().hex}"
 
+    def in_memory():
+        gc.collect()
+        return [one for one in gc.get_objects() if type(one) is ClaimedJob and one.kind == kind]
 
-async def test_at_most_half_of_the_stored_deadlines_belong_to_ended_attempts() -> None:
-    deadlines = Deadlines(lambda attempt: None)
-    deadlines.add(attempts(3 * PURGE_FROM), 3600)
-    for _ in range(200):
-        deadlines.add(attempts(100, ended=True), 3600)
-        assert len(deadlines) <= 2 * 3 * PURGE_FROM
+    @client.task(kind=kind, **of_task)
+    async def large(text: str) -> None:
+        await asyncio.sleep(0)
+
+    jobs = [await large.enqueue("text") for _ in range(3)]
+    await client.start([{"queue": "default", "max_workers": 2, **of_queue}])
+    for job in jobs:
+        await client.result(job)
+    await eventually(lambda: not in_memory())
 
 
 async def test_late_attempt_is_reported_once_and_an_ended_one_never() -> None:

@@ -96,13 +96,12 @@ async def test_awaited_job_goes_first_and_others_keep_to_the_size():
 async def test_programs_of_a_killed_handler_end_but_earlier_services_stay(
     client, monkeypatch, then, error
 ):
-    latest, timeout = {}, asyncio.timeout
+    latest = {}
 
-    def recorded_timeout(seconds):
-        latest[seconds] = timeout(seconds)
-        return latest[seconds]
+    def record(limit, seconds):
+        latest[seconds] = limit
 
-    monkeypatch.setattr(asyncio, "timeout", recorded_timeout)
+    monkeypatch.setattr("awa.apps.worker.processes.start_timer", record)
     task = client.task(app.detach, executor="process", timeout=3_600, max_attempts=1)
     await client.start([("default", 1)], roles=["worker"])
     services = (await client.result(await task.enqueue("return"))).split()

@@ -7,10 +7,11 @@ handler runs in a thread, which can't be stopped. If the attempt has ended, resu
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from contextvars import Context
 from time import monotonic
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 import orjson
 
@@ -66,50 +67,50 @@ def _cancel(attempt: Attempt, runner: asyncio.Task[None]) -> None:
         runner.cancel()
 
 
-# Deadlines of running attempts. One timer per queue is enough, because deadlines follow the order
-# of the claims.
+def start_timer(limit: asyncio.Timeout, seconds: float | None) -> None:
+    """Give an entered `asyncio.timeout(None)` its time.
 
-PURGE_FROM: Final = 2_000
+    asyncio keeps cancelled timers for a while. With the current context, each would keep its job.
+    """
+    if seconds is not None:
+        Context().run(limit.reschedule, asyncio.get_running_loop().time() + seconds)
 
 
 class Deadlines:
-    """Calls `on_deadline(attempt)` for each attempt that is still running at its deadline."""
+    """Calls `on_deadline(attempt)` for each attempt that is still running at its deadline.
+
+    One timer per queue is enough, because deadlines follow the order of the claims.
+    """
 
     def __init__(self, on_deadline: Callable[[Attempt], None]) -> None:
         self._on_deadline = on_deadline
-        self._due: deque[tuple[float, Attempt]] = deque()
+        self._due_s: OrderedDict[Attempt, float] = OrderedDict()
         self._timer: asyncio.TimerHandle | None = None
-        self._purge_at = PURGE_FROM
 
     def __len__(self) -> int:
-        """Return the number of stored attempts: up to twice the running ones, or PURGE_FROM."""
-        return len(self._due)
+        """Return the number of stored attempts."""
+        return len(self._due_s)
 
     def add(self, attempts: list[Attempt], seconds: float) -> None:
         """Add attempts that were just claimed and have this many seconds."""
-        self._due.extend((attempt.claimed_s + seconds, attempt) for attempt in attempts)
-        if len(self._due) > self._purge_at:
-            self._purge()
+        self._due_s.update((attempt, attempt.claimed_s + seconds) for attempt in attempts)
         if self._timer is None:
             self._wait()
 
-    def _purge(self) -> None:
-        """Forget ended attempts behind a long-running one, to limit memory."""
-        self._due = deque(entry for entry in self._due if not entry[1].ended)
-        self._purge_at = max(2 * len(self._due), PURGE_FROM)
+    def forget(self, attempt: Attempt) -> None:
+        """Forget an attempt that has ended, so that its arguments don't stay in memory."""
+        self._due_s.pop(attempt, None)
 
     def _wait(self) -> None:
-        while self._due and self._due[0][1].ended:
-            self._due.popleft()
         self._timer = None
-        if self._due:
-            delay_s = max(self._due[0][0] - monotonic(), 0.0)
+        if self._due_s:
+            delay_s = max(next(iter(self._due_s.values())) - monotonic(), 0.0)
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._ring)
 
     def _ring(self) -> None:
         now_s = monotonic()
-        while self._due and self._due[0][0] <= now_s:
-            _, attempt = self._due.popleft()
+        while self._due_s and next(iter(self._due_s.values())) <= now_s:
+            attempt, _ = self._due_s.popitem(last=False)
             if not attempt.ended:
                 self._on_deadline(attempt)
         self._wait()

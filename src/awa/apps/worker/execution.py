@@ -18,7 +18,7 @@ from typing import Any, Final
 import pydantic
 
 from awa.apps.worker.attempt import COMPLETED, RETURNED, Attempt, AttemptResult, StopReason, Writes
-from awa.apps.worker.cancellation import refuse_start
+from awa.apps.worker.cancellation import refuse_start, start_timer
 from awa.apps.worker.crashes import stop_culprit
 from awa.apps.worker.exceptions import (
     ERROR_MAX_CHARS,
@@ -162,9 +162,10 @@ async def _continue_on_loop(attempt: Attempt, in_thread: Awaitable[object]) -> o
 
 
 async def _call_with_timeout(task: Task[Any], job: Job[Any]) -> object:
-    limit = asyncio.timeout(task.timeout_s)
+    limit = asyncio.timeout(None)
     try:
         async with limit:
+            start_timer(limit, task.timeout_s)
             return await task.handler(job)  # type: ignore[misc]
     except TimeoutError as problem:
         if limit.expired():

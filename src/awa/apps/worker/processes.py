@@ -11,13 +11,12 @@ import pickle
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Container
-from contextlib import nullcontext
 from operator import methodcaller
 from typing import Any, Final
 
 from awa.apps.worker import process_child as child
 from awa.apps.worker.attempt import Attempt, HeldAttempts, StopReason
-from awa.apps.worker.cancellation import refuse_start, stop
+from awa.apps.worker.cancellation import refuse_start, start_timer, stop
 from awa.apps.worker.exceptions import ProcessDied
 from awa.apps.worker.expiry import refuse_expired
 from awa.apps.worker.process_deaths import Deaths
@@ -187,7 +186,8 @@ class _Process:
         attempt.ask_for_stack = self._ask_for_stack
         self._pass_on_stop(job, (False, False), kills)
         try:
-            async with nullcontext() if task.timeout_s is None else asyncio.timeout(task.timeout_s):
+            async with asyncio.timeout(None) as limit:
+                start_timer(limit, task.timeout_s)
                 while True:
                     match await self._receive():
                         case "ended", child.Reply() as reply:

@@ -360,5 +360,7 @@ class QueueLoop:
             ending = RETURNED
         elif ending.error is not None:
             ending = without_secrets(attempt, ending, Mask.of(self._worker.settings.masked_keys))
+        if self._deadlines is not None:
+            self._deadlines.forget(attempt)
         self.slots.free()
         self._worker.finisher.end(attempt, ending, busy_s)
