@@ -27,10 +27,10 @@ FIGURES = {
 README_OPENING = "The [benchmarks](docs/explain/numbers.md) use one worker on two cores."
 # A sentence is left out if one of its lines wasn't measured.
 README_SENTENCES = (
-    "With real payloads, Awa is {real-graphile-pglz} times as fast as Graphile Worker.",
-    "With lz4, the ratio is {real-graphile-lz4}.",
-    "With empty jobs, it is {drain-graphile}.",
-    "With defaults and real payloads, Awa is {real-async-pglz} times as fast as PgQueuer.",
+    "Tuned, Awa runs real payloads {real-graphile-pglz} times as fast as Graphile Worker.",
+    "On a server with lz4, the ratio is {real-graphile-lz4}.",
+    "For empty jobs, it is {drain-graphile}.",
+    "With defaults, async tasks run real payloads {real-async-pglz} times as fast as in PgQueuer.",
     "Cancelling takes {cancel} times as long as in Oban, because Awa records each job.",
 )
 # Each group has a bar for Awa, and one for the reference of each line.
