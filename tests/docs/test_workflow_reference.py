@@ -58,7 +58,9 @@ def test_check_warns_of_added_calls_that_may_skip_a_recorded_one(
         (f"if not await {added}: return", True),
         (f"await awa.first({added}, awa.sleep(1))", True),
         (f"str(await {added})", True),
-        (f"if await {added} is None: pass", True),
+        (f"if await {added} is None: raise awa.TerminalError('unknown')", False),
+        (f"if await {added} is None: return", True),
+        (f"if await {added} is True: pass", True),
     ]:
         name = module(APP.replace(recorded, f"    {line}\n{recorded}"))
         assert awa("workflow", "check", f"{name}:client", "--strict").code == 4 * warns, line
