@@ -18,6 +18,7 @@ from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
 from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
+from awa.core.support.objects import without_collections
 from awa.core.tasks.task import Event, H, check_event
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
@@ -136,7 +137,7 @@ class RunMethods(CronMethods, RuleMethods):
     def _make_node(
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
     ) -> Node:
-        lazy.load("awa.apps.node")
+        without_collections(lazy.load, "awa.apps.node")
         assert RunMethods.node_factory is not None, "that module sets it"
         return RunMethods.node_factory(self, queues, roles, max_workers)
 

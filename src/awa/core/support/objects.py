@@ -1,10 +1,11 @@
 """Create thousands of objects at once, and replace an attribute for a while."""
 
 import gc
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
+A = TypeVar("A")
 T = TypeVar("T")
 
 
@@ -14,10 +15,15 @@ def create_all(objects: Iterable[T]) -> list[T]:
     It would otherwise run after every few hundred objects, although none of them is garbage. That
     costs a tenth of a busy worker's time.
     """
+    return without_collections(list, objects)
+
+
+def without_collections(function: Callable[[A], T], argument: A) -> T:
+    """Call a function that creates many lasting objects, with the garbage collector paused."""
     was_on = gc.isenabled()
     gc.disable()
     try:
-        return list(objects)
+        return function(argument)
     finally:
         if was_on:
             gc.enable()
