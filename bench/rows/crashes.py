@@ -24,7 +24,7 @@ LINES = (
     Line(
         "crashing-kind",
         "crashes",
-        "Other kinds, from 30 s after the first crash of a kind with 200 crashing jobs",
+        "other kinds, from 30 s after the first crash of a kind with 200 crashing jobs",
         (Limit("at least", 0.9, of="without that kind"),),
     ),
 )

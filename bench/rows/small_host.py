@@ -56,7 +56,12 @@ LINES = (
         f"cancel 50,000 jobs beside handlers that compute, AWA_MAX_CONNECTIONS={BUDGET}",
         of="default settings",
     ),
-    Line("small-default-drain", "small-defaults", "drain", (at_least(0.95, of="0.4.0"),)),
+    Line(
+        "small-default-drain",
+        "small-defaults",
+        "drain without a connection budget",
+        (at_least(0.95, of="0.4.0"),),
+    ),
     Line(
         "small-default-pickup",
         "small-defaults",
