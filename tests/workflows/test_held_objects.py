@@ -1,4 +1,4 @@
-"""Replays repeat what a step changes in the workflow's own data, and leave shared objects alone."""
+"""Replays lack what a step changes in the objects that it holds, and the worker says so."""
 
 import logging
 from dataclasses import dataclass, field
@@ -11,7 +11,6 @@ from pydantic import BaseModel
 
 import awa
 from awa.testing import drain, run_job
-from tests.workflows.test_changed_arguments import seen_in_replays
 
 
 @dataclass
@@ -25,10 +24,6 @@ class Basket:
 
     def put(self, item) -> None:
         self.items.append(item)
-
-    def decline(self) -> None:
-        self.total = -1
-        raise awa.TerminalError("declined")
 
     def connect(self) -> None:
         self.total, self.connection = 1, object()
@@ -60,69 +55,58 @@ class PlainBasket:
         self.total += amount
 
 
-async def methods():
-    baskets = Basket(), SlotBasket(), (model := ModelBasket())
-    for amount in (2, 3):
-        for basket in baskets:
-            await awa.step(basket.add, amount)
-    return [basket.total for basket in baskets], model._count, model.model_fields_set
-
-
-async def other_callables():
-    basket, names = Basket(), []
-    await awa.step(basket, 1)
-    await awa.step(partial(basket.add, 2))
-    await awa.step(lambda: basket.add(3))
-    await awa.step(names.append, "ada")
-    return basket.items, names
-
-
-async def variable():
+def variable():
     total = 0
 
     def add() -> None:
         nonlocal total
         total += 5
 
-    await awa.step(add)
-    await awa.step(add)
-    return total
+    return awa.step(add)
 
 
-async def gathered():
-    basket = ModelBasket()
-    await awa.gather(awa.step(basket.add, amount) for amount in (1, 2, 3))
-    return basket.total
+def captured():
+    basket = SlotBasket()
+    return awa.step(lambda: basket.add(3))
 
 
-async def moved_argument():
-    basket, item = Basket(), SlotBasket()
-    await awa.step(basket.put, item)
-    item.total = 7
-    return basket.items[0].total
+@dataclass
+class Session:
+    token: str = ""
+    logins: int = 0
+
+    def fetch(self) -> int:
+        if not self.token:
+            self.token, self.logins = "hunter2", self.logins + 1
+        return self.logins
 
 
-async def failure():
-    basket = Basket()
-    with pytest.raises(awa.TerminalError):
-        await awa.step(basket.decline)
-    return basket.total
+async def test_state_that_a_step_keeps_in_its_object_is_neither_stored_nor_restored(client, conn):
+    tokens = []
+
+    @client.workflow
+    async def flow():
+        session = Session()
+        await awa.step(session.fetch)
+        await awa.receive("go")
+        tokens.append(session.token)
+
+    job = await flow.enqueue()
+    await drain(client, reraise=True)
+    stored = await conn.execute("SELECT FROM awa.workflow_steps s WHERE s::text LIKE '%hunter2%'")
+    assert await stored.fetchall() == []
+    await client.signal(job, "go")
+    await drain(client, reraise=True)
+    assert set(tokens) == {""}
 
 
-@pytest.mark.parametrize(
-    ("body", "expected"),
-    [
-        (methods, ([5, 5, 5], 2, {"total"})),
-        (other_callables, ([1, 2, 3], ["ada"])),
-        (variable, 10),
-        (gathered, 6),
-        (moved_argument, 7),
-        (failure, -1),
-    ],
-    ids=lambda given: getattr(given, "__name__", ""),
-)
-async def test_replays_repeat_changes_of_the_workflows_own_data(client, caplog, body, expected):
-    assert await seen_in_replays(client, body) == {repr(expected)}
+async def test_step_that_only_reads_its_objects_needs_no_warning(offline, caplog):
+    @offline.workflow
+    async def flow():
+        rows, basket = [[number] for number in range(20_000)], Basket()
+        return await awa.step(lambda: len(rows) + basket.total)
+
+    await run_job(offline, flow)
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
 
 
@@ -135,7 +119,7 @@ def cached_basket():
 
 
 @pytest.mark.parametrize("way", ["closure", "global", "cached", "inside its own"])
-async def test_replays_leave_a_shared_object_alone(client, conn, way):
+async def test_replays_leave_a_shared_object_alone(client, caplog, way):
     enclosed = Basket()
     cached_basket.cache_clear()
 
@@ -157,8 +141,7 @@ async def test_replays_leave_a_shared_object_alone(client, conn, way):
     await client.signal(job, "go")
     await drain(client, reraise=True)
     assert shared().items == []
-    stored = await conn.execute("SELECT notes FROM awa.workflow_steps WHERE notes LIKE '%own%'")
-    assert await stored.fetchall() == []
+    assert "has changed" not in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -167,9 +150,13 @@ async def test_replays_leave_a_shared_object_alone(client, conn, way):
         (lambda: awa.step(PlainBasket().add, 5), "has changed a PlainBasket"),
         (lambda: awa.step(PlainBasket.add, PlainBasket(), 5), "has changed a PlainBasket"),
         (lambda: awa.step(Basket().connect), "has changed a Basket"),
-        (lambda: awa.step(list(range(20_000)).append, 5), "holds more than 2000 values"),
+        (lambda: awa.step(Basket(), 5), "has changed a Basket"),
+        (lambda: awa.step(partial(ModelBasket().add, 5)), "has changed a ModelBasket"),
+        (lambda: awa.step([].append, 5), "has changed a list"),
+        (captured, "has changed a SlotBasket"),
+        (variable, "has changed a variable"),
     ],
-    ids=["method", "argument", "connection", "large"],
+    ids=["method", "argument", "connection", "call", "partial", "list", "closure", "variable"],
 )
 async def test_change_that_a_replay_would_lack_is_logged(offline, caplog, call, what):
     @offline.workflow

@@ -38,7 +38,7 @@ class Snapshot:
         if self.has_private:
             self._private = private_of(value, of_dataclasses=False)
         self._objects = {path: held for path, *held in self._walk(value, (), ())}
-        self.is_as_called = is_as_called
+        self._is_as_called = is_as_called
         self._noted_by_others: dict[int, dict[Any, None]] = {}  # keys, by their container's id
 
     def objects(self) -> dict[int, object]:
@@ -60,6 +60,15 @@ class Snapshot:
     def _counts(self, container: Any, key: Any) -> bool:
         return True
 
+    def _changed_keys(self, container: Any, before: dict[Any, Any]) -> dict[Any, None]:
+        now = self._members(container) or {}
+        return dict.fromkeys(
+            key
+            for key in before | now
+            if not _is_unchanged(before.get(key, _ABSENT), now.get(key, _ABSENT))
+            and self._counts(container, key)
+        )
+
     def changes(self, others: Iterable[Snapshot] = ()) -> list[Any]:
         """Return for each changed container its path, the removed keys, and the new members.
 
@@ -73,16 +82,11 @@ class Snapshot:
         for path, (container, before) in self._objects.items():
             if before is None or isinstance(container, tuple):
                 continue
-            now = self._members(container) or {}
-            changed = dict.fromkeys(
-                key
-                for key in before | now
-                if not _is_unchanged(before.get(key, _ABSENT), now.get(key, _ABSENT))
-                and self._counts(container, key)
-            )
+            changed = self._changed_keys(container, before)
             for other in others if changed else ():
                 other._noted_by_others.setdefault(id(container), {}).update(changed)
             if keys := changed | self._noted_by_others.get(id(container), {}):
+                now = self._members(container) or {}
                 removed = [_typed_key(key) for key in keys if key not in now]
                 added = [
                     [_typed_key(key), *self._stored(now[key], (_NEW, len(changes), number), paths)]
@@ -105,7 +109,7 @@ class Snapshot:
                 continue
             if (target := paths.get(id(held)) or made.get(id(held))) is None:
                 made[id(held)] = (*path, *inner)
-            elif self.is_as_called or target[0] == _NEW:
+            elif self._is_as_called or target[0] == _NEW:
                 links.append([linked := inner, target])
             elif members is not None:  # a copy would miss later changes
                 return [None]
@@ -215,10 +219,6 @@ def _typed_key(key: object) -> Any:
 def _remove(container: Any, key: Any) -> None:
     if isinstance(container, set):
         container.discard(key)
-    elif type(container) is CellType:
-        del container.cell_contents
-    elif not is_model(container) and fields_of(container) is not None:
-        object.__delattr__(container, key)
     else:
         del (container.model_extra if is_model(container) else container)[key]
 
@@ -226,8 +226,6 @@ def _remove(container: Any, key: Any) -> None:
 def _put(container: Any, key: Any, member: object) -> None:
     if isinstance(container, set):
         container.add(key)
-    elif type(container) is CellType:
-        container.cell_contents = member
     elif isinstance(container, list | deque) and key >= len(container):
         container.append(member)
     else:

@@ -1,15 +1,16 @@
-"""Repeat what a step changes in the objects that it holds: its `self`, the arguments of its
-`partial`, and the variables of its closure.
+"""Warn if a step changes an object that it holds: its `self`, the arguments of its `partial`, or
+the variables of its closure.
 
-Only the workflow's own data is recorded. An object that the workflow finds through a global or its
-closure outlives the replay, so it keeps its changes. Where neither is certain, Awa warns.
+A replay lacks such a change. It can't be repeated, because it may be a token, a session or the path
+of a file that only this process has. An object that the workflow finds through a global or its
+closure outlives the replay, so it needs no warning.
 """
 
 from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from enum import Enum
 from functools import partial
 from types import CellType, FunctionType, ModuleType, SimpleNamespace
@@ -19,7 +20,6 @@ from awa.core.arguments.details import fields_of, is_model
 from awa.core.interpreter.reachable import is_application, package_of, reachable_from
 from awa.core.logs import Log
 from awa.workflows.changes import Snapshot, members_of
-from awa.workflows.step_errors import lost
 
 Replay: TypeAlias = Any  # which is built on this module
 
@@ -55,6 +55,8 @@ def held_by(function: Any) -> dict[str, object]:
 
 def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
     """Return a snapshot of a step's objects, unless that of its `arguments` has them all."""
+    if step.name in replay.workflow.warned:
+        return None
     held, home = held_by(step.function), package_of(replay.workflow.signature.function)
     given = arguments.objects() if arguments else {}
     if held or any(_has_attributes(value, home) for value in given.values()):
@@ -85,8 +87,7 @@ class Held(Snapshot):
             replay.shared = reachable_from(replay.workflow.signature.function) or {}
         self._given = arguments.objects() if arguments else {}
         self._left = WATCHED_MAX_MEMBERS
-        is_as_called = arguments is None or arguments.is_as_called
-        super().__init__((held, step.args, step.kwargs), is_as_called=is_as_called)
+        super().__init__((held, step.args, step.kwargs))
 
     def _walk(self, value: Any, path: tuple[Any, ...], around: tuple[int, ...]) -> Iterator[Any]:
         if id(value) in self._replay.shared or len(path) > WATCHED_MAX_LEVELS:
@@ -117,50 +118,24 @@ class Held(Snapshot):
             for given in (self._given.values() if type(container) is dict else ())
         )
 
-    def own_changes(self, others: Iterable[Snapshot]) -> list[Any]:
-        """Return the changes to record, or warn and return none if a replay can't repeat all."""
-        if self._left < 0:
-            return self._warn(f"holds more than {WATCHED_MAX_MEMBERS} values, and may change them")
-        try:
-            changes = self.changes(others)
-        except ValueError as problem:
-            return self._warn(f"has changed a collection in which {problem}")
-        if not changes:
-            return []
+    def warn_of_changes(self) -> None:
+        """Log the first change of the step, once in each process."""
+        workflow, job = self._replay.workflow, self._replay.job
+        paths = [
+            path
+            for path, (container, before) in self._objects.items()
+            if before is not None and self._changed_keys(container, before)
+        ]
         # Since the first search, the workflow may have created a shared object, as in a cache.
-        shared = reachable_from(self._replay.workflow.signature.function)
-        for path, _, added in changes:
-            lineage = [self._objects[path[:length]][0] for length in range(1, len(path) + 1)]
-            for value in lineage:
-                if shared is None or id(value) in shared or not _is_data(value):
-                    return self._warn(_change_of(value))
-            if any(stored == [None] for _, *stored in added):
-                return self._warn(_change_of(lineage[-1]))
-        return changes
-
-    def repeat(self, changes: list[Any], entry_id: int) -> None:
-        """Repeat recorded changes. An edit of the code may have made that impossible."""
-        try:
-            self.apply(changes, partial(lost, "a value"), entry_id, self._replay.repeated)
-        except ValueError as problem:
-            message = "job %d (%s) goes on without a change that step %s has made, because %s"
-            log.warning(message, self._replay.job.id, self._replay.job.kind, self._key, problem)
-
-    def _warn(self, problem: str) -> list[Any]:
-        job, warned = self._replay.job, self._replay.workflow.warned
-        if self._name not in warned:
-            warned.add(self._name)
-            message = (
-                "job %d (%s): step %s %s, which a replay won't repeat; if the workflow reads such "
-                "a change, return it as the step's result"
-            )
-            log.warning(message, job.id, job.kind, self._key, problem)
-        return []
-
-
-def _change_of(value: object) -> str:
-    return f"has changed a {'variable' if type(value) is CellType else type(value).__name__}"
-
-
-def _is_data(value: object) -> bool:
-    return isinstance(value, (CellType, *_COLLECTIONS)) or fields_of(value) is not None
+        shared = (reachable_from(workflow.signature.function) or {}) if paths else {}
+        for path in paths:
+            lineage = [self._objects[path[:length]][0] for length in range(len(path) + 1)]
+            if self._name not in workflow.warned and shared.keys().isdisjoint(map(id, lineage)):
+                workflow.warned.add(self._name)
+                what = "variable" if type(lineage[-1]) is CellType else type(lineage[-1]).__name__
+                message = (
+                    "job %d (%s): step %s has changed a %s, which a replay won't repeat; if the "
+                    "workflow reads that change, return it as the step's result"
+                )
+                log.warning(message, job.id, job.kind, self._key, what)
+                return

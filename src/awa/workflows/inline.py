@@ -144,8 +144,6 @@ class Step(Call[T_co]):
                 self._compare(replay, recorded)
                 if recorded.notes is not None:
                     self._arguments = Snapshot((self.args, self.kwargs))
-                    if recorded.noted("own"):
-                        self._objects = watch(replay, self, self._arguments)
                 self.has_ended = replay.events.has_no_choice()
         if not self.has_ended:
             await replay.events.wait_for([self])
@@ -180,13 +178,11 @@ class Step(Call[T_co]):
 
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
         """Do what the workflow has seen of the step besides its outcome."""
-        objects, self._arguments, self._objects = self._objects, None, None
+        self._arguments = self._objects = None
         what = f"a value that step {self.key} has put into its arguments"
         arguments.apply(
             entry.noted("changes") or [], partial(lost, what), entry.id, replay.repeated
         )
-        if objects is not None:
-            objects.repeat(entry.noted("own") or [], entry.id)
         if (followers := entry.noted("followers")) and replay.host is not None:
             replay.host.add_followers([read_job(text) for text in followers])
 
@@ -358,7 +354,8 @@ class Step(Call[T_co]):
     def _notes(self, replay: Replay, details: Details | None) -> str | None:
         others = [step for step in replay.running.values() if step is not self]
         arguments = filter(None, (step._arguments for step in others))
-        objects = filter(None, (step._objects for step in others))
+        if self._objects is not None:
+            self._objects.warn_of_changes()
         try:
             changes = self._arguments and self._arguments.changes(arguments)
         except ValueError as problem:
@@ -369,7 +366,6 @@ class Step(Call[T_co]):
             details=details,
             held=self._held,
             changes=changes,
-            own=self._objects and self._objects.own_changes(objects),
             followers=[write_job(job).decode() for job in self.followers if job in added],
             lambdas=lambdas_around(self.function, replay.workflow),
         )

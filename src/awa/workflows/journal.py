@@ -47,9 +47,9 @@ class Entry:
     function: str | None = None  # see `identity`; None in the entries of older releases
     classes: str | None = None  # see `exact`
     compensates: bool = False
-    # A JSON object. A step has the `details` of its value, the `changes` of its arguments and of
-    # the workflow's `own` objects, its `followers`, a digest of what it `held`, and the `lambdas`
-    # around it. Named children have `digests`, a patch a `branch`.
+    # A JSON object. A step has the `details` of its value, the `changes` of its arguments, its
+    # `followers`, a digest of what it `held`, and the `lambdas` around it. Named children have
+    # `digests`, and a patch has a `branch`.
     notes: str | None = None
     is_kept: bool = False  # it may have been recorded, or its step has run
     signal_id: int | None = None  # of a new entry
