@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -137,7 +137,7 @@ class MemoryStore:
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
     ) -> Awaitable[None]:
         """Run an inline step, or the test's replacement for it."""
-        if isinstance(step.function, Hashable) and step.function in self._outcomes:
+        if step.function in list(self._outcomes):  # a callable dataclass may have no hash
             outcome = self._outcomes[step.function]
 
             async def replacement(*args: Any, **kwargs: Any) -> object:
