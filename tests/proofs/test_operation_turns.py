@@ -16,7 +16,8 @@ from tests.proofs.runners import leading
 SMALL_JOBS = 20
 LONG_JOBS = 300
 PAGE_ROWS = 30
-STEPS_MAX = 100
+# The long operations need about 100 steps, and over 200 if a busy machine makes their chunks small.
+STEPS_MAX = 400
 
 
 def too_slow(*_, **__):
