@@ -1,7 +1,7 @@
 """Workers of the previous release run created schedules, and neither retire nor overwrite them."""
 
 import awa
-from tests.upgrades.releases import OLDER_COMMIT, Version
+from tests.upgrades.releases import BEFORE_STRICT_ORDER, Version
 
 DEPLOY = """
 import asyncio, awa
@@ -25,7 +25,7 @@ def test_older_worker_runs_created_schedules(checkout, database_url):
     with awa.Client(database_url) as client:
         client.set_cron_job("often", "@every 1s", {}, kind="report", jitter=600)
         client.set_cron_job("same", "@yearly", {}, kind="kept")
-        Version(checkout(OLDER_COMMIT), database_url).run("-c", DEPLOY)
+        Version(checkout(BEFORE_STRICT_ORDER), database_url).run("-c", DEPLOY)
         rows = [row for row in client.list_cron_jobs() if not row["app"]]
     assert {row["name"]: row["kind"] for row in rows} == {"often": "report", "same": "kept"}
     assert rows[0]["fired_count"] >= 2
