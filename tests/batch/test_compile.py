@@ -35,6 +35,9 @@ async def fill(conn: Conn) -> list[Row]:
         """ {"attempt": 2, "error": "boom", "at": "2026-06-01T12:00:00Z"}]'"""
         " WHERE run_at > '2100-06-01'"
     )
+    await conn.execute(
+        "UPDATE awa.deferred_jobs SET concurrency_key = 'report-' || state, concurrency_limit = 1"
+    )
     return await rows(conn, "SELECT * FROM awa.jobs ORDER BY id")
 
 
@@ -67,6 +70,9 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ({"args_match": "$.to.x > 0"}, lambda j: j["args"] == {"to": {"x": 1}}),
     ({"args_match": '$[*].k like_regex "^v"'}, lambda j: j["args"] == [1, {"k": "v"}]),
     ({"tag_prefix": "c"}, lambda j: "c" in j["tags"]),
+    ({"concurrency_key": "report-retryable"}, lambda j: j["state"] == "retryable"),
+    ({"concurrency_keys": ["report-scheduled", "report"]}, lambda j: j["state"] == "scheduled"),
+    ({"concurrency_key_prefix": "report"}, lambda j: j["kind"] == "report"),
     ({"ties": ["labelled"]}, lambda j: bool(j["tags"])),
     ({"ties_none": ["labelled", "child"]}, lambda j: not j["tags"]),
     ({"text": "BULK send_"}, lambda j: j["id"] in {6, 7}),

@@ -63,6 +63,8 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "ids_in": f'"1-{24 * "0"}"',
         **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), '"a"'),
         **dict.fromkeys(("anywhere", "release"), '"a"'),
+        **dict.fromkeys(("concurrency_key", "concurrency_key_prefix"), '"a-"'),
+        "concurrency_keys": '["a"]',
     }
     for name in JobFilter.model_fields:
         lists = name.startswith(("tags_", "kinds", "queues"))

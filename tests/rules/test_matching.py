@@ -14,6 +14,7 @@ from awa.rules.defining.actions import REFUSED_FIELDS
 from tests.rules.kit import create, get, held, on, sweep_again, take_ids
 
 KINDS, QUEUES, TAGS = ["mail", "mail_2", "Map%"], ["a", "b"], ["t:1", "t:2", "u"]
+KEYS = ["k:1", "k:2", "%", None, None]
 
 
 def values(pick, times, fingerprint):
@@ -32,6 +33,9 @@ def values(pick, times, fingerprint):
         "tags_all": some(TAGS),
         "tags_none": some(TAGS),
         "tag_prefix": pick.choice(["t:", "u", "%"]),
+        "concurrency_key": pick.choice(KEYS[:3]),
+        "concurrency_keys": some(KEYS[:3]),
+        "concurrency_key_prefix": pick.choice(["k:", "%"]),
         "text": pick.choice(["MAIL", "ma t:1", "p%", "_ b", " u "]),
         "attempt_gte": pick.randint(0, 1),
         "attempt_lt": pick.randint(2, 3),
@@ -64,6 +68,11 @@ async def test_rules_select_the_jobs_that_the_compiled_filter_selects(world):
             tags=pick.sample(TAGS, pick.randint(0, 2)) or None,
             args_json=f'{{"n": {number % 4}}}',
             metadata={"_awa_workflow": True} if number % 5 == 0 else None,
+            **(
+                {"concurrency_key": key, "concurrency_limit": 60}
+                if (key := KEYS[number % 5])
+                else {}
+            ),
         )
     await world.conn.execute(
         "INSERT INTO awa.workflow_steps (id, workflow_id, type, key, children)"

@@ -87,6 +87,10 @@ def refused(text: str) -> list[dict[str, Any]]:
         ("failed:>1h", {"failed_at_lt": NOW - timedelta(hours=1)}),
         ("tag:customer:*", {"tag_prefix": "customer:"}),
         ("customer:*", {"tag_prefix": "customer:"}),
+        ("key:account-42", {"concurrency_key": "account-42"}),
+        ("key:a,b", {"concurrency_keys": ["a", "b"]}),
+        ("-key:account-*", {"exclude": [{"concurrency_key_prefix": "account-"}]}),
+        ("key:* tag:a,key:b", {"tag_prefix": "key:", "tags_any": ["a", "key:b"]}),
         ("acme queue:a mail", {"text": "acme mail", "queue": "a"}),
         ("match:$.amount>100", {"args_match": "$.amount>100"}),
         ("error:timeout", {"error_contains": "timeout"}),
@@ -323,6 +327,8 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     ),
     **dict.fromkeys(("ties", "ties_none"), st.sampled_from([["held"], ["tick", "child"]])),
     "args_match": st.sampled_from(["$.a>1", '$.items[*]."a b" == "c"']),
+    **dict.fromkeys(("concurrency_key", "concurrency_key_prefix"), NAMES),
+    "concurrency_keys": st.lists(NAMES, min_size=1, max_size=3),
     **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), NAMES),
 }
 FILTERS: st.SearchStrategy[dict[str, Any]] = st.fixed_dictionaries({}, optional=FIELDS)

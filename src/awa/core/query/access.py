@@ -24,6 +24,14 @@ def refuse_hidden_fields(given: JobFilter) -> None:
     mask = hidden_from_filters.get()
     if not mask.names:
         return
+    # A key may contain a hidden value, which prefixes would reveal one character at a time.
+    if given.concurrency_key_prefix and given.concurrency_key_prefix[-1].isalnum():
+        raise Forbidden(
+            "only admins can search for a part of a word in a key, which may be a hidden value",
+            hint="put the * after a separator, as in key:account-*, or give the whole key",
+            fields=[FieldProblem("concurrency_key_prefix", "must end with a separator")],
+            details={"reason": "role"},
+        )
     if mask.value(given.args_contains)[1]:
         field = "args_contains"
     elif names_hidden_key(mask, given.args_match):

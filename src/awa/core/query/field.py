@@ -55,6 +55,8 @@ class Trait(Flag):
     """Erasures also apply the condition to the kind, queue, tags and arguments of schedules."""
     NOT_WAITING = auto()
     """Only running or ended jobs match, so `hold_jobs` has nothing to hold."""
+    KEY = auto()
+    """The condition reads only `j.concurrency_key`, which the views lack and `sql.py` looks up."""
     OWN_MATCH = auto()
     """The SQL of rules has its own code for the field, instead of a copy of the condition."""
 

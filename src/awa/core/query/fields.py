@@ -51,6 +51,13 @@ _ids = partial(FilterField, traits=Trait.OWN_MATCH, refusal=_ONLY_EXISTING, topi
 _args = partial(FilterField, traits=_ARGS, topic="arguments", scan=_PARSES)
 _error = partial(FilterField, rule_type="text", topic="error", scan=_READS_ERRORS)
 _ties = partial(FilterField, traits=Trait.PUBLIC, rule_type="text[]", topic="ties")
+_key = partial(
+    FilterField,
+    traits=Trait.PERSONAL | Trait.SCOPE | Trait.KEY | Trait.IN_URL,
+    rule_type="text",
+    topic="concurrency key",
+    scan="reads the keys of all jobs once",
+)
 _attempt = partial(FilterField, traits=Trait.IN_URL, rule_type="int", topic="number of attempts")
 
 
@@ -271,6 +278,19 @@ FIELDS: Final[dict[str, FilterField]] = {
         "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, $value))",
         "with a tag that starts with {}",
         "tag:{}*",
+    ),
+    "concurrency_key": _key("j.concurrency_key = $value", "with the concurrency key {}", "key:{}"),
+    "concurrency_keys": _key(
+        "j.concurrency_key = ANY ($value::text[])",
+        "with the concurrency key {}",
+        "key:{}",
+        traits=Trait.PERSONAL | Trait.SCOPE | Trait.KEY,
+        rule_type="text[]",
+    ),
+    "concurrency_key_prefix": _key(
+        "starts_with(j.concurrency_key, $value)",
+        "with a concurrency key that starts with {}",
+        "key:{}*",
     ),
     "anywhere": FilterField(
         "(awa.row_mentions(j.args, j.errors, j.metadata, ARRAY[$value::text])"

@@ -19,6 +19,7 @@ from pydantic import ValidationError as PydanticError
 from pydantic_core import PydanticCustomError
 
 from awa.core.checks import (
+    CONCURRENCY_KEY_MAX_CHARS,
     FILTER_IDS_MAX_COUNT,
     JOB_ID_MAX,
     KIND_MAX_CHARS,
@@ -144,6 +145,7 @@ def _exclusion(value: object) -> dict[str, Any]:
 Kind = Annotated[str, Field(max_length=KIND_MAX_CHARS), BeforeValidator(_clean_text)]
 Queue = Annotated[str, Field(max_length=QUEUE_NAME_MAX_CHARS), BeforeValidator(_clean_text)]
 Tag = Annotated[str, Field(max_length=TAG_MAX_CHARS), BeforeValidator(_clean_text)]
+Key = Annotated[str, Field(max_length=CONCURRENCY_KEY_MAX_CHARS), BeforeValidator(_clean_text)]
 Release = Annotated[str, Field(max_length=RELEASE_MAX_CHARS), BeforeValidator(_clean_text)]
 Needle = Annotated[str, Field(max_length=ERROR_CONTAINS_MAX_CHARS), BeforeValidator(_clean_text)]
 JobId = Annotated[int, Field(ge=1, le=JOB_ID_MAX)]
@@ -210,6 +212,9 @@ class JobFilter(BaseModel):
     parent_id: JobId | None = None
     running_since_gte: Moment | None = None
     running_since_lt: Moment | None = None
+    concurrency_key: Key | None = None
+    concurrency_keys: list[Key] | None = Names
+    concurrency_key_prefix: Key | None = None
     ties: list[TieName] | None = Names
     ties_none: list[TieName] | None = Names
     exclude: list[Exclusion] | None = Field(

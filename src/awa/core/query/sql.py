@@ -50,6 +50,16 @@ _RELEASE_OF_MANY: Final = (
     "(j.state <> 'completed' OR j.id <@ (SELECT awa.completed_in_release($value)))"
     f" AND (j.state = 'completed' OR {FIELDS['release'].sql})"
 )
+# A look-up for each job is slow in the ring, so lists, counts and scans collect the ids once.
+_WITH_KEY: Final = (
+    "j.id <@ (SELECT range_agg(int8range(j.job_id, j.job_id + 1))"
+    " FROM awa.keyed_jobs({}) j WHERE {{0}})"
+)
+_KEY_OF_MANY: Final = (
+    f"(CASE WHEN j.state = 'completed' THEN {_WITH_KEY.format('true')}"
+    f" ELSE {_WITH_KEY.format('false')} END) IS TRUE"
+)
+_KEY_OF_FEW: Final = "(SELECT {0} FROM awa.stored_keys(j.id) j) IS TRUE"
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
 # Values that may be secret, and how a statement reads them from the operation %(id)s instead.
@@ -87,7 +97,8 @@ def compile_filter(
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
     fields = {name: value for name, value in given.given().items() if ids or name != "ids"}
-    texts, params = _conditions(fields, "o.filter" if stored else None)
+    of_key = _KEY_OF_FEW if recheck else _KEY_OF_MANY
+    texts, params = _conditions(fields, "o.filter" if stored else None, of_key)
     if recheck and given.state in _DEFERRED:
         texts["state"] = _with_parameter(_PROMOTED, "state")
     if recheck and _DEFERRED.intersection(given.states or ()):
@@ -100,7 +111,7 @@ def compile_filter(
     negations = Counter[str]()
     for at, excluded in enumerate(given.exclusions):
         source = f"o.filter -> 'exclude' -> {at}" if stored else None
-        text, values = _negated(excluded, source, parses_large=bool(given.large_args))
+        text, values = _negated(excluded, source, of_key, parses_large=bool(given.large_args))
         # Numbered per field, so that a part of the filter has the same names for its parameters.
         for name, value in values.items():
             negations[name] += 1
@@ -113,16 +124,18 @@ def compile_filter(
 
 
 def _conditions(
-    fields: dict[str, Any], source: str | None
+    fields: dict[str, Any], source: str | None, of_key: str
 ) -> tuple[dict[str, str], dict[str, Any]]:
-    """Return the condition of each field, and the parameters. `source` is the stored filter."""
+    """Return the condition of each field, and the parameters. `source` is the stored filter, and
+    `of_key` the SQL around a condition on the concurrency key.
+    """
     texts: dict[str, str] = {}
     params: dict[str, Any] = {}
     for name, value in fields.items():
         if name == "exclude":
             continue
         field = FIELDS[name]
-        text = field.sql
+        text = of_key.format(field.sql) if Trait.KEY in field.traits else field.sql
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]
@@ -132,10 +145,10 @@ def _conditions(
 
 
 def _negated(
-    excluded: JobFilter, source: str | None, *, parses_large: bool
+    excluded: JobFilter, source: str | None, of_key: str, *, parses_large: bool
 ) -> tuple[str, dict[str, Any]]:
     """Return the condition for jobs that surely don't match, and its parameters."""
-    texts, params = _conditions(excluded.given(), source)
+    texts, params = _conditions(excluded.given(), source, of_key)
     for name in texts.keys() & COMPARING_FIELDS:
         path = "awa.json_predicate(%(f_args_match)s)" if name == "args_match" else "NULL"
         unsure = (

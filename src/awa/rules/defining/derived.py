@@ -96,7 +96,8 @@ def _job_parameters() -> Iterator[str]:
 
 
 def _job_columns() -> Iterator[str]:
-    yield ", ".join(f"p_{name} AS {name}" for name in COLUMNS)
+    key = "(awa.stored_keys(p_id)).concurrency_key"  # looked up only if a condition reads it
+    yield ", ".join([*(f"p_{name} AS {name}" for name in COLUMNS), key])
 
 
 def _ties() -> Iterator[str]:

@@ -6,7 +6,8 @@ CREATE OR REPLACE FUNCTION awa.filter_fields(p_set text) RETURNS text[]
 LANGUAGE sql IMMUTABLE RETURN CASE p_set
     -- generated: field_sets
     WHEN 'all' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'attempt_gte',
-        'attempt_lt', 'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
+        'attempt_lt', 'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys',
+        'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'error_contains', 'error_fingerprint', 'exclude', 'failed_at_gte', 'failed_at_lt',
         'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in', 'is_workflow', 'kind',
         'kind_prefix', 'kinds', 'large_args', 'near_matches', 'parent_id', 'priority', 'queue',
@@ -14,7 +15,8 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'state', 'states', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties',
         'ties_none', 'workflow_id']
     WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match',
-        'error_contains', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
+        'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys', 'error_contains', 'tag',
+        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
     WHEN 'excludes' THEN ARRAY['exclude', 'tags_none']
     WHEN 'public' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'queue', 'queues', 'release', 'state',
         'states', 'ties', 'ties_none']
@@ -45,7 +47,8 @@ RETURNS TABLE (
         run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
         error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
         large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
-        tag_prefix text, text text
+        tag_prefix text, concurrency_key text, concurrency_keys text[], concurrency_key_prefix text,
+        text text
     -- end generated
 ) LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM jsonb_to_record(p_filter) f(
@@ -56,7 +59,8 @@ RETURNS TABLE (
             run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
             error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
             large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
-            tag_prefix text, text text
+            tag_prefix text, concurrency_key text, concurrency_keys text[],
+            concurrency_key_prefix text, text text
         -- end generated
     );
 END;
@@ -133,14 +137,15 @@ BEGIN
         SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
                e.created_at, coalesce(e.run_at, e.created_at) AS run_at,
                coalesce(e.tags, '{}') AS tags, e.errors, e.args, e.metadata, e.max_attempts,
-               e.job_id AS id, 'available' AS state
+               e.job_id AS id, 'available' AS state, e.concurrency_key
           FROM unnest(p_seqs) g
          CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
                               WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
                                 AND x.lane_seq < upper(g) ORDER BY x.lane_seq OFFSET 0) e
         UNION ALL
         SELECT d.kind, d.queue, d.priority, d.attempt, d.job_id, NULL, NULL, d.created_at, d.run_at,
-               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata, d.max_attempts, d.job_id, d.state
+               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata, d.max_attempts, d.job_id,
+               d.state, d.concurrency_key
           FROM unnest(p_deferred) u(id)
          CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id OFFSET 0) d
     )
@@ -212,6 +217,11 @@ BEGIN
                            j.run_at, j.tags, j.metadata, j.errors, j.args)) = 0)
                        AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                            WHERE starts_with(t.tag, f.tag_prefix)))
+                       AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
+                       AND (f.concurrency_keys IS NULL
+                           OR j.concurrency_key = ANY (f.concurrency_keys::text[]))
+                       AND (f.concurrency_key_prefix IS NULL OR starts_with(j.concurrency_key,
+                           f.concurrency_key_prefix))
                        AND (r.action <> 'cancel' OR ((j.metadata ? '_awa_compensates')) IS NOT TRUE
                            OR r.filter ?| '{kind,kinds,ids,ids_in}'::text[]
                            OR f.ties @> '{compensation}'::text[])

@@ -21,6 +21,23 @@ BEGIN
      ORDER BY r.lane_seq DESC LIMIT 1;
 END $$;
 
+-- Returns the concurrency key of each job that has one, among the completed jobs or the others.
+-- bound: finished_jobs; the ring for completed jobs, otherwise the admitted and the deferred jobs
+CREATE OR REPLACE FUNCTION awa.keyed_jobs(p_completed boolean)
+RETURNS TABLE (job_id bigint, concurrency_key text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT f.job_id, f.concurrency_key FROM awa.finished_jobs f
+    UNION ALL
+    SELECT d.job_id, d.concurrency_key FROM awa.deferred_jobs d WHERE NOT p_completed
+    UNION ALL
+    SELECT a.job_id, a.key FROM awa.concurrency_admissions a WHERE NOT p_completed
+    UNION ALL
+    SELECT r.job_id, r.concurrency_key FROM awa.ready_entries r
+     WHERE p_completed AND NOT EXISTS (
+               SELECT FROM awa.ready_entries later
+                WHERE later.job_id = r.job_id AND later.lane_seq > r.lane_seq);
+END;
+
 -- Returns what the application has put into a job's metadata, and into its Celery headers.
 CREATE OR REPLACE FUNCTION awa.own_metadata(p_metadata jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
@@ -79,7 +96,8 @@ BEGIN
             -- generated: job_columns
             p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority, p_state AS state,
                 p_attempt AS attempt, p_created_at AS created_at, p_run_at AS run_at,
-                p_tags AS tags, p_metadata AS metadata, p_errors AS errors, p_args AS args
+                p_tags AS tags, p_metadata AS metadata, p_errors AS errors, p_args AS args,
+                (awa.stored_keys(p_id)).concurrency_key
             -- end generated
            ) j
      CROSS JOIN (SELECT x.* FROM awa.active_rules x
@@ -115,6 +133,11 @@ BEGIN
                     j.metadata, j.errors, j.args)) = 0)
                 AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                     WHERE starts_with(t.tag, f.tag_prefix)))
+                AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
+                AND (f.concurrency_keys IS NULL
+                    OR j.concurrency_key = ANY (f.concurrency_keys::text[]))
+                AND (f.concurrency_key_prefix IS NULL OR starts_with(j.concurrency_key,
+                    f.concurrency_key_prefix))
                 AND (r.action <> 'cancel' OR ((j.metadata ? '_awa_compensates')) IS NOT TRUE
                     OR r.filter ?| '{kind,kinds,ids,ids_in}'::text[]
                     OR f.ties @> '{compensation}'::text[])
@@ -160,6 +183,11 @@ BEGIN
                AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
                AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                    WHERE starts_with(t.tag, f.tag_prefix)))
+               AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
+               AND (f.concurrency_keys IS NULL
+                   OR j.concurrency_key = ANY (f.concurrency_keys::text[]))
+               AND (f.concurrency_key_prefix IS NULL OR starts_with(j.concurrency_key,
+                   f.concurrency_key_prefix))
                -- end generated
                AND (f.text IS NULL OR awa.has_words(f.text, j.kind, j.queue, j.tags))
                AND (f.workflow_id IS NULL OR (j.id <@ awa.descendants(f.workflow_id)) IS TRUE)
@@ -171,7 +199,7 @@ BEGIN
                p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority,
                    p_state AS state, p_attempt AS attempt, p_created_at AS created_at,
                    p_run_at AS run_at, p_tags AS tags, p_metadata AS metadata, p_errors AS errors,
-                   p_args AS args
+                   p_args AS args, (awa.stored_keys(p_id)).concurrency_key
                -- end generated
                ) j);
 END $$;
@@ -220,7 +248,7 @@ BEGIN
                p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority,
                    p_state AS state, p_attempt AS attempt, p_created_at AS created_at,
                    p_run_at AS run_at, p_tags AS tags, p_metadata AS metadata, p_errors AS errors,
-                   p_args AS args
+                   p_args AS args, (awa.stored_keys(p_id)).concurrency_key
                -- end generated
                ) j
          WHERE CASE t.tie

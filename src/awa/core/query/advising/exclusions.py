@@ -85,7 +85,8 @@ def _single_values(given: JobFilter) -> Iterator[dict[str, Any]]:
     for part in given.exclusions:
         yield from ({"kind": kind} for kind in part.kinds or ())
         yield from ({"queue": queue} for queue in part.queues or ())
-        if not (part.kinds or part.queues):
+        yield from ({"concurrency_key": key} for key in part.concurrency_keys or ())
+        if not (part.kinds or part.queues or part.concurrency_keys):
             yield part.given()
 
 

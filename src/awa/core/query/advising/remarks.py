@@ -115,6 +115,7 @@ def about_spelling(given: JobFilter) -> list[str]:
     words = (given.text or "").split()
     tags = [given.tag, given.tag_prefix, *(given.tags_any or ()), *(given.tags_all or ())]
     names = [given.queue, given.kind, *(given.queues or ()), *(given.kinds or ()), *tags]
+    names += [given.concurrency_key, *(given.concurrency_keys or ())]
     texts = [given.error_contains, given.dlq_reason]
     advice = {word: search_operators.advice_for_word(word) for word in words}
     advice |= {name: search_operators.advice_for_name(name) for name in names if name}

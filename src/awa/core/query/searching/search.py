@@ -237,22 +237,23 @@ def _workflow(term: SearchTerm) -> dict[str, Any]:
 
 def _names(term: SearchTerm) -> dict[str, Any]:
     name = term.word.name
+    stem = "concurrency_key" if name == "key" else name
     literal = f'to search for the character itself, write {name}:"…*…"'
     if any("*" in value.text and not value.quoted for value in term.values):
         raise _Wrong(f"{name}: a wildcard is only allowed at the end (kind:send_*); {literal}")
     if any(value.starred for value in term.values):
         if name == "-tag":
             return {"exclude": [{"tag_prefix": _prefix(term)}]}
-        if name not in {"kind", "tag"}:
-            raise _Wrong(f"{name}: wildcards only work in kind: and tag:; {literal}")
-        return {f"{name}_prefix": _prefix(term)}
+        if name not in {"kind", "tag", "key"}:
+            raise _Wrong(f"{name}: wildcards only work in kind:, tag: and key:; {literal}")
+        return {f"{stem}_prefix": _prefix(term)}
     listed = [value.text for value in term.values]
     if len(listed) > 1:
         listed = [value.text for value in term.values if value.text or value.quoted]
         return {"-tag": {"tags_none": listed}, "tag": {"tags_any": listed}}.get(
-            name, {f"{name}s": listed}
+            name, {f"{stem}s": listed}
         )
-    return {"tags_none": listed} if name == "-tag" else {name: listed[0]}
+    return {"tags_none": listed} if name == "-tag" else {stem: listed[0]}
 
 
 def _prefix(term: SearchTerm) -> str:

@@ -23,6 +23,7 @@ _WORDS: Final = {
     **dict.fromkeys(("like", "ilike"), _PATTERN),
     **dict.fromkeys(("is", "between", "null", "to"), _PLAIN),
 }
+_NAMING_TERMS: Final = frozenset({"queue", "kind", "tag", "key"})
 _DASHES: Final = r"\-\u2010-\u2015\u2212"
 _QUOTES: Final = r"'`\u2018-\u201f\u00ab\u00bb"
 _IN_ERRORS: Final = (
@@ -55,7 +56,7 @@ def refusal_of_word(word: str) -> str | None:
 
 def refusal_of_value(term: str, value: str) -> str | None:
     """Return what to write instead, if an unquoted value negates, or hides tags to exclude."""
-    advice = advice_for_name(value) if term.lstrip("-") in {"queue", "kind", "tag"} else None
+    advice = advice_for_name(value) if term.lstrip("-") in _NAMING_TERMS else None
     if advice == _EXCLUDE or (term.startswith("-") and advice in {_EITHER, _PLAIN}):
         return advice
     return _EXCLUDE if advice_for_error(value) == _EXCLUDE else None

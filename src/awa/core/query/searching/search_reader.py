@@ -10,7 +10,15 @@ from awa.core.errors import nearest, shortened
 from awa.core.json import STRICT, Unfaithful
 from awa.core.query.field import Word
 from awa.core.query.searching import search_operators as operators
-from awa.core.query.searching.search_words import ALIASES, BY_NAME, NEARBY, WORDS, is_term, quoted
+from awa.core.query.searching.search_words import (
+    ALIASES,
+    BY_NAME,
+    NEARBY,
+    RESERVED,
+    WORDS,
+    is_term,
+    quoted,
+)
 from awa.core.units.times import duration
 
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
@@ -26,7 +34,7 @@ _OTHER_NEGATION: Final = re.compile(
     re.IGNORECASE,
 )
 _FIELD_INSIDE: Final = re.compile(
-    rf"(?:^\W*|[^\w./-])(?:{'|'.join(BY_NAME)})(?:[.\[].*)?:", re.IGNORECASE
+    rf"(?:^\W*|[^\w./-])(?:{'|'.join(sorted(RESERVED))})(?:[.\[].*)?:", re.IGNORECASE
 )
 # A shell removes the quotes of error:"timed out".
 _WITH_SPACES: Final = frozenset({"error", "anywhere", "-tag"})
@@ -114,7 +122,7 @@ def _word(text: str, start: int) -> SearchTerm:
         return SearchTerm(start, end, written, BY_NAME["text"], values=(Value(written),))
     if named[1][0] == "-" and not _find(named[1]) and _find(named[1][1:]):
         return _negated(text, start)
-    if written == f"{named[1].lstrip('-')}:*" and named[1].lower() not in BY_NAME:
+    if written == f"{named[1].lstrip('-')}:*" and named[1].lower() not in RESERVED:
         prefix = Value(named[0], starred=True)
         return SearchTerm(start, end, written, BY_NAME["tag"], values=(prefix,))
     word = _known(named[1], text, start, named.end())

@@ -53,6 +53,7 @@ _FIRST: Final = (
     _OF_FIELDS["cause"],
     _OF_FIELDS["dlq"],
     Word("dead", "moment", "dead:>7d", "that have been dead letters for longer than this"),
+    Word("key", "names", "key:account-42", "with this concurrency key; also with * at the end"),
     _OF_FIELDS["workflow"],
     _OF_FIELDS["parent"],
     _OF_FIELDS["release"],
@@ -66,6 +67,9 @@ _FIRST: Final = (
 )
 WORDS: Final = tuple(dict.fromkeys([*_FIRST, *_OF_FIELDS.values()]))
 BY_NAME: Final = {word.name: word for word in WORDS}
+
+RESERVED: Final = BY_NAME.keys() - {"key", "awaits"}
+"""The names that can't begin an unquoted tag. Released searches may have tags like `key:a`."""
 
 ALIASES: Final = {"arg": "in"}
 """Other names of terms."""
@@ -81,6 +85,7 @@ NEARBY: Final = {
     "kinds": "kind",
     "queues": "queue",
     "tags": "tag",
+    "concurrency_key": "key",
     "prio": "priority",
     "status": "state",
     "version": "release",
@@ -115,7 +120,7 @@ def quoted(value: str) -> str:
 
 def is_term(value: str) -> bool:
     """Return whether a value begins like a term of its own, such as `kind:send`."""
-    return ":" in value and value.partition(":")[0].lower() in BY_NAME
+    return ":" in value and value.partition(":")[0].lower() in RESERVED
 
 
 def instant(moment: datetime) -> str:
