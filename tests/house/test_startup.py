@@ -13,7 +13,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import awa
-from awa.apps.commands.main import main
 from awa.core.db import urls
 
 SOURCE = Path(awa.__file__).parent
@@ -79,13 +78,6 @@ def test_help_loads_no_command(option):
     loaded = loaded_by(f"from awa.__main__ import main; assert main([{option!r}]) == 0")
     assert {name for name in loaded if name.startswith((*LARGE, "asyncio", "awa.batch"))} == set()
     assert len({name for name in loaded if name.startswith("awa.")}) <= HELP_MAX_MODULES
-
-
-@pytest.mark.parametrize("command", ["", "enqueue", "worker run"])
-def test_flags_have_no_type_in_the_help(command, capsys):
-    assert main([*command.split(), "--help"]) == 0
-    assert "--help" in (text := capsys.readouterr().out)
-    assert "<bool>" not in text
 
 
 def test_pool_that_connected_before_the_first_use_of_awa_works(database_url):

@@ -73,7 +73,7 @@ def test_help_has_sentences_and_one_name_for_each_option():
 
 @pytest.mark.parametrize("group", ["", "bulk", "queue", "dlq"])
 def test_older_commands_are_not_listed(bare, group):
-    listed = re.findall(r"^│ ([a-z][\w-]+) ", bare(*group.split(), "--help").out, re.MULTILINE)
+    listed = re.findall(r"^  ([a-z][\w-]+)  ", bare(*group.split(), "--help").out, re.MULTILINE)
     assert listed
     assert not {f"{group} {name}".strip() for name in listed} & older.COMMANDS.keys()
 

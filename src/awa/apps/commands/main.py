@@ -14,17 +14,19 @@ from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
 from awa.toolkit.cli.options import check_options, take_options
 
-GLOBAL_OPTIONS_HELP = (
-    "The database options and --json can be given anywhere in the command: `awa job list --json "
-    "--embedded`. The URL also comes from AWA_DATABASE_URL, DATABASE_URL "
-    'or a context file (.awa/context.toml: database_url = "…").'
+EPILOG = (
+    "$ awa bulk move 'kind:send_newsletter' --to slow --preview\n"
+    "$ awa bulk retry 'queue:email state:failed age:<1h'\n"
+    "$ awa bulk undo OPERATION_ID\n"
+    "The database options and --json can be anywhere in the command. The URL also comes from "
+    'AWA_DATABASE_URL, DATABASE_URL or a context file (.awa/context.toml: database_url = "…").'
 )
 
 app = typer.Typer(
     name="awa",
     cls=Commands,
     help="A PostgreSQL-native job queue: run jobs, monitor them, and change large backlogs safely.",
-    epilog=GLOBAL_OPTIONS_HELP,
+    epilog=EPILOG,
     no_args_is_help=True,
     add_completion=True,
     pretty_exceptions_enable=False,
@@ -58,7 +60,7 @@ def _show_version(wanted: bool) -> None:
 def _awa(
     *,
     database_url: Annotated[
-        str | None, typer.Option("--database-url", metavar="URL", help="postgresql://…")
+        str | None, typer.Option(metavar="URL", help="The database, as postgresql://…")
     ] = None,
     database: Annotated[
         str | None,

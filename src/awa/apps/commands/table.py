@@ -11,24 +11,19 @@ from typing import Any, Final
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from awa.apps.commands import help as help_page
 from awa.core import lazy
 
 # By panel and name: the function or `typer.Typer` below the package `awa`, and its line in --help.
 PANELS: Final = {
     "Get started": {
-        "demo": ("apps.commands.demo:demo", "Move a backlog while workers run and one is killed."),
+        "demo": (
+            "apps.commands.demo:demo",
+            "Move a flood of jobs while workers run, and undo it.",
+        ),
         "dev": ("apps.commands.demo:dev", "Run a database, example jobs and the console."),
         "migrate": ("apps.commands.schema:migrate", "Create or upgrade the schema."),
         "doctor": ("monitoring.cli:doctor", "Check the server, schema, workers and queues."),
-        "celery": ("contrib.celery.cli:app", "Check a Celery application before it moves to Awa."),
-        "citus": ("apps.commands.citus:app", "Enqueue through the coordinator of Citus."),
-        "storage": ("apps.commands.schema:app", "Show or convert the storage engine."),
-    },
-    "Run": {
-        "worker": ("apps.commands.worker:app", "Run handlers."),
-        "maintenance": ("apps.commands.maintenance:app", "Run maintenance without handlers."),
-        "serve": ("apps.commands.serve:serve", "Serve the console and the HTTP API."),
-        "bench": ("apps.commands.bench:bench", "Measure how fast jobs are enqueued and run."),
     },
     "Operate": {
         "status": ("monitoring.status_cli:status", "Show the jobs and health of each database."),
@@ -44,6 +39,17 @@ PANELS: Final = {
         "workflow": ("apps.commands.workflow:app", "Show, signal and check workflows."),
         "release": ("releases.cli:app", "List deploys, and pause the workers of a release."),
         "events": ("timeline.cli:events", "List who changed what, when and why."),
+    },
+    "Run": {
+        "worker": ("apps.commands.worker:app", "Run handlers."),
+        "maintenance": ("apps.commands.maintenance:app", "Run maintenance without handlers."),
+        "serve": ("apps.commands.serve:serve", "Serve the console and the HTTP API."),
+    },
+    "Special setups": {
+        "celery": ("contrib.celery.cli:app", "Check a Celery application before it moves to Awa."),
+        "citus": ("apps.commands.citus:app", "Enqueue through the coordinator of Citus."),
+        "storage": ("apps.commands.schema:app", "Show or convert the storage engine."),
+        "bench": ("apps.commands.bench:bench", "Measure how fast jobs are enqueued and run."),
     },
 }
 _SOURCES: Final = {name: row[0] for rows in PANELS.values() for name, row in rows.items()} | {
@@ -63,7 +69,7 @@ def _load(name: str) -> Any:
         holder.command(name)(source)
     command = typer.main.get_group(holder).commands[name]
     lazy.load("awa.apps.commands.older", "hide")(command, name)
-    return command
+    return help_page.use_for(command)
 
 
 class _Loader(Mapping[str, Any]):
@@ -84,9 +90,7 @@ class Commands(TyperGroup):
         super().__init__(**attributes | {"commands": _Loader()})
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        if cmd_name not in _SOURCES:
-            return None
-        return _without_flag_types(self.commands[cmd_name], ctx)
+        return self.commands[cmd_name] if cmd_name in _SOURCES else None
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         listing = copy.copy(self)
@@ -95,14 +99,4 @@ class Commands(TyperGroup):
             for panel, rows in PANELS.items()
             for name, (_, summary) in rows.items()
         }
-        TyperGroup.format_help(_without_flag_types(listing, ctx), ctx, formatter)
-
-
-def _without_flag_types(command: Any, context: Any) -> Any:
-    """Remove `<bool>` from the help of a command and of those below it. Flags take no value."""
-    for parameter in command.get_params(context):
-        if getattr(parameter, "is_flag", False):
-            parameter.metavar = ""
-    for inner in getattr(command, "commands", {}).values():
-        _without_flag_types(inner, context)
-    return command
+        help_page.show(listing, ctx, formatter)

@@ -2,16 +2,18 @@
 
 import inspect
 import re
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Annotated, Any, Final
 
 import typer
 
 from awa.batch.cli import letters, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
-from awa.batch.cli.flags import SubmitFlags
+from awa.batch.cli.flags import SubmitFlags, rare_option
 from awa.batch.cli.spelling import command_name
 from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import KINDS, Kind
@@ -34,6 +36,7 @@ app = typer.Typer(
 )
 
 _OPERATION_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f-]{27})?")
+_json_option: Final = partial(typer.Option, metavar="JSON", rich_help_panel="For programs")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +45,7 @@ class _Flags(SubmitFlags):
 
     priority: Annotated[
         int,
-        typer.Option(
+        rare_option(
             "--operation-priority", min=1, max=4, metavar="N", help="The operation's own priority."
         ),
     ] = PRIORITY_DEFAULT
@@ -53,22 +56,10 @@ class _Json:
     """The filter and the spec as in Python and HTTP."""
 
     filter_: Annotated[
-        str | None,
-        typer.Option(
-            "--filter",
-            metavar="JSON",
-            help="A filter instead of the search, or @file.",
-            rich_help_panel="For programs",
-        ),
+        str | None, _json_option("--filter", help="A filter instead of the search, or @file.")
     ] = None
     spec: Annotated[
-        str | None,
-        typer.Option(
-            "--spec",
-            metavar="JSON",
-            help="A spec instead of the options of the change, or @file.",
-            rich_help_panel="For programs",
-        ),
+        str | None, _json_option(help="A spec instead of the options of the change, or @file.")
     ] = None
 
 
@@ -141,9 +132,19 @@ def _help(kind: type[Kind]) -> str:
     return f"{summary}\n\n{details}" + ("" if kind.undoable else " This can't be undone.")
 
 
+def _example(kind: type[Kind]) -> str:
+    """Return a command with the first option of the change, if that has an example."""
+    words = ["awa", "bulk", command_name(kind.name), "kind:send_newsletter"]
+    values = kind.example() | {"run_at": "tomorrow 09:00"}
+    for option in options_of_kind(kind)[:1]:
+        if option.field in values:
+            words += option.words(option.write(values[option.field]))
+    return f"$ {shlex.join(words)}"
+
+
 for _kind in sorted(KINDS.values(), key=lambda kind: kind.help_rank):
-    _add = app.command(command_name(_kind.name), help=_help(_kind), rich_help_panel="Change jobs")
-    _add(_command(_kind))
+    _texts: dict[str, Any] = {"help": _help(_kind), "epilog": _example(_kind)}
+    app.command(command_name(_kind.name), rich_help_panel="Change jobs", **_texts)(_command(_kind))
 for _panel, _commands in operations.PANELS.items():
     for _name, _function in _commands.items():
         app.command(_name, rich_help_panel=_panel)(_function)

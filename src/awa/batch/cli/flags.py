@@ -1,6 +1,7 @@
 """The options that all commands for submitting an operation share."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -11,12 +12,14 @@ from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.values import start_time, wrong
 
+rare_option = partial(typer.Option, rich_help_panel="Pace and safeguards")
+
 Follow = Annotated[
     bool,
     typer.Option("--watch", help="Show the progress until the operation ends, also with --yes."),
 ]
 All = Annotated[
-    bool, typer.Option("--all", help="Confirm an empty filter, which matches every job.")
+    bool, rare_option("--all", help="Confirm an empty filter, which matches every job.")
 ]
 Reason = Annotated[
     str | None, typer.Option(metavar="TEXT", help="The reason, stored with the operation.")
@@ -27,36 +30,32 @@ Reason = Annotated[
 class Flags:
     """The options of every submission, including an undo."""
 
+    yes: Yes = False
+    reason: Reason = None
+    follow: Follow = False
+    priority: Annotated[
+        int, rare_option(min=1, max=4, metavar="N", help="The operation's own priority.")
+    ] = PRIORITY_DEFAULT
+    max_rows_per_second: Annotated[
+        int | None,
+        rare_option(
+            min=1, max=ROWS_PER_SECOND_MAX, metavar="N", help="Maximum number of jobs per second."
+        ),
+    ] = None
+    not_before: Annotated[
+        str | None, rare_option(metavar="TIME", help="The earliest start, such as 18:00 or 2h.")
+    ] = None
+    max_jobs: Annotated[
+        int | None, rare_option(min=1, metavar="N", help="Maximum number of jobs.")
+    ] = None
     plan: Annotated[
         str | None,
-        typer.Option(
-            "--plan",
+        rare_option(
             metavar="TOKEN",
             help="The plan token of a preview. The submission is rejected if the number of jobs "
             "has grown too much.",
         ),
     ] = None
-    yes: Yes = False
-    reason: Reason = None
-    priority: Annotated[
-        int,
-        typer.Option(
-            min=1, max=4, metavar="N", help="The priority of the operation itself, 1 (first) to 4."
-        ),
-    ] = PRIORITY_DEFAULT
-    max_rows_per_second: Annotated[
-        int | None,
-        typer.Option(
-            min=1, max=ROWS_PER_SECOND_MAX, metavar="N", help="Maximum number of jobs per second."
-        ),
-    ] = None
-    not_before: Annotated[
-        str | None, typer.Option(metavar="TIME", help="The earliest start: a time, or such as 2h.")
-    ] = None
-    max_jobs: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Maximum number of jobs.")
-    ] = None
-    follow: Follow = False
 
     def options(self) -> SubmitOptions:
         """Return the options of the submission. Raises `ValidationError`."""
@@ -75,13 +74,11 @@ class SubmitFlags(Flags):
 
     all_: All = False
     hold_jobs: Annotated[
-        bool,
-        typer.Option("--hold-jobs", help="Keep the jobs from starting until they are changed."),
+        bool, rare_option("--hold-jobs", help="Keep the jobs from starting until they are changed.")
     ] = False
-
     trial: Annotated[
         int | None,
-        typer.Option(
+        rare_option(
             min=1,
             max=SAMPLE_MAX_JOBS,
             metavar="N",
@@ -90,7 +87,7 @@ class SubmitFlags(Flags):
     ] = None
     min_success: Annotated[
         str | None,
-        typer.Option(metavar="SHARE", help="How many must succeed: 0.9 (the default) or 90%."),
+        rare_option(metavar="SHARE", help="How many must succeed: 0.9 (the default) or 90%."),
     ] = None
 
     def options(self) -> SubmitOptions:

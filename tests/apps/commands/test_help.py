@@ -1,0 +1,51 @@
+"""The page of --help."""
+
+import re
+import shlex
+
+import pytest
+
+from tests.docs.commands import check_command, commands
+
+
+def test_help_of_every_command_fits_the_terminal_and_has_no_python_notation(bare, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    for path, _ in [("awa", None), *commands()]:
+        ran = bare(*path.split()[1:], "--help")
+        assert (ran.code, ran.err) == (0, ""), path
+        assert not re.search(
+            r"<(bool|str|int|float|list)|[<>]=|\[\[|\b(None|True|False)\b", ran.out
+        )
+        assert max(map(len, ran.out.splitlines())) <= 80, path
+
+
+@pytest.mark.parametrize(
+    ("command", "order"),
+    [
+        ("", ["demo", "bulk", "celery", "Examples", "--database-url"]),
+        ("bulk move", ["Example", "--to NAME", "--preview", "--trial", "--ids-from", "--filter"]),
+    ],
+)
+def test_help_begins_with_what_most_people_need(bare, command, order):
+    text = bare(*command.split(), "--help").out
+    assert sorted(order, key=lambda words: re.search(f"(?m)^ *{words}", text).start()) == order
+
+
+def test_help_names_the_choices_the_range_and_the_default(bare):
+    text = " ".join(bare("job", "list", "--help").out.split())
+    assert "One of: scheduled, available" in text
+    assert "From 1 to 1,000. Default: 20." in text
+
+
+def test_examples_are_accepted(awa):
+    def examples(path):
+        section = re.search(r"\nExamples?\n(.*?)\n\n", awa(*path.split()[1:], "-h").out, re.S)
+        return [shlex.split(line) for line in section[1].splitlines()] if section else []
+
+    assert len(examples("awa")) == 3
+    for words in examples("awa"):
+        check_command(words)
+    for path, command in commands():
+        if path.startswith("awa bulk") and "--filter" in str([p.opts for p in command.params]):
+            for words in examples(path) if command.hidden else [examples(path)[0]]:
+                assert awa(*words[1:], "--preview").code == 0, words
