@@ -14,9 +14,10 @@ from psycopg import AsyncConnection
 
 from awa.apps.maintenance import rounds
 from awa.apps.maintenance.leader import Term
-from awa.apps.maintenance.rounds import Rounds, leader_sleeper, run_bounded
+from awa.apps.maintenance.rounds import Plan, Rounds, leader_sleeper, run_bounded
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
+from awa.core.engine.maintaining import statistics_duty
 from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, Duty, RunOnce
 from awa.core.engine.working.idle import Sleeper
 from awa.core.settings import Settings
@@ -188,3 +189,12 @@ async def test_duty_that_found_nothing_runs_again_when_a_job_is_due(
     probe = Probe()
     async with kept(term, pool, probe.duty("promotion", nothing), sleeper=never_polls):
         await probe.has_run("promotion", 4)
+
+
+def test_statistics_are_recorded_more_often_until_the_first_job_has_ended() -> None:
+    plan = Plan(statistics_duty.DUTY, alone=False)
+    waits = []
+    for ended_jobs in (0, 0, 3, 0):
+        plan.ended(0.0, ended_jobs)
+        waits.append(plan.next_s)
+    assert waits == [5, 5, 10, 10]

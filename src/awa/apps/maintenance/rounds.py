@@ -61,6 +61,7 @@ class Plan:
     earliest_s: float = 0.0
     early_s: float = 1.0  # periodic duties may run a little early, together with others
     timed: bool = False  # the agenda knows when it has work
+    has_worked: bool = False
     failures: int = 0
     task: asyncio.Task[None] | None = None
 
@@ -76,6 +77,9 @@ class Plan:
         self.earliest_s = began_s + (0.0 if count >= self.duty.bound else interval_s)
         quiet_s = began_s + max(interval_s, QUIET_INTERVAL_S)
         self.next_s = self.earliest_s if count or self.timed else quiet_s
+        self.has_worked |= count > 0
+        if self.duty.first_interval_s and not self.has_worked:
+            self.next_s = self.earliest_s = began_s + self.duty.first_interval_s
 
     def failed(self, problem: Exception) -> None:
         """Plan the next run after an error. The duty waits longer each time."""

@@ -59,7 +59,7 @@ def duties(settings: Settings) -> list[Duty]:
         Duty("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
         Duty("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
         Duty("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
-        Duty("activity", statistics_duty.INTERVAL_S, ONCE, statistics_duty.run_once),
+        statistics_duty.DUTY,
         Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         Duty("rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)),
         Duty("prune", max(0.5, min(60, slot_s / 4)), 1, pruning, PRUNE_STATEMENT_MAX_MS),

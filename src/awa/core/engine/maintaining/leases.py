@@ -93,6 +93,7 @@ class Duty:
     bound: int
     run_once: RunOnce
     statement_max_ms: int = STATEMENT_MAX_MS
+    first_interval_s: float | None = None  # the interval until a run has found work
 
     @classmethod
     def of_statement(

@@ -16,9 +16,12 @@ from psycopg.types.json import Jsonb
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.engine.maintaining.leases import ONCE, Duty
 from awa.core.engine.observing import statistics
 
 INTERVAL_S: Final = 10.0
+# So that the console has figures within ten seconds of the first job.
+FIRST_INTERVAL_S: Final = 5.0
 LAG_S: Final = 2.0
 KEEP_S: Final = 65 * 60
 # After a longer time without a leader, only the totals are updated. An average over an
@@ -77,6 +80,9 @@ async def run_once(conn: Connection, now: datetime | None = None) -> int:
     end = {"last_position": state["position"], "blocks": state["lengths"], "keep_s": KEEP_S}
     await run.rows(conn, "observing/activity_end", {"until": until, "seen": state["seen"], **end})
     return notes.all.ended
+
+
+DUTY: Final = Duty("activity", INTERVAL_S, ONCE, run_once, first_interval_s=FIRST_INTERVAL_S)
 
 
 async def _forget_emptied(conn: Connection, state: Row) -> None:
