@@ -92,7 +92,7 @@ def test_a_wheel_moves_and_runs_a_job_outside_the_checkout(unpacked, tmp_path, e
     (packages,) = tmp_path.glob("venv/lib/*/site-packages")
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
     outside = {"cwd": tmp_path, "PYTHONPATH": "", "AWA_DATABASE_URL": empty_database_url}
-    assert "applied" in output(python.with_name("awa"), "migrate", **outside)
+    assert "Created" in output(python.with_name("awa"), "migrate", **outside)
     assert output(python, "-c", APPLICATION, **outside) == "1\nHello, Ada\n"
 
 

@@ -15,7 +15,7 @@ def test_canonical_storage_is_converted_after_confirmation(
     bare: Awa, empty_database_url: str
 ) -> None:
     there = ("--database-url", empty_database_url)
-    assert "applied 0001_jobs" in bare(*there, "migrate", "--storage", "canonical").out
+    assert "Created" in bare(*there, "migrate", "--storage", "canonical").out
     other = bare(*there, "migrate", "--storage", "lanes")
     assert other.code == 2
     assert ("canonical" in other.err, "lanes" in other.err) == (True, True)

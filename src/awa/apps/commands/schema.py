@@ -158,13 +158,14 @@ async def _remove(out: Output, databases: Databases, name: str, *, preview: bool
 
 async def _migrate_one(out: Output, url: str, storage: Storage | None, only_pending: bool) -> None:
     async with await connect(url) as conn:
-        names = await (pending if only_pending else apply_pending)(conn, storage=storage)
-    if only_pending:
-        words = "\n".join(f"would apply {name}" for name in names) or "No migrations are pending."
-        out.result({"pending": names}, words)
-    else:
-        words = "\n".join(f"applied {name}" for name in names) or "The schema is up to date."
-        out.result({"applied": names}, words)
+        if only_pending:
+            names = await pending(conn, storage)
+            words = "\n".join(f"would apply {name}" for name in names)
+            out.result({"pending": names}, words or "No migrations are pending.")
+            return
+        names = await apply_pending(conn, storage, report=out.say)
+    if out.as_json:
+        out.json({"applied": names})
 
 
 async def _migrate_fleet(
@@ -178,9 +179,8 @@ async def _migrate_fleet(
         if not yes:
             _confirm_growth(out, growth)
 
-    def report(name: str, names: list[str]) -> None:
-        verb = "would apply" if only_pending else "applied"
-        out.say(f"{name}: {verb} {', '.join(names)}" if names else f"{name}: up to date")
+    def report(name: str, words: str) -> None:
+        out.say(f"{name}: {words}")
 
     if not only_pending:
         done = await nodes.migrate_all(databases, storage, report, on_growth=ask)
@@ -197,7 +197,7 @@ async def _migrate_fleet(
         return
     outcome = await nodes.pending_in_all(databases, storage)
     for name, names in outcome.results.items():
-        report(name, names)
+        report(name, f"would apply {', '.join(names)}" if names else "up to date")
     if out.as_json:
         parts = {name: {"pending": names} for name, names in outcome.results.items()}
         out.json({"databases": parts})

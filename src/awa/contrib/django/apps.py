@@ -57,7 +57,7 @@ def _migrate(using: str, verbosity: int = 1, **kwargs: Any) -> None:
     with Client(conninfo_of(connections[using])) as client:
         applied = client.migrate()
     if applied and verbosity >= 1:
-        print(f"  Awa: applied {', '.join(applied)} to {using!r}.")
+        print(f"  Awa: migrated the schema in {using!r}.")
 
 
 def pending_migrations(alias: str) -> list[str]:

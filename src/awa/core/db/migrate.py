@@ -10,8 +10,8 @@ oldest program that can work with it. A program never changes a newer schema.
 """
 
 import asyncio
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from time import monotonic
 from typing import Final
@@ -24,6 +24,7 @@ from awa.core.db.formats import FORMAT_2, LAST_BLOCKING, POSTPONED
 from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, FieldProblem, SchemaNotMigrated, ValidationError
 from awa.core.logs import Log, enable_loggers
+from awa.core.support.waiting import end_tasks
 
 # The version of this program's schema. Raise it with each new migration, and with the first change
 # of a function or view after a release.
@@ -36,14 +37,22 @@ DEFINITIONS = "definitions"
 MINIMUM_SERVER_VERSION = 150000
 MIGRATION_WAIT_S: Final = 600.0
 MIGRATION_CHECK_S: Final = 1.0
+PROGRESS_EVERY_S: Final = 5.0
+
+Report = Callable[[str], object]
 
 log = Log("awa")
 
 
 async def migrate(
-    conn: Connection, storage: Storage | None = None, *, is_replacement: bool = False
+    conn: Connection,
+    storage: Storage | None = None,
+    *,
+    is_replacement: bool = False,
+    report: Report = lambda _: None,
 ) -> list[str]:
-    """Apply what is missing, and return its names.
+    """Apply what is missing, and return its names. `report` receives the progress of long steps and
+    the result, as sentences.
 
     `storage` is that of a new schema (None: lanes), or must match the existing one. Raises
     SchemaNotMigrated if the schema needs a newer program, and ValidationError for a different
@@ -53,23 +62,54 @@ async def migrate(
     _check_server(conn)
     attempt = partial(_migrate, conn, storage, is_replacement)
     enable_loggers()  # Alembic's template disables them
-    async with schema_locks.naming_blockers(conn):
-        chosen, missing, left = await schema_locks.patiently(conn, attempt)
+    async with _step(conn, report, "Still changing tables and functions"):
+        chosen, before, missing, left = await schema_locks.patiently(conn, attempt)
     for flaw in await schema_name.flaws(conn):
         log.warning("%s. %s To repair it, run: %s", flaw.title, flaw.detail, flaw.repair)
     if left and (run.in_transaction(conn) or not conn.autocommit):
         log.warning("%s can't be applied in a transaction; run `awa migrate`", ", ".join(left))
         return [name for name in missing if name not in left]
-    async with schema_locks.naming_blockers(conn):
-        for name in left:
+    for number, name in enumerate(left, 1):
+        async with _step(conn, report, f"Still building indexes, step {number} of {len(left)}"):
             await _apply_concurrently(conn, name, chosen)
+    report(_result(before, missing))
     return missing
+
+
+@asynccontextmanager
+async def _step(conn: Connection, report: Report, words: str) -> AsyncIterator[None]:
+    """Report that the block still runs, and log the sessions for which it waits."""
+
+    async def keep_reporting(began_s: float) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_EVERY_S)
+            report(f"{words} ({monotonic() - began_s:.0f} s) …")
+
+    reporting = asyncio.create_task(keep_reporting(monotonic()), name="awa-migration-progress")
+    try:
+        async with schema_locks.naming_blockers(conn):
+            yield
+    finally:
+        await end_tasks([reporting], 0.0)
+
+
+def _result(before: int | None, applied: list[str]) -> str:
+    if before is None:
+        return f"Created Awa's schema (version {SCHEMA_VERSION})."
+    if not applied:
+        return f"The schema is up to date (version {before})."
+    if before == SCHEMA_VERSION:
+        return f"Completed Awa's schema (version {before})."
+    start = f"version {before}" if before else "an early release"
+    return f"Upgraded Awa's schema from {start} to version {SCHEMA_VERSION}."
 
 
 async def _migrate(
     conn: Connection, storage: Storage | None, is_replacement: bool, wait_ms: int
-) -> tuple[Storage, list[str], list[str]]:
-    """Run the transaction. Returns the storage, what was missing, and what still is."""
+) -> tuple[Storage, int | None, list[str], list[str]]:
+    """Run the transaction. Returns the storage, the version before it (None without a schema), what
+    was missing, and what still is.
+    """
     async with conn.transaction():
         await _run_script(conn, catalog.text("db/refuse_foreign"))
         await _run_script(conn, catalog.text("db/migrations_table"))
@@ -81,6 +121,7 @@ async def _migrate(
                 citus.USE_THE_NODES,
             )
         chosen = _choose_storage(storage, found)
+        before = await _version(conn) if found else None
         missing = await _missing(conn, chosen)
         now = [name for name in missing if not _is_concurrent(name)]
         left = [name for name in missing if name not in now]
@@ -97,7 +138,7 @@ async def _migrate(
             if not (found or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
         await run.value(conn, "awa.recover_after_restore")
-    return chosen, missing, left
+    return chosen, before, missing, left
 
 
 def _scripts(names: list[str], storage: Storage, *, postpones: bool) -> dict[str, str]:
@@ -183,15 +224,16 @@ async def check_schema(conn: Connection) -> None:
     missing = await required(conn)
     if not missing:
         return
-    if FORMAT_2 in missing:
+    if not await run.value(conn, "db/schema_exists"):
+        found = "Awa's schema hasn't been created in this database"
+    elif FORMAT_2 in missing:
         found = "the database's schema has the format of an earlier release of Awa"
+    elif (version := await _version(conn)) < SCHEMA_VERSION:
+        found = f"the schema has version {version}, and this program needs version {SCHEMA_VERSION}"
     elif missing == [DEFINITIONS]:
         found = "the database's functions and views belong to another version of Awa"
     else:
-        found = (
-            "the database's schema lacks "
-            f"{', '.join(name for name in missing if name != DEFINITIONS)}"
-        )
+        found = f"the database's schema lacks {missing[0]}"
     error = SchemaNotMigrated(found, hint="run: awa migrate")
     await citus.explain(conn, error)
     raise error
@@ -209,20 +251,19 @@ async def wait_for_migration(
     is_waiting = False
     while True:
         async with connect() as conn:
-            missing = await required(conn)
-            if not missing:
+            if not await required(conn):
                 return
             if monotonic() > until_s or not await run.value(conn, "db/schema_exists"):
                 await check_schema(conn)
         if not is_waiting:
-            log.warning("waiting for `awa migrate`, which has to apply %s", ", ".join(missing))
+            log.warning("waiting for `awa migrate`, because the schema is older than this program")
             is_waiting = True
         await asyncio.sleep(MIGRATION_CHECK_S)
 
 
 async def is_newer(conn: Connection) -> bool:
     """Return whether a newer program has migrated the schema."""
-    return _version_of(await run.rows(conn, "db/applied")) > SCHEMA_VERSION
+    return await _version(conn) > SCHEMA_VERSION
 
 
 def render_sql(storage: Storage = LANES) -> str:
@@ -275,6 +316,10 @@ def _concurrent(storage: Storage) -> dict[str, str]:
 
 def _is_concurrent(name: str) -> bool:
     return name == POSTPONED or any(name in _concurrent(storage) for storage in STORAGES)
+
+
+async def _version(conn: Connection) -> int:
+    return _version_of(await run.rows(conn, "db/applied"))
 
 
 def _version_of(applied: list[Row]) -> int:

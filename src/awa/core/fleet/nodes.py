@@ -1,6 +1,7 @@
 """Node numbers, which make job ids unique across a fleet (docs/adr/0046-fleet.md)."""
 
 from collections.abc import Callable, Container, Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
 from awa.core import json
@@ -67,7 +68,7 @@ async def members(conn: Connection) -> dict[int, str]:
 async def migrate_all(
     databases: Databases,
     storage: Storage | None = None,
-    on_migrated: Callable[[str, list[str]], object] | None = None,
+    report: Callable[[str, str], object] = lambda _name, _words: None,
     *,
     on_growth: Callable[[growth.Growth], object],
 ) -> dict[str, dict[str, Any]]:
@@ -89,14 +90,12 @@ async def migrate_all(
     for name, borrow in databases.items():
         try:
             async with responsive(borrow) as conn:
-                applied[name] = await migrate.migrate(conn, storage)
+                applied[name] = await migrate.migrate(conn, storage, report=partial(report, name))
                 numbers[name] = await node_number(conn)
         except AwaError as error:
             error.message = f"database {name}: {without_name(error.message, name)}"
             error.details = {**(error.details or {}), "database": name, "migrated": list(numbers)}
             raise
-        if on_migrated is not None:
-            on_migrated(name, applied[name])
     if (conflict := duplicate(numbers)) is not None:
         raise conflict
     if planned is None and (planned := await growth.preview(databases)).effects:
