@@ -23,7 +23,7 @@ CHECKED = {
     "core/interpreter/bytecode.py": "co_code opmap opname",
     "core/interpreter/containers.py": "get_referents",
     "core/interpreter/frames.py": "_asyncio_future_blocking _callbacks get_referents",
-    "core/interpreter/process.py": "_clear _run_exitfuncs",
+    "core/interpreter/process.py": "_clear _fmt _run_exitfuncs",
     "core/interpreter/reachable.py": "get_referents",
     "core/interpreter/tasks.py": "_must_cancel getrefcount",
     "monitoring/notifying/receivers.py": "_slot",

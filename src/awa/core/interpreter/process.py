@@ -1,6 +1,7 @@
-"""Exit handlers, which the standard library keeps private."""
+"""Exit handlers and log formats, which the standard library keeps private."""
 
 import atexit
+import logging
 
 
 def forget_exit_handlers() -> None:
@@ -19,3 +20,8 @@ def run_exit_handlers() -> None:
 
 def _can_run_own_exit_handlers() -> bool:
     return hasattr(atexit, "_clear") and hasattr(atexit, "_run_exitfuncs")
+
+
+def layout_of(formatter: logging.Formatter) -> str | None:
+    """Return the format string of a formatter, or None if it is unknown."""
+    return getattr(formatter, "_fmt", None)

@@ -1,5 +1,6 @@
 """Put the id of the running job on the log lines of its handler, and keep its secrets out."""
 
+import json
 import logging
 from collections.abc import Iterable
 from contextvars import ContextVar
@@ -7,10 +8,13 @@ from functools import cache, reduce, wraps
 from typing import Any, Final, Protocol
 from weakref import ref
 
+from awa.core.interpreter.process import layout_of
 from awa.core.job import CURRENT_JOB
 from awa.core.logs import NAME
 from awa.core.support.waiting import running_loop
 from awa.core.telemetry.log_records import hide_in_record
+
+_MESSAGE_FIELDS: Final = ("%(message)s", "{message}", "${message}", "$message")
 
 
 class Secrets(Protocol):
@@ -89,3 +93,31 @@ class JobFormatter(logging.Formatter):
         # Awa's own messages name their job.
         is_own = record.name.partition(".")[0] == NAME
         return line if job_id is None or is_own else f"{line} [job {job_id}]"
+
+
+class _ApplicationFormatter(JobFormatter):
+    """Leaves a message in JSON as it is, because a program reads it."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802
+        is_json = record.message.lstrip().startswith(("{", "[")) and _is_json(record.message)
+        return (logging.Formatter if is_json else JobFormatter).formatMessage(self, record)
+
+
+def _is_json(text: str) -> bool:
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
+def show_job_ids(handler: logging.Handler) -> None:
+    """Append the ids if a handler's format lacks them, and has the message after other fields."""
+    plain = handler.formatter
+    if type(plain) is not logging.Formatter or (layout := layout_of(plain)) is None:
+        return
+    is_bare = layout in _MESSAGE_FIELDS  # another library has written the whole line
+    if layout.endswith(_MESSAGE_FIELDS) and not is_bare and "job_id" not in layout:
+        formatter = _ApplicationFormatter()
+        vars(formatter).update(vars(plain))
+        handler.setFormatter(formatter)

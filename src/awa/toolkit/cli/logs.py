@@ -22,7 +22,7 @@ import typer
 
 from awa.core import logs
 from awa.core.errors import text_of
-from awa.core.telemetry.job_logs import JobFormatter
+from awa.core.telemetry.job_logs import JobFormatter, show_job_ids
 from awa.toolkit.cli.terminal import escaped_json, printable
 
 LEVEL_VARIABLE: Final = "AWA_LOG_LEVEL"
@@ -76,6 +76,8 @@ def configure_logging(log_format: LogFormat | None = None, *, debug: bool = Fals
         shape = JsonFormatter() if log_format is LogFormat.JSON else _text_formatter()
         for handler in _console_handlers():
             handler.setFormatter(shape)
+    for handler in _console_handlers():
+        show_job_ids(handler)
 
 
 def format_python_messages(log_format: LogFormat | None) -> None:
