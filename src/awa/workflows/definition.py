@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Literal, TypeAlias
 
 from awa.core.arguments.signature import Signature
 from awa.core.checks import check_whole_number
@@ -15,6 +15,8 @@ from awa.core.tasks.task import TaskOptions, is_async
 STEPS_MAX: Final = 10_000
 VALUES_MAX_BYTES: Final = 64 * 1024 * 1024
 CHILDREN_MAX_JOBS: Final = 1_000_000
+
+NewCalls: TypeAlias = Literal["run", "stop"]
 
 # Keys of the metadata. The first is that of a workflow that has begun: null, or the `steps`, the
 # `signals` and the time (`until`) that it waits for.
@@ -36,10 +38,12 @@ class Workflow:
     max_steps: int = STEPS_MAX
     max_bytes: int = VALUES_MAX_BYTES
     removed: Sequence[str] = ()
+    new_calls: NewCalls = "run"
     steps: dict[object, Any] = field(default_factory=dict, repr=False)  # see `storing.describe`
     # The descriptions of functions that are the same in each replay; see `identity.step_function`.
     functions: dict[object, Any] = field(default_factory=dict, repr=False)
     warned: set[str] = field(default_factory=set, repr=False)  # names of steps; see `lost_changes`
+    literal_patches: set[str] = field(default_factory=set, repr=False)  # their names
 
     is_workflow: ClassVar[bool] = True
 
@@ -57,6 +61,8 @@ class Workflow:
         check_whole_number(self.max_bytes, "max_bytes", 1, 16 * VALUES_MAX_BYTES)
         if isinstance(self.removed, str) or not all(type(name) is str for name in self.removed):
             raise invalid_field("removed", f"expected a list of names, got {self.removed!r}")
+        if self.new_calls not in ("run", "stop"):
+            raise invalid_field("new_calls", f'expected "run" or "stop", got {self.new_calls!r}')
 
     def __call__(self, job: Job[Any]) -> Awaitable[object]:
         return self.run_attempt(self, job)

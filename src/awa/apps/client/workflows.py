@@ -15,7 +15,7 @@ from awa.core.job import Job
 from awa.core.tasks.task import TaskOptions
 from awa.jobs.client import Transaction
 from awa.toolkit.fleet import in_job_database
-from awa.workflows.definition import STEPS_MAX, VALUES_MAX_BYTES, Workflow
+from awa.workflows.definition import STEPS_MAX, VALUES_MAX_BYTES, NewCalls, Workflow
 
 if TYPE_CHECKING:
     from awa.bridge import at_once
@@ -56,6 +56,7 @@ class WorkflowMethods(TaskMethods):
         max_steps: int = ...,
         max_bytes: int = ...,
         removed: Sequence[str] = ...,
+        new_calls: NewCalls = ...,
         **options: Unpack[TaskOptions[Any]],
     ) -> WorkflowDecorator: ...
     def workflow(
@@ -65,6 +66,7 @@ class WorkflowMethods(TaskMethods):
         max_steps: int = STEPS_MAX,
         max_bytes: int = VALUES_MAX_BYTES,
         removed: Sequence[str] = (),
+        new_calls: NewCalls = "run",
         **options: Unpack[TaskOptions[Any]],
     ) -> Any:
         """Turn the decorated `async def` into a workflow, which is enqueued like a task.
@@ -72,16 +74,18 @@ class WorkflowMethods(TaskMethods):
         It can await `task.run`, `awa.step`, `awa.gather`, `awa.sleep` and `awa.receive`. After each
         wait it runs again from the top, and finished calls return their recorded values.
         `max_steps` (10,000) and `max_bytes` (64 MiB) limit its journal. `removed` names the calls
-        that open workflows have recorded, but no longer have to reach. The other options are those
-        of `task`.
+        that open workflows have recorded, but no longer have to reach. With `new_calls="stop"`, a
+        call that a deploy has put before recorded ones raises WorkflowChanged instead of starting.
+        The other options are those of `task`.
         """
 
         def register(function: Callable[..., Any]) -> FunctionTask[..., Any]:
             refuse_method(function)
-            workflow = Workflow(Signature(function), _run_attempt, max_steps, max_bytes, removed)
+            signature = Signature(function)
+            workflow = Workflow(signature, _run_attempt, max_steps, max_bytes, removed, new_calls)
             workflow.check(options)
-            task = self.tasks.add(dict, workflow, workflow.signature, **options)
-            return FunctionTask(self, task, workflow.signature)
+            task = self.tasks.add(dict, workflow, signature, **options)
+            return FunctionTask(self, task, signature)
 
         return register if function is None else register(function)
 

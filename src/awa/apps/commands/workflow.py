@@ -33,9 +33,8 @@ _MARKS: Final = {"problem": ("✗", "red"), "warning": ("!", "yellow"), "note": 
 _EXPLANATIONS: Final = {
     "not_reached": "A workflow stops if it misses a step or a child, unless `removed` names it. "
     'If other calls of its function remain, keep it under `if not await awa.patched("…"):`.',
-    "undecided": "The check runs no new call, so it can't tell what the code does after one. A "
-    "workflow stops if it then misses a recorded call. To be sure, put new calls behind "
-    "awa.patched, and check with --certain.",
+    "undecided": "The check runs no new call, so it can't tell whether one is added or replaces a "
+    "recorded call. A replacement would repeat that call's effect, such as a charge.",
 }
 
 
@@ -48,11 +47,9 @@ def check(
     ],
     *,
     strict: Annotated[
-        bool, typer.Option("--strict", help="Also refuse recorded steps that aren't reached.")
+        bool, typer.Option("--strict", help="Also refuse recorded steps that may not be reached.")
     ] = False,
-    certain: Annotated[
-        bool, typer.Option("--certain", help="Like --strict, and refuse what is undecided.")
-    ] = False,
+    certain: Annotated[bool, typer.Option("--certain", help="The same as --strict.")] = False,
 ) -> None:
     """Replay open workflows against new code, without running a step or writing anything.
 
@@ -70,11 +67,11 @@ def check(
             raise _broken("the tasks", error) from error
         chosen = select_databases(loaded, options)
         run_client(
-            chosen, options, lambda session: _check(session, strict, certain), must_fit=False
+            chosen, options, lambda session: _check(session, strict or certain), must_fit=False
         )
 
 
-async def _check(session: Session[Any], strict: bool, certain: bool) -> None:
+async def _check(session: Session[Any], strict: bool) -> None:
     from awa.workflows.checking import check as checking
     from awa.workflows.checking import fleet
 
@@ -88,7 +85,7 @@ async def _check(session: Session[Any], strict: bool, certain: bool) -> None:
                 bar.at(done := done + jobs)
     findings = report.findings()
     _list(out, findings)
-    refused = report.unfit + report.doubtful * (strict or certain)
+    refused = report.unfit + report.doubtful * strict
     if out.as_json:
         numbers = {
             name: getattr(report, name) for name in ("checked", "unfit", "doubtful", "undecided")
@@ -98,8 +95,9 @@ async def _check(session: Session[Any], strict: bool, certain: bool) -> None:
     if refused:
         hint = "change the code, or let these workflows end before you deploy it"
         raise Conflict(f"the code doesn't fit {refused:,} of {checked}", hint=hint)
-    if certain and report.undecided:
-        hint = "put the change behind awa.patched, or let these workflows end before you deploy it"
+    if strict and report.undecided:
+        remedy = next(finding["hint"] for finding in findings if finding["type"] == "undecided")
+        hint = f"{remedy}; or let these workflows end before you deploy"
         raise Conflict(f"the check can't tell for {report.undecided:,} of {checked}", hint=hint)
     if report.doubtful:
         out.warn([f"No mismatches in {checked}, but warnings for {report.doubtful:,}."])

@@ -18,7 +18,7 @@ from awa.core.tasks.task import Task, Tasks
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, OUTCOME, Journal, load_journals
-from awa.workflows.replay.probe import evident_error
+from awa.workflows.replay.probe import evident_error, new_calls, patch_hint, refusal_of_new_calls
 from awa.workflows.replay.state import Replay
 from awa.workflows.replay.unreached import DROP_ONE, NEW_ARGUMENTS, name_of
 from awa.workflows.running.runner import run_replay
@@ -159,9 +159,8 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
             yield Remark("error", detail=detail, hint=hint)
             return
         yield Remark("would_fail", detail=detail)
-    new = [*replay.new.values(), *(step.new_entry() for step in replay.steps)]
-    has_new_calls = bool(new) and replay.outcome == "waiting"
-    if has_new_calls and (evident := evident_error(replay)) is not None:
+    has_new_calls = bool(replay.new or replay.steps) and replay.outcome == "waiting"
+    if has_new_calls and (evident := refusal_of_new_calls(replay) or evident_error(replay)):
         yield Remark("mismatch", evident.step, evident.message, evident.hint)
         return
     yield from _still_called(replay)
@@ -170,10 +169,7 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
         is_meant = call == NEW_ARGUMENTS and name_of(key) not in replay.workflow.removed
         yield Remark("changed" if is_meant else "not_reached", key, f"its result goes to {call}")
     if has_begun:  # every workflow starts its first steps
-        calls = ("step", "children", "sleep", "receive")
-        for entry in new:
-            if entry.type in calls and entry.function not in MARKERS:
-                yield Remark("would_start", entry.key)
+        yield from (Remark("would_start", key) for key in new_calls(replay))
 
 
 def _missed(replay: Replay, *, has_new_calls: bool) -> Iterator[Remark]:
@@ -183,7 +179,7 @@ def _missed(replay: Replay, *, has_new_calls: bool) -> Iterator[Remark]:
         Remark("not_reached", key) for key in missed if key in overtaken or not has_new_calls
     )
     if has_new_calls and (ahead := [key for key in missed if key not in overtaken]):
-        yield Remark("undecided", ahead[0])
+        yield Remark("undecided", ahead[0], hint=patch_hint([*new_calls(replay), "call"][0]))
 
 
 def _still_called(replay: Replay) -> Iterator[Remark]:

@@ -4,20 +4,27 @@ In this dry run, the replay goes on without starting anything, and is then throw
 passes calls whose result the code discards, so the code never sees a result that nobody returned.
 """
 
+import re
 from contextlib import suppress
 from typing import Final
 
 from awa.workflows.errors import Continuing, Stopped, WorkflowChanged
+from awa.workflows.journal import MARKERS
 from awa.workflows.replay.branches import waits_in_line
 from awa.workflows.replay.state import Replay
-from awa.workflows.replay.unreached import Unreached
+from awa.workflows.replay.unreached import Unreached, name_of
 
 PROBE_MAX_CALLS: Final = 1_000  # more than the journal has
+PATCH_NAME_MAX_CHARS: Final = 60
+
+_CALLS: Final = ("step", "children", "sleep", "receive")
 
 
 async def probe(replay: Replay) -> None:
     """Stop before new calls start, unless the function has made all recorded calls."""
     unreached, replay.is_rerun = replay.unreached, False
+    if (refusal := refusal_of_new_calls(replay)) is not None:
+        replay.stop(refusal)
     if replay.is_probed or not _may_lack(unreached):
         return
     replay.is_dry_run = True
@@ -35,6 +42,41 @@ async def probe(replay: Replay) -> None:
             error = evident_error(replay)
     replay.outcome, replay.error = "probed" if error is None else "stopped", error
     raise Stopped
+
+
+def new_calls(replay: Replay) -> list[str]:
+    """Return the keys of the calls that are about to start."""
+    new = [*replay.new.values(), *(step.new_entry() for step in replay.steps)]
+    return [one.key for one in new if one.type in _CALLS and one.function not in MARKERS]
+
+
+def refusal_of_new_calls(replay: Replay) -> WorkflowChanged | None:
+    """Return the error for a call that `new_calls="stop"` keeps from starting.
+
+    Calls behind a new `awa.patched` need no exception: with recorded calls ahead, it is false.
+    """
+    if replay.workflow.new_calls == "run" or not replay.unreached.entries:
+        return None
+    in_line = tuple(one.path for one in replay.branches.open if waits_in_line(one))
+    ahead = [key for key in replay.unreached.remaining() if not key.startswith(in_line)]
+    if not ahead or not (new := new_calls(replay)):
+        return None
+    return evident_error(replay) or WorkflowChanged.at(
+        new[0],
+        f'is new and may replace the recorded step {ahead[0]}, so new_calls="stop" refuses it',
+        hint=f"{patch_hint(new[0])}; if the recorded call was removed, pass "
+        f"removed=[{name_of(ahead[0])!r}] to @client.workflow",
+    )
+
+
+def patch_hint(key: str) -> str:
+    """Return the advice that keeps open workflows away from a new call."""
+    call = key.rpartition("/")[2].removesuffix("#1")
+    name = re.sub(r"\W+", "-", f"add-{call}", flags=re.ASCII)[:PATCH_NAME_MAX_CHARS].strip("-")
+    return (
+        f'put the change under `if await awa.patched("{name}"):`, and keep the code that it '
+        "replaces under `else:`"
+    )
 
 
 def evident_error(replay: Replay) -> WorkflowChanged | None:
