@@ -46,7 +46,7 @@ from awa.apps.worker.support.status import WorkerStatus
 from awa.apps.worker.support.threads import Threads
 from awa.core.db.listener import Connect, Listener
 from awa.core.db.pool import Pool, connection
-from awa.core.engine.inserting.task_keys import publish_keys
+from awa.core.engine.inserting.task_keys import declare_tasks, follow_workers
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.idle import Sleeper
@@ -307,7 +307,7 @@ class Worker:
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)
-            await publish_keys(conn, self.tasks.published())
+            await declare_tasks(conn, runtime_id, self.tasks.published())
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed, ledger.kinds, ledger.journals = on_failed, kinds, self.journals
         ledger.stopping, ledger.processes = self.stopping, self.processes
@@ -347,6 +347,7 @@ class Worker:
         with contextlib.suppress(AwaError, TimeoutError):
             async with asyncio.timeout(timeout_s), self.lifeline.connection() as conn:
                 await runtimes.stop(conn, runtime_id)
+                await follow_workers(conn)
 
     def _is_idle(self) -> bool:
         """Return whether no job runs, apart from lost handlers, and all ends are stored."""

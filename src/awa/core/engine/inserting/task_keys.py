@@ -2,7 +2,10 @@
 
 import json
 from collections.abc import Iterable
+from datetime import datetime
+from hashlib import sha256
 from typing import Any
+from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
@@ -16,6 +19,25 @@ from awa.core.tasks.task import Task
 
 async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
     """Store the options, the keys, the defaults and the parameters of tasks."""
+    if keys := _keys_of(conn, tasks):
+        await run.count(conn, "inserting/publish_keys", {"keys": Jsonb(keys)})
+
+
+async def declare_tasks(conn: Connection, runtime_id: UUID, tasks: Iterable[Task[Any]]) -> None:
+    """Do the same for a runtime. Its version yields to a newer one, and to others once it ends."""
+    if keys := _keys_of(conn, tasks):
+        version = sha256(json.dumps(keys, sort_keys=True).encode()).hexdigest()[:16]
+        params = {"runtime": runtime_id, "version": version, "keys": Jsonb(keys)}
+        await run.count(conn, "inserting/declare_tasks", params)
+        await follow_workers(conn)
+
+
+async def follow_workers(conn: Connection, now: datetime | None = None) -> int:
+    """Put the tasks of live workers in force. Returns how many have changed."""
+    return int(await run.value(conn, "awa.follow_task_declarations"))
+
+
+def _keys_of(conn: Connection, tasks: Iterable[Task[Any]]) -> dict[str, Any]:
     keys = {}
     is_utf8 = conn.info.parameter_status("server_encoding") == "UTF8"
     for task in tasks:
@@ -27,5 +49,4 @@ async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
             "options": options_to_publish(task, form["defaults"] if form else {}),
             "parameters": json.dumps(parameters_of(task)),
         }
-    if keys:
-        await run.count(conn, "inserting/publish_keys", {"keys": Jsonb(keys)})
+    return keys

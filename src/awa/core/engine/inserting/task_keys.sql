@@ -16,3 +16,23 @@ ON CONFLICT (kind) DO UPDATE
 -- name: has_published_options
 -- Returns whether the schema stores the options of tasks. Producers don't wait for a migration.
 SELECT to_regproc('awa.enqueue_defaults') IS NOT NULL
+
+
+-- name: declare_tasks
+-- Stores the tasks of a runtime. Those of new kinds are in force at once.
+-- index: task_declarations, task_keys and runtimes primary keys
+-- params: runtime, version, keys (as for publish_keys)
+WITH declared AS (
+    INSERT INTO awa.task_declarations (kind, version, keys)
+    SELECT k.key, %(version)s, k.value FROM jsonb_each(%(keys)s) k ORDER BY k.key
+    ON CONFLICT (kind, version) DO UPDATE SET last_declared_at = now()
+    RETURNING kind, keys
+), added AS (
+    INSERT INTO awa.task_keys
+    SELECT t.* FROM declared d,
+           jsonb_populate_record(NULL::awa.task_keys,
+                                 d.keys || jsonb_build_object('kind', d.kind)) t
+     ORDER BY d.kind
+    ON CONFLICT (kind) DO NOTHING
+)
+UPDATE awa.runtimes r SET task_version = %(version)s WHERE r.id = %(runtime)s

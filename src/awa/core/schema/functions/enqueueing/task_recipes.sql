@@ -75,3 +75,45 @@ LANGUAGE sql STABLE SECURITY DEFINER AS $$
     SELECT k.kind, k.options FROM awa.task_keys k
      WHERE k.kind = ANY (p_kinds) AND k.options IS NOT NULL;
 $$;
+
+-- Puts the declarations of live workers in force, and returns how many tasks have changed.
+-- index: seq scan of task_keys, task_declarations and runtimes, small tables
+-- As for schedules, the version that appeared last wins. A task without a live worker stays as it
+-- is, because its jobs may be what starts one.
+CREATE OR REPLACE FUNCTION awa.follow_task_declarations() RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    changed int;
+BEGIN
+    -- Workers of older releases only write task_keys. Their version is needed after a rollback.
+    INSERT INTO awa.task_declarations (kind, version, keys)
+    SELECT t.kind, '', to_jsonb(t) - 'kind' FROM awa.task_keys t
+     WHERE NOT EXISTS (SELECT FROM awa.task_declarations d
+                        WHERE d.kind = t.kind AND d.keys = to_jsonb(t) - 'kind')
+     ORDER BY t.kind
+    ON CONFLICT (kind, version) DO UPDATE SET keys = excluded.keys;
+    WITH live AS (
+        SELECT DISTINCT coalesce(r.task_version, '') AS version, r.kinds
+          FROM awa.runtimes r WHERE r.state = 'alive'
+    ), chosen AS (
+        SELECT DISTINCT ON (d.kind) d.kind, d.keys
+          FROM awa.task_declarations d JOIN live l USING (version)
+         WHERE d.version <> '' OR d.kind = ANY (l.kinds)
+         ORDER BY d.kind, d.version = '', d.first_declared_at DESC, d.version
+    ), outdated AS (
+        SELECT c.kind, c.keys FROM chosen c JOIN awa.task_keys t USING (kind)
+         WHERE c.keys <> to_jsonb(t) - 'kind' ORDER BY c.kind FOR UPDATE OF t
+    )
+    UPDATE awa.task_keys t
+       SET (unique_opts, concurrency_key, args_form, parameters, options) = (
+           SELECT n.unique_opts, n.concurrency_key, n.args_form, n.parameters, n.options
+             FROM jsonb_populate_record(NULL::awa.task_keys, o.keys) n)
+      FROM outdated o WHERE t.kind = o.kind;
+    GET DIAGNOSTICS changed = ROW_COUNT;
+    DELETE FROM awa.task_declarations gone WHERE (gone.kind, gone.version) IN (
+        SELECT d.kind, d.version FROM awa.task_declarations d
+         WHERE d.version <> '' AND d.last_declared_at < now() - interval '1 day'
+           AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.task_version = d.version)
+           FOR UPDATE SKIP LOCKED);
+    RETURN changed;
+END $$;
