@@ -56,6 +56,8 @@ NO_CONNECTION_HINT: Final = (
     "role or the pooler, or connect through PgBouncer"
 )
 _MIGRATE_HINT = "run: awa migrate"
+_OTHER_SCHEMA: Final = "this database has no awa schema of this version"
+_MISSING: Final = (pg.InvalidSchemaName, pg.UndefinedTable, pg.UndefinedFunction)
 _HINTS: Final[dict[type[Exception], str]] = {
     pg.ReadOnlySqlTransaction: "connect to the primary server; awa doctor shows the cause",
     pg.UntranslatableCharacter: "use a database with the encoding UTF8",
@@ -78,6 +80,16 @@ class mapped_errors:  # noqa: N801 (every statement uses it, and a class is fast
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if isinstance(error, psycopg.Error):  # includes the errors of the pool
+            raise translate(error) from error
+
+
+class mapped_own_errors(mapped_errors):  # noqa: N801
+    """Do the same for Awa's own statements, which only miss a column in an older schema."""
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if isinstance(error, pg.UndefinedColumn):
+            raise SchemaNotMigrated(_OTHER_SCHEMA, hint=_MIGRATE_HINT) from error
+        if isinstance(error, psycopg.Error):
             raise translate(error) from error
 
 
@@ -161,12 +173,8 @@ def translate(error: Exception) -> AwaError:  # noqa: C901, PLR0912 -- one case 
             return invalid_field(field, _first_line(error), hint=_server_hint(error))
         case pg.InvalidParameterValue() | pg.UntranslatableCharacter():
             return ValidationError(_first_line(error), hint=_HINTS.get(type(error)))
-        case pg.InvalidSchemaName() | pg.UndefinedTable() | pg.UndefinedFunction() if "awa." in str(
-            error
-        ) or '"awa"' in str(error):
-            return SchemaNotMigrated(
-                "this database has no awa schema of this version", hint=_MIGRATE_HINT
-            )
+        case _ if isinstance(error, _MISSING) and ("awa." in str(error) or '"awa"' in str(error)):
+            return SchemaNotMigrated(_OTHER_SCHEMA, hint=_MIGRATE_HINT)
         case pg.ObjectInUse():
             return Conflict(_first_line(error), hint=_server_hint(error))
         case pg.InsufficientPrivilege():

@@ -11,7 +11,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row, tuple_row
 
 from awa.core.db import catalog
-from awa.core.db.errors import mapped_errors
+from awa.core.db.errors import mapped_errors, mapped_own_errors
 
 Connection = psycopg.AsyncConnection[Any]
 Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
@@ -54,7 +54,7 @@ async def value(conn: Connection, name: str, params: Params | None = None) -> An
 
 async def count(conn: Connection, name: str, params: Params | None = None) -> int:
     """Return how many rows a statement changed."""
-    with mapped_errors():
+    with mapped_own_errors():
         async with _transaction(conn):
             cursor = await conn.execute(catalog.text(name), params)
             return cursor.rowcount
@@ -70,7 +70,7 @@ async def tuples(
     conn: Connection, name: str, params: Params | None = None, *, binary: bool = False
 ) -> Sequence[tuple[Any, ...]]:
     """Return all rows as tuples. Faster than `rows`."""
-    with mapped_errors():
+    with mapped_own_errors():
         async with _transaction(conn), conn.cursor(binary=binary, row_factory=tuple_row) as cursor:
             await cursor.execute(catalog.text(name), params)
             return await cursor.fetchall()
@@ -85,7 +85,7 @@ async def frequent_tuples(conn: Connection, name: str, params: Params) -> Sequen
     if conn in needs_transaction:
         return await tuples(conn, name, params, binary=True)
     kept = vars(conn).setdefault("_awa_cursors", {})
-    with mapped_errors():
+    with mapped_own_errors():
         cursor = kept.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
         await cursor.execute(catalog.text(name), params)
         found: list[tuple[Any, ...]] = await cursor.fetchall()
@@ -98,7 +98,7 @@ async def rows_of(
     conn: Connection, statement: sql.Composable | str, params: Params | None = None
 ) -> list[Row]:
     """Return all rows of a composed statement as dictionaries."""
-    with mapped_errors():
+    with mapped_own_errors():
         async with _transaction(conn), conn.cursor(row_factory=dict_row) as cursor:
             await cursor.execute(cast("sql.Composed", statement), params)
             return await _fetch(cursor)
@@ -108,7 +108,7 @@ async def rows_of_all(
     conn: Connection, asked: Sequence[tuple[sql.Composable, Params | None]]
 ) -> list[list[Row]]:
     """Return the rows of several composed statements, sent together. The first error ends them."""
-    with mapped_errors():
+    with mapped_own_errors():
         cursors = []
         async with _transaction(conn), conn.pipeline():
             for composed, params in asked:
@@ -125,7 +125,7 @@ async def together(conn: Connection, asked: Sequence[Statement]) -> list[list[Ro
     messages, and the server's `idle_in_transaction_session_timeout` doesn't apply between or after
     them: a suspended process would keep its locks.
     """
-    with mapped_errors():
+    with mapped_own_errors():
         async with psycopg.AsyncClientCursor(conn, row_factory=dict_row) as cursor:
             await cursor.execute("\n;".join(cursor.mogrify(*one) for one in asked))
             results = []
