@@ -41,19 +41,22 @@ from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, pre
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
 
+_NOT_OPTIONS: Final = ("args", "task_options")
+
 
 async def enqueue(
     conn: Connection, given: Sequence[Mapping[str, Any]], *, several: bool, names: remarks.NewNames
 ) -> tuple[list[Job[Any]], list[str]]:
     """Insert jobs in the caller's transaction. Returns them in order, and remarks about names.
 
-    Each mapping has `args` and job options. All options are checked before anything is written.
-    With `several`, the fields of a ValidationError start with the job's position in the list.
+    Each mapping has `args`, job options, and may have `task_options`. All options are checked
+    before anything is written. With `several`, the fields of a ValidationError start with the job's
+    position in the list.
     """
     drafts: list[Draft[Any]] = []
     problems: list[FieldProblem] = []
     for index, job in enumerate(given):
-        options = cast("JobOptions", {name: job[name] for name in job if name != "args"})
+        options = cast("JobOptions", {name: job[name] for name in job if name not in _NOT_OPTIONS})
         try:
             if options.get("kind") is None:
                 raise invalid_field("kind", "is missing")
@@ -64,8 +67,9 @@ async def enqueue(
             problems += [FieldProblem(prefix + p.field, p.message) for p in problem.fields]
     if problems:
         raise invalid_fields("list of jobs" if several else "job", problems)
-    published, checked = PublishedOptions(), zip(prepare_many(drafts, {}), given, strict=True)
-    jobs = await published.add_to(conn, [JobByName(*job, tuple(fields)) for job, fields in checked])
+    own = [tuple(job) if job.get("task_options", True) else None for job in given]
+    published, checked = PublishedOptions(), zip(prepare_many(drafts, {}), own, strict=True)
+    jobs = await published.add_to(conn, [JobByName(*job, fields) for job, fields in checked])
     warnings = published.warnings + await names.about(conn, given)
     return await insert_prepared(conn, drafts, jobs), warnings
 

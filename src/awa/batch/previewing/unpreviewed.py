@@ -14,14 +14,7 @@ from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 
 
-async def of_job(
-    conn: Connection,
-    op_kind: str,
-    spec: Mapping[str, Any],
-    job_id: int,
-    *,
-    differences: bool = True,
-) -> list[str]:
+async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id: int) -> list[str]:
     """Return the warnings for a change that does to one job what this operation would.
 
     Call it before the change, with a spec that has been checked.
@@ -33,8 +26,7 @@ async def of_job(
     warnings = [consequence_words.text(case) for case in counted if case.jobs]
     if spec.get("queue"):
         moved = await groups.read(conn, change, jobs, hints=False)
-        in_words = moves.sentences if differences else moves.warnings
-        warnings += in_words(await moves.read(conn, change, moved.changing))
+        warnings += moves.sentences(await moves.read(conn, change, moved.changing))
     return warnings
 
 

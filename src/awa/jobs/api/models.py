@@ -103,19 +103,27 @@ class NewJob(_options_of(JobOptions)):  # type: ignore[misc]
     args: dict[str, Any] = Field(default_factory=dict, description="The handler's arguments.")
 
 
-class Enqueue(NewJob):
+class JobToEnqueue(NewJob):
+    """A job to insert. The options that it lacks come from its task."""
+
+    task_options: StrictBool | None = Field(
+        default=None, description="false ignores the task's options, such as its queue or debounce."
+    )
+
+
+class Enqueue(JobToEnqueue):
     """One job, or several as `jobs`. Either all are inserted or none."""
 
     model_config = shown(_NEW, {"jobs": [_NEW, {**_NEW, "priority": 1}]})
 
-    jobs: list[NewJob] | None = Field(default=None, min_length=1, max_length=ENQUEUE_MAX_JOBS)
+    jobs: list[JobToEnqueue] | None = Field(default=None, min_length=1, max_length=ENQUEUE_MAX_JOBS)
     key: StrictStr | StrictInt | None = Field(
         default=None, description="In a fleet, the key that selects the database of all these jobs."
     )
 
     @model_validator(mode="after")
     def _one_or_several(self) -> Self:
-        alone = self.model_fields_set - {"jobs", "key"}
+        alone = self.model_fields_set - {"jobs", "key", "task_options"}
         if self.jobs is not None and alone:
             raise ValueError(
                 f"pass either `jobs` or a single job, not both ({', '.join(sorted(alone))})"

@@ -149,7 +149,9 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     reject.
     """
     given = [
-        job.model_dump(exclude={"jobs", "args", "key"}, exclude_none=True) | {"args": job.args}
+        body.model_dump(include={"task_options"}, exclude_none=True)
+        | job.model_dump(exclude={"jobs", "args", "key"}, exclude_none=True)
+        | {"args": job.args}
         for job in body.jobs or [body]
     ]
     await select_key(request, body.key)

@@ -29,10 +29,9 @@ from awa.core.tasks.prepare import NewJob
 from awa.core.units.formatting import duration, quantity, rate
 from awa.core.units.times import duration as typed_duration
 from awa.jobs.cli.job_files import CheckedJobs, chunks, jobs_of, one_job
-from awa.jobs.cli.stored_jobs import StoredJobs
+from awa.jobs.cli.stored_jobs import StoredJobs, UnneededYes
 from awa.jobs.cli.unique import OnConflict, UniqueBy, UniqueStates, of_the_input, unique_opts
 from awa.toolkit.cli.errors import Interrupted
-from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.progress import progress
@@ -111,7 +110,13 @@ def enqueue(
     unique_by: UniqueBy = None,
     unique_state: UniqueStates = None,
     on_conflict: OnConflict = None,
-    yes: Yes = False,
+    no_task_options: Annotated[
+        bool,
+        typer.Option(
+            "--no-task-options", help="Ignore the task's options, such as its queue or debounce."
+        ),
+    ] = False,
+    _yes: UnneededYes = False,
     **options: Any,
 ) -> None:
     """Add jobs. With --file, the other options apply to lines that don't set them."""
@@ -127,6 +132,7 @@ def enqueue(
     require_choice(context)
     if not file:
         job = _one(defaults, args)
+        job = job._replace(given=None) if no_task_options else job
         work = partial(_enqueue_one, job=job)
         if times > 1:
             work = partial(_enqueue_all, jobs=[job], count=1, times=times)
@@ -139,9 +145,11 @@ def enqueue(
         with closing(CheckedJobs()) as jobs:
             began = time.monotonic()
             out = Output(as_json=options_of(context).as_json)
-            empty, stored = _read(out, file, defaults, jobs, on_conflict)
+            empty, stored = _read(
+                out, file, defaults, jobs, on_conflict, task_options=not no_task_options
+            )
             read_s = time.monotonic() - began
-            empty += stored.warn_first(out, yes=yes)
+            empty += stored.warn_first(out)
             work = partial(
                 _enqueue_all,
                 jobs=jobs,
@@ -165,7 +173,13 @@ def _select_database(context: typer.Context, key: str) -> None:
 
 
 def _read(
-    out: Output, paths: list[str], defaults: JobOptions, jobs: CheckedJobs, on_conflict: str | None
+    out: Output,
+    paths: list[str],
+    defaults: JobOptions,
+    jobs: CheckedJobs,
+    on_conflict: str | None,
+    *,
+    task_options: bool,
 ) -> tuple[list[str], StoredJobs]:
     """Read and check all files. Returns warnings about empty ones, and the counts of copies."""
     warnings, stored = [], StoredJobs()
@@ -173,7 +187,9 @@ def _read(
         with progress(out, "Reading", None, "jobs") as bar:
             for file in (File(path, "file") for path in paths):
                 before = jobs.count
-                for chunk in chunks(jobs_of(file, defaults, stored, on_conflict)):
+                for chunk in chunks(
+                    jobs_of(file, defaults, stored, on_conflict, task_options=task_options)
+                ):
                     jobs.add(chunk)
                     bar.at(jobs.count)
                 if jobs.count == before:

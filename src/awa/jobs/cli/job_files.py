@@ -23,7 +23,7 @@ CHUNK_JOBS: Final = 500
 JOB_MAX_CHARS: Final = ARGS_MAX_BYTES + 2 * METADATA_MAX_BYTES
 IN_MEMORY_MAX_BYTES: Final = 32 * 1024 * 1024
 
-_FIELDS: Final = frozenset({"args", *JOB_OPTIONS})
+_FIELDS: Final = frozenset({"args", "task_options", *JOB_OPTIONS})
 _FORM: Final = 'expected one job per line, such as {"kind": "send", "args": {…}}, or a JSON array'
 
 
@@ -32,10 +32,12 @@ def jobs_of(
     defaults: JobOptions,
     stored: StoredJobs | None = None,
     on_conflict: str | None = None,
+    *,
+    task_options: bool = True,
 ) -> Iterator[JobByName]:
     """Yield the jobs of a file. Raises ValidationError with the line of the first wrong one.
 
-    `on_conflict` is the policy for unique jobs that have none.
+    `on_conflict` is the policy for unique jobs that have none. `task_options` is a default too.
     """
     previous, number, stored = 0, 1, stored or StoredJobs()
     documents = objects_of(file, wrapper="jobs", max_chars=JOB_MAX_CHARS, hint=_FORM)
@@ -43,7 +45,7 @@ def jobs_of(
         try:
             for fields in stored.new_jobs(document):
                 known = fields if isinstance(fields, Copy) else with_known_names(fields, _FIELDS)
-                job = one_job(known, defaults)
+                job = one_job(known, defaults, task_options=task_options)
                 refuse_placeholders(known, job.args_json)
                 if on_conflict and "unique_opts" in job.options:
                     job.options["unique_opts"].setdefault("on_conflict", on_conflict)
@@ -55,7 +57,9 @@ def jobs_of(
             raise file.blamed(error, line) from None
 
 
-def one_job(document: Mapping[str, Any], defaults: JobOptions) -> JobByName:
+def one_job(
+    document: Mapping[str, Any], defaults: JobOptions, *, task_options: bool = True
+) -> JobByName:
     """Return the job that a JSON object describes, with defaults for what it leaves out."""
     args = document.get("args", {})
     if not isinstance(args, dict):
@@ -69,6 +73,8 @@ def one_job(document: Mapping[str, Any], defaults: JobOptions) -> JobByName:
         for name, value in document.items()
         if name != "args" and (value is not None or name not in _FIELDS)
     }
+    if not isinstance(applies := given.pop("task_options", task_options), bool):
+        raise wrong("task_options", f"task_options: expected true or false, got {kind_of(applies)}")
     if isinstance(unique := given.get("unique_opts"), dict):
         given["unique_opts"] = with_known_names(unique, UNIQUE_OPTIONS)
     options = check_options(cast("JobOptions", {**defaults, **given}))
@@ -76,7 +82,7 @@ def one_job(document: Mapping[str, Any], defaults: JobOptions) -> JobByName:
         raise wrong(
             "kind", "kind: is required", "set it in this line, or for all lines with --kind"
         )
-    names = None if isinstance(document, Copy) else tuple(options)
+    names = None if isinstance(document, Copy) or not applies else tuple(options)
     return JobByName(*prepare(with_long_integers(args), options), names)
 
 

@@ -11,7 +11,7 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
-from awa import batch, rules
+from awa import rules
 from awa.core.checks import check_priority, check_queue
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
@@ -30,13 +30,14 @@ from awa.jobs.causes.cli import count
 from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, export, whereabouts
 from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
+from awa.jobs.cli.stored_jobs import UnneededYes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.edit import edit_job_args
 from awa.jobs.step_results import without_hidden_steps
-from awa.toolkit.cli.flags import Limit, Yes, with_flags
+from awa.toolkit.cli.flags import Limit, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
-from awa.toolkit.cli.output import Column, Output, cell, confirm, fields_table, short_time
+from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, in_session, require_choice, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
@@ -283,18 +284,6 @@ def cancel(
     run(context, by_key if job_id is None else by_id)
 
 
-async def _ask(session: Session, yes: bool, job_id: int, op_kind: str, **spec: Any) -> None:
-    """At a terminal, ask before a change that has a warning. Raises NotConfirmed."""
-    if yes or not session.out.can_ask:
-        return
-    engine.check_job_id(job_id)
-    async with session.connection() as conn:
-        warnings = await batch.consequences_of_job(conn, op_kind, spec, job_id, differences=False)
-    if warnings:
-        session.out.warn(warnings)
-        confirm(session.out, f"{batch.KINDS[op_kind].verb[0]} job {job_id}?")
-
-
 def _either(argument: str | None, option: list[str] | None, name: str) -> str:
     """Return a value that can also be given with the option of `awa bulk`."""
     given = (option or []) + ([] if argument is None else [argument])
@@ -305,9 +294,8 @@ def _either(argument: str | None, option: list[str] | None, name: str) -> str:
 
 @app.command("retry")
 @in_session
-async def retry(session: Session, job_id: JobId, yes: Yes = False) -> None:
+async def retry(session: Session, job_id: JobId, _yes: UnneededYes = False) -> None:
     """Run a failed, cancelled, scheduled or retryable job now."""
-    await _ask(session, yes, job_id, "retry")
     warnings: list[str] = []
     async with session.connection() as conn:
         job = await jobs_change.retry_job(conn, job_id, warn=warnings.extend)
@@ -340,14 +328,13 @@ async def move(
     queue: Annotated[str | None, typer.Argument(help="The queue to move it to.")] = None,
     *,
     to: Annotated[list[str] | None, typer.Option(metavar="NAME", help="Instead of QUEUE.")] = None,
-    yes: Yes = False,
+    _yes: UnneededYes = False,
     priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
 ) -> None:
     """Move a waiting job to another queue."""
     check_queue(queue := _either(queue, to, "--to"))
     if priority is not None:
         check_priority(priority)
-    await _ask(session, yes, job_id, "move_queue", queue=queue, priority=priority)
     warnings: list[str] = []
     async with session.connection() as conn:
         job = await jobs_change.move_job(conn, job_id, queue, priority, warn=warnings.extend)
@@ -365,13 +352,12 @@ def reschedule(
     at: Annotated[
         list[str] | None, typer.Option("--run-at", metavar="TIME", help="Instead of RUN_AT.")
     ] = None,
-    yes: Yes = False,
+    _yes: UnneededYes = False,
 ) -> None:
     """Change when a waiting job is due."""
     moment = future_time(_either(run_at, at, "--run-at"), "run_at", datetime.now(UTC))
 
     async def work(session: Session) -> None:
-        await _ask(session, yes, job_id, "reschedule", run_at=moment)
         warnings: list[str] = []
         async with session.connection() as conn:
             job = await jobs_change.reschedule_job(conn, job_id, moment, warn=warnings.extend)

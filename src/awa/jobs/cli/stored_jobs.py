@@ -2,7 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+import typer
 
 from awa.core.callback import RESULT_KEY
 from awa.core.checkpoint import without_checkpoint
@@ -11,8 +13,10 @@ from awa.core.query.hiding.marks import texts_in
 from awa.core.query.hiding.masking import CUT, MASKED, is_placeholder
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import quantity
-from awa.toolkit.cli.output import Output, confirm
+from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.values import wrong
+
+UnneededYes = Annotated[bool, typer.Option("--yes", "-y", help="Has no effect: nothing is asked.")]
 
 _ENDED: Final = ("completed", "failed", "cancelled")
 _STARTED: Final = ("running", "waiting_external")
@@ -93,14 +97,12 @@ class StoredJobs:
             if self._counts[name]
         ]
 
-    def warn_first(self, out: Output, *, yes: bool) -> list[str]:
-        """Warn before anything is enqueued, and at a terminal ask whether to repeat steps.
+    def warn_first(self, out: Output) -> list[str]:
+        """Warn before anything is enqueued.
 
         Returns the warnings that are left for the result, which are all of them with --json.
         """
         out.warn(self.warnings())
-        if self._counts["workflow"] and out.can_ask and not yes:
-            confirm(out, "Enqueue the jobs, and repeat these steps?")
         return self.warnings() if out.as_json else []
 
 

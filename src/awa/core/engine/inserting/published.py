@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from string import Formatter
 from typing import Any, NamedTuple
 
@@ -24,7 +24,7 @@ class JobByName(NamedTuple):
 
     args_json: bytes
     options: Options
-    given: tuple[str, ...] | None  # the options that the caller has set; None for an exact copy
+    given: tuple[str, ...] | None  # the options that the caller has set; None to take no others
 
 
 def options_to_publish(task: Task[Any], default_args: Mapping[str, Any]) -> str | None:
@@ -44,7 +44,7 @@ def options_to_publish(task: Task[Any], default_args: Mapping[str, Any]) -> str 
 
 
 class PublishedOptions:
-    """Completes the jobs of one command or request. `warnings` name the options that it can't."""
+    """Completes the jobs of one command or request. `warnings` name what won't work."""
 
     def __init__(self, on_conflict: str | None = None) -> None:
         self._on_conflict = on_conflict  # replaces the policy of a unique task
@@ -53,7 +53,7 @@ class PublishedOptions:
 
     @property
     def warnings(self) -> list[str]:
-        """At most one for each kind."""
+        """At most one for each kind and cause."""
         return list(self._warnings.values())
 
     async def add_to(self, conn: Connection, jobs: Sequence[JobByName]) -> list[NewJob]:
@@ -63,7 +63,13 @@ class PublishedOptions:
             if await run.value(conn, "inserting/has_published_options"):
                 rows = await run.rows(conn, "awa.enqueue_defaults", {"kinds": sorted(kinds)})
                 self._by_kind |= {row["kind"]: json.loads(row["options"]) for row in rows}
-        return [self._completed(job) for job in jobs]
+        completed = [self._completed(job) for job in jobs]
+        for kind in {job.options["kind"] for job in completed if _expires_too_early(job.options)}:
+            self._warnings[f"expires {kind}"] = (
+                f"A job of {kind} would expire before it is due, and never run. Give it a later "
+                "`expires`, which counts from the enqueue and replaces that of its task."
+            )
+        return completed
 
     def _completed(self, job: JobByName) -> NewJob:
         kind = job.options["kind"]
@@ -83,6 +89,18 @@ class PublishedOptions:
                 self._warnings[kind] = f"The {option} of the task {kind} wasn't applied: {problem}."
         store_order(options)
         return NewJob(job.args_json, options)
+
+
+def _expires_too_early(options: Options) -> bool:
+    due, limit = options.get("run_at"), options.get("metadata", {}).get(EXPIRES_KEY)
+    if due is None or limit is None:
+        return False
+    try:
+        if isinstance(limit, str):
+            return bool(datetime.fromisoformat(limit) <= due)
+        return bool(datetime.now(UTC) + timedelta(seconds=limit) <= due)
+    except (ValueError, TypeError, OverflowError):  # the worker fails the job, and names the value
+        return False
 
 
 def _add_key(options: Options, key: Mapping[str, Any], job: JobByName) -> None:
