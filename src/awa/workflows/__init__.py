@@ -7,6 +7,7 @@ from awa.core import lazy
 if TYPE_CHECKING:
     from awa.workflows.blockers import blocker
     from awa.workflows.definition import AWAITS_KEY
+    from awa.workflows.hidden import hidden_steps
     from awa.workflows.metrics import health_query, set_gauges
     from awa.workflows.read import add_waits, of_job, parent_of, waits
     from awa.workflows.signals import remove_signal, send_as_operator
@@ -16,6 +17,7 @@ else:
         {
             "awa.workflows.blockers": ["blocker"],
             "awa.workflows.definition": ["AWAITS_KEY"],
+            "awa.workflows.hidden": ["hidden_steps"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
             "awa.workflows.read": ["add_waits", "of_job", "parent_of", "waits"],
             "awa.workflows.signals": ["remove_signal", "send_as_operator"],
@@ -27,6 +29,7 @@ __all__ = [
     "add_waits",
     "blocker",
     "health_query",
+    "hidden_steps",
     "of_job",
     "parent_of",
     "remove_signal",

@@ -22,6 +22,7 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
 from awa.workflows.blockers import Blocker, blockers_of
 from awa.workflows.definition import AWAITS_KEY, CONTINUED_KEY, PARENT_KEY
+from awa.workflows.hidden import hidden_steps
 from awa.workflows.journal import FIRST, ON_CANCEL, PATCHED
 from awa.workflows.values.storing import untagged
 
@@ -144,6 +145,7 @@ async def of_job(
         blocked_by = await blockers_of(conn, job["id"]) if wait and wait["children"] else []
         # A step's value or error may repeat a secret, and `job` may be masked already.
         stored = await engine.read_job(conn, job["id"]) if mask.names and rows else None
+        _, on_any_page = await hidden_steps(conn, job["id"], None, mask) if stored else (False, [])
     continued = job["metadata"].get(CONTINUED_KEY)
     rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
     steps = [_step(row, job["state"], mask) for row in reversed(rows)]
@@ -154,7 +156,7 @@ async def of_job(
         if is_lost and step["type"] in ("sleep", "signal") and not step["sent_by"]:
             step["state"] = "abandoned"
     named = ({row["key"].rpartition("/")[2]: row["value"]} for row in rows)
-    sources = [stored["args"], *named] if stored else []
+    sources = [stored["args"], *on_any_page, *named] if stored else []
     values = mask.without_copies([step["value"] for step in steps], sources)
     errors = mask.without_copies([step["error"] for step in steps], sources)
     for step, value, error in zip(steps, values, errors, strict=True):

@@ -17,6 +17,7 @@ from awa.core.formats.tables import CSV
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.hiding.masking import hidden_in_output, may_search_anywhere
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
@@ -180,6 +181,8 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
         )
     if row["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
+        if not may_search_anywhere.get():
+            row = hidden_in_output.get().urls(row)
     return remarks.added(cast("Unmatched", row | {"unchecked": []}), [ERASED] if is_erased else [])
 
 

@@ -24,6 +24,7 @@ from awa.workflows.calls.inline import Step
 from awa.workflows.calls.threads import watched
 from awa.workflows.definition import AWAITS_KEY, UNAWAITED, Workflow
 from awa.workflows.errors import WorkflowChanged
+from awa.workflows.hidden import named_values
 from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
 from awa.workflows.replay.cancelled_children import LONG_WAIT_S, warn_of_long_wait
 from awa.workflows.replay.state import Replay
@@ -114,6 +115,8 @@ class _Attempt:
         )
         keep_arguments(replay, self._attempt.row.args)
         await run_replay(replay)
+        if replay.error is not None or isinstance(replay.result, Cancel | RetryAfter):
+            self._attempt.secrets().note(named_values(journal))
         if replay.listening.given_up and replay.outcome in ("returned", "raised"):
             await replay.listening.close(replay)
         self._log_unreached(replay)

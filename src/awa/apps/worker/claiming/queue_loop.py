@@ -37,7 +37,6 @@ from awa.core.engine.observing import metrics
 from awa.core.engine.working.claim import Claimed, claim
 from awa.core.engine.working.idle import Rhythm
 from awa.core.errors import AwaError
-from awa.core.query.hiding.masking import Mask
 from awa.core.support.objects import create_all
 
 # Jobs that were claimed in advance are handed back if they haven't started after this time.
@@ -349,7 +348,7 @@ class QueueLoop:
         ):
             ending = RETURNED
         elif ending.error is not None:
-            ending = without_secrets(attempt, ending, Mask.of(self._worker.settings.masked_keys))
+            ending = without_secrets(attempt, ending)
         if self._deadlines is not None:
             self._deadlines.forget(attempt)
         self.slots.free()

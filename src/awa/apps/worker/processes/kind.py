@@ -275,6 +275,8 @@ class KindProcess(Child):
                 self._sent[number].has_started = True
             case "reports", number, Reports() as reports:
                 self._sent[number].attempt.apply_reports(reports)
+            case "secrets", number, of_steps:
+                self._sent[number].attempt.secrets().of_steps = of_steps
             case "ended", number, Reports() as reports, reply:
                 self._sent[number].attempt.apply_reports(reports)
                 self._deaths.clear(self._sent[number].attempt.row.kind)

@@ -143,6 +143,8 @@ class _Server:
             await asyncio.sleep(SYNC_INTERVAL_S)
         sys.stdout.flush()
         del self._running[number]
+        if of_steps := attempt.secrets().of_steps:
+            self._link.send("secrets", number, of_steps)
         self._link.send("ended", number, attempt.take_reports(), reply)
 
     def _keep_alive(self) -> None:

@@ -1,7 +1,7 @@
 """The hidden values of a running job, which its errors and its log must not repeat."""
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, Final, Protocol
@@ -29,6 +29,12 @@ class JobSecrets:
 
     def __init__(self, mask: Mask, job: StoredValues) -> None:
         self.mask, self._job = mask, job
+        self.of_steps: list[str] = []  # spellings of values that a workflow has got while it ran
+
+    def note(self, values: Iterable[Any]) -> None:
+        """Also hide the secrets among these JSON values."""
+        if self.mask.names:
+            self.of_steps = self.mask.for_reader(sees_all=True).spellings(list(values))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _rebuilt, (self.mask.setting, self._job.kind, self._job.args, self._job.metadata)
@@ -50,7 +56,7 @@ class JobSecrets:
 
     def hide(self, text: str) -> str:
         """Return a text without the job's hidden values, and without the secrets in any URL."""
-        return self.mask.message(text, self.spellings)
+        return self.mask.message(text, sorted(self.spellings + self.of_steps, key=len)[::-1])
 
     def _arguments(self) -> Any:
         job = self._job
