@@ -3,16 +3,20 @@
 from typing import Annotated, Any
 
 from fastapi import Path, Query, Request, Response
-from pydantic import BaseModel, Field, StrictStr
+from pydantic import BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS
-from awa.cron import backfill, history, service
+from awa.cron import backfill, history, many, service
 from awa.cron.backfill import Backfill
+from awa.cron.many import Action, Change, CronChange
+from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading, with_etag
+from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.openapi import JOB, NO_REASON, Reason, like, page_of, shown
 from awa.toolkit.http.route import Limit, NameCursor, api_router
+from awa.toolkit.http.shares import Use
 
 router = api_router("/api/cron", "schedules")
 
@@ -27,6 +31,8 @@ SCHEDULE: dict[str, Any] = {
     "missed": "coalesce",
     "jitter_s": 0,
     "offset_s": 0,
+    "start_at": None,
+    "end_at": None,
     "kind": "report",
     "queue": "reports",
     "priority": 2,
@@ -84,6 +90,13 @@ _BACKFILL: dict[str, Any] = {
     "job_ids": [],
     "queued": 0,
 }
+_CHANGE: dict[str, Any] = {
+    "action": "pause",
+    "count": 1,
+    "unchanged": 0,
+    "declared": 0,
+    "sample": [{"name": "report-42", "kind": "report", "queue": "reports"}],
+}
 _TIME = "a time, a date in the schedule's zone, or a duration before now such as 3d"
 
 
@@ -104,6 +117,20 @@ class BackfillBody(TickRange):
     reason: StrictStr | None = None
 
 
+class ChangeBody(BaseModel):
+    """An action for the schedules with a `kind`, a `search` in their name, or both."""
+
+    model_config = shown({"action": "pause", "kind": "report"})
+
+    action: Action
+    kind: StrictStr | None = None
+    search: StrictStr | None = None
+    to_kind: StrictStr | None = Field(None, description="for change; requires the role admin")
+    to_queue: StrictStr | None = Field(None, description="for change")
+    reason: StrictStr | None = None
+    preview: StrictBool = Field(False, description="only return the count and the sample")
+
+
 @router.get(
     "", summary="List", response_model=page_of("SchedulePage", SCHEDULE, "Schedules, by name.")
 )
@@ -117,13 +144,39 @@ async def list_schedules(
         bool, Query(description="include retired schedules, which no running program declares")
     ] = False,
     search: Annotated[str | None, Query(description="a part of the name")] = None,
+    kind: Annotated[str | None, Query(description="the kind of their jobs")] = None,
 ) -> Response:
     """List schedules by name, with their next runs and the state of their last job."""
     async with reading(request) as conn:
         items, next_cursor = await service.page(
-            conn, retired=retired, limit=limit, cursor=cursor, search=search
+            conn, retired=retired, limit=limit, cursor=cursor, search=search, kind=kind
         )
     return with_etag(request, {"items": items, "next_cursor": next_cursor})
+
+
+@router.patch("", summary="Change many", **like(_CHANGE))
+@needs(Right.CHANGE)
+async def change_schedules(request: Request, body: ChangeBody) -> CronChange:
+    """Pause or resume many schedules, or remove or change many created ones."""
+    change = Change(**body.model_dump(exclude={"reason", "preview"}))
+    if body.preview:
+        return await many.apply(target_of(request), change, preview=True)
+    return await apply_change(request, change, body.reason)
+
+
+async def apply_change(request: Request, change: Change, reason: str | None) -> CronChange:
+    """Change many schedules. Only admins choose a task, which could reveal hidden arguments."""
+    if change.to_kind:
+        served(request).access.check_right(actor_of(request), Right.ADMIN)
+    return await many.apply(target_of(request, Use.CHANGE), change, reason=reason)
+
+
+async def remove_one(request: Request, name: str) -> CronJob:
+    """Delete a schedule. Whoever may create one may remove it, and only admins a declared one."""
+    async with changing(request) as conn:
+        if await service.app_of(conn, check_schedule_name(name)):
+            served(request).access.check_right(actor_of(request), Right.ADMIN)
+        return await service.remove(conn, name)
 
 
 @router.get("/{name:name}", summary="Get", **like(_HISTORY, 404))
@@ -203,8 +256,7 @@ async def trigger_schedule(
 
 
 @router.delete("/{name:name}", summary="Remove", **like(SCHEDULE, 404, 409))
-@needs(Right.ADMIN)
+@needs(Right.CHANGE)
 async def remove_schedule(request: Request, name: ScheduleName) -> CronJob:
-    """Delete a created or a retired schedule with its arguments. Its jobs stay."""
-    async with changing(request) as conn:
-        return await service.remove(conn, name)
+    """Delete a created schedule with its arguments, or as an admin a retired one. Its jobs stay."""
+    return await remove_one(request, name)

@@ -7,7 +7,6 @@ enqueues those that are left after an interruption, or that wait for a unique ke
 
 from __future__ import annotations
 
-import asyncio
 from datetime import datetime
 from typing import Final
 
@@ -24,7 +23,7 @@ from awa.core.units.formatting import quantity
 from awa.cron import history, service
 from awa.cron.schedule import CREATED, check_schedule_name
 from awa.cron.service import CronJob
-from awa.cron.ticks import ticks_between
+from awa.cron.ticks import Bounds, ticks_between
 from awa.cron.times import local_time, past_time, range_end
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
@@ -80,7 +79,9 @@ async def preview(
     wanted, end = _range(schedule, since, until)
     start = max(wanted, schedule["recorded_since"])
     times = schedule["cron_expr"], schedule["timezone"]
-    ticks = await asyncio.to_thread(ticks_between, *times, start, end, RANGE_MAX_TICKS + 1)
+    ticks = await history.off_loop(
+        lambda: ticks_between(*times, start, end, RANGE_MAX_TICKS + 1, bounds=Bounds.of(schedule))
+    )
     if len(ticks) > RANGE_MAX_TICKS:
         raise invalid_field(
             "until",

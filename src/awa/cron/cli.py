@@ -1,4 +1,4 @@
-"""`awa cron …`: list, show, set, pause, resume, trigger, backfill and remove schedules."""
+"""`awa cron …`: list, show, set, pause, resume, change, trigger, backfill and remove schedules."""
 
 import shlex
 from collections.abc import Iterator
@@ -11,8 +11,9 @@ from awa.core.errors import AwaError, ValidationError
 from awa.core.json import with_long_integers
 from awa.core.units.formatting import quantity
 from awa.cron import backfill as backfills
-from awa.cron import created, history, service, wording
+from awa.cron import created, history, many, service, wording
 from awa.cron.history import SHOWN_TICKS, CronHistory
+from awa.cron.many import Action, Change
 from awa.cron.schedule import check_schedule_name, make_schedule
 from awa.cron.service import CronJob
 from awa.cron.times import local_time
@@ -32,6 +33,12 @@ def _check_name(name: str) -> str:
 ScheduleName = Annotated[
     str, typer.Argument(metavar="NAME", help="The schedule's name.", callback=_check_name)
 ]
+OptionalName = Annotated[
+    str | None,
+    typer.Argument(metavar="[NAME]", help="One schedule. For many, use --kind or --search."),
+]
+Kind = Annotated[str | None, typer.Option(help="Only schedules whose jobs have this kind.")]
+Search = Annotated[str | None, typer.Option(help="A part of the name.")]
 Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
@@ -49,8 +56,16 @@ _TICK_COLUMNS: Final = (
     Column("job_id", "JOB", right=True, plain=True),
     Column("note", "", elastic=True),
 )
+_SAMPLE_COLUMNS: Final = (
+    Column("name", "NAME", plain=True, elastic=True),
+    Column("kind", "KIND", plain=True),
+    Column("queue", "QUEUE", plain=True),
+)
 _TIME: Final = "a time, a date, or an age such as 3d. The default zone is the schedule's."
-_OPTIONS: Final = {"since": "--from", "until": "--to", "before": "--before", "ticks": "--ticks"}
+_OPTIONS = {"since": "--from", "until": "--to", "before": "--before", "ticks": "--ticks"}
+_OPTIONS |= {
+    name: f"--{name}".replace("_", "-") for name in ("kind", "search", "to_kind", "to_queue")
+}
 
 
 @app.command("list")
@@ -62,15 +77,18 @@ async def list_schedules(
         bool,
         typer.Option("--all", help="Include retired schedules, which no running program declares."),
     ] = False,
-    search: Annotated[str | None, typer.Option(help="A part of the name.")] = None,
+    search: Search = None,
+    kind: Kind = None,
     limit: Limit = 100,
 ) -> None:
     """List schedules with their next run and the state of their last job."""
-    parts = await session.parts(service.page, retired=everything, limit=limit, search=search)
+    parts = await session.parts(
+        service.page, retired=everything, limit=limit, search=search, kind=kind
+    )
     for out, (rows, following) in parts:
         shown = rows if out.as_json else [_line(row) for row in rows]
         empty = "No schedules. Programs declare them with client.periodic(…)."
-        out.listing(shown, _COLUMNS, empty="No schedule matches." if search else empty)
+        out.listing(shown, _COLUMNS, empty="No schedule matches." if search or kind else empty)
         if following:
             out.say("There are more schedules. Use --search, or raise --limit.")
 
@@ -92,6 +110,13 @@ def set_schedule(
     timezone: Annotated[str, typer.Option(help="Such as Europe/Berlin.")] = "UTC",
     missed: Annotated[str, typer.Option(help="coalesce or catch_up.")] = "coalesce",
     jitter: Annotated[int, typer.Option(help="Run later by a stable part of these seconds.")] = 0,
+    start: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME", help="The earliest tick, with its offset. Intervals count from it."
+        ),
+    ] = None,
+    end: Annotated[str | None, typer.Option(metavar="TIME", help="No tick is later.")] = None,
 ) -> None:
     """Create or replace a schedule that no program declares. It stays until you remove it."""
     given = json_object(options, "--options")
@@ -100,7 +125,15 @@ def set_schedule(
     given |= {"kind": kind} | ({} if queue is None else {"queue": queue})
     values = with_long_integers(json_object(args, "--args"))
     schedule = make_schedule(
-        name, when, values, timezone=timezone, missed=missed, jitter=jitter, options=given
+        name,
+        when,
+        values,
+        timezone=timezone,
+        missed=missed,
+        jitter=jitter,
+        start=start,
+        end=end,
+        options=given,
     )
     require_choice(context, allow_all=False)
 
@@ -221,38 +254,159 @@ def trigger(context: typer.Context, name: ScheduleName, reason: Reason = None) -
 
 
 @app.command("pause")
-@in_session
-async def pause(
-    session: Session,
-    name: ScheduleName,
+def pause(
+    context: typer.Context,
+    name: OptionalName = None,
+    *,
+    kind: Kind = None,
+    search: Search = None,
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it, shown in the list.")
     ] = None,
     reason: Reason = None,
+    only_preview: OnlyPreview = False,
+    yes: Yes = False,
 ) -> None:
-    """Pause a schedule. Jobs that it has enqueued still run."""
-    for out, row in await session.parts(service.pause, name, by, reason=reason):
-        out.result(row, f"The schedule {name} is paused.")
+    """Pause a schedule, or many after a preview. Jobs that they have enqueued still run."""
+    if (one := _one_name(name, kind, search, only_preview)) is None:
+        return _change_many(
+            context, "pause", kind, search, by=by, reason=reason, only_preview=only_preview, yes=yes
+        )
+
+    async def work(session: Session) -> None:
+        for out, row in await session.parts(service.pause, one, by, reason=reason):
+            out.result(row, f"The schedule {one} is paused.")
+
+    return run(context, work)
 
 
 @app.command("resume")
-def resume(context: typer.Context, name: ScheduleName, reason: Reason = None) -> None:
-    """Resume a paused schedule. The ticks of its pause stay missed until you backfill them."""
+def resume(
+    context: typer.Context,
+    name: OptionalName = None,
+    *,
+    kind: Kind = None,
+    search: Search = None,
+    reason: Reason = None,
+    only_preview: OnlyPreview = False,
+    yes: Yes = False,
+) -> None:
+    """Resume a schedule, or many after a preview. Backfill the ticks of the pause to run them."""
+    if (one := _one_name(name, kind, search, only_preview)) is None:
+        return _change_many(
+            context, "resume", kind, search, reason=reason, only_preview=only_preview, yes=yes
+        )
 
     async def work(session: Session) -> None:
-        for out, (row, missed) in await session.parts(history.resume, name, reason=reason):
-            out.result(row, f"The schedule {name} is not paused.")
+        for out, (row, missed) in await session.parts(history.resume, one, reason=reason):
+            out.result(row, f"The schedule {one} is not paused.")
             _offer_backfill(context, out, missed)
 
-    run(context, work)
+    return run(context, work)
 
 
 @app.command("remove")
-@in_session
-async def remove(session: Session, name: ScheduleName, reason: Reason = None) -> None:
-    """Delete a created or a retired schedule with its arguments. Its jobs stay."""
-    for out, row in await session.parts(service.remove, name, reason=reason):
-        out.result(row, f"Removed the schedule {name}.")
+def remove(
+    context: typer.Context,
+    name: OptionalName = None,
+    *,
+    kind: Kind = None,
+    search: Search = None,
+    reason: Reason = None,
+    only_preview: OnlyPreview = False,
+    yes: Yes = False,
+) -> None:
+    """Delete a created or a retired schedule, or many created ones after a preview. Jobs stay."""
+    if (one := _one_name(name, kind, search, only_preview)) is None:
+        return _change_many(
+            context, "remove", kind, search, reason=reason, only_preview=only_preview, yes=yes
+        )
+
+    async def work(session: Session) -> None:
+        for out, row in await session.parts(service.remove, one, reason=reason):
+            out.result(row, f"Removed the schedule {one}.")
+
+    return run(context, work)
+
+
+@app.command("change")
+def change_schedules(
+    context: typer.Context,
+    *,
+    kind: Kind = None,
+    search: Search = None,
+    to_kind: Annotated[str | None, typer.Option(help="The new kind of their jobs.")] = None,
+    to_queue: Annotated[str | None, typer.Option(help="The new queue of their jobs.")] = None,
+    reason: Reason = None,
+    only_preview: OnlyPreview = False,
+    yes: Yes = False,
+) -> None:
+    """Give created schedules another kind or queue. It shows them and asks first."""
+    _change_many(
+        context,
+        "change",
+        kind,
+        search,
+        to_kind,
+        to_queue,
+        reason=reason,
+        only_preview=only_preview,
+        yes=yes,
+    )
+
+
+def _one_name(
+    name: str | None, kind: str | None, search: str | None, only_preview: bool
+) -> str | None:
+    """Return the checked name, or None if the command is for many schedules."""
+    is_selection = kind is not None or search is not None
+    if name is None and not is_selection:
+        raise wrong(
+            "NAME", "no schedule is selected", "give a NAME, or --kind or --search for many"
+        )
+    if name is not None and (is_selection or only_preview):
+        raise wrong(
+            "NAME",
+            "NAME can't be combined with --kind, --search or --preview",
+            "leave out one of them",
+        )
+    return name if name is None else check_schedule_name(name)
+
+
+def _change_many(
+    context: typer.Context,
+    action: Action,
+    *values: str | None,
+    by: str | None = None,
+    reason: str | None,
+    only_preview: bool,
+    yes: bool,
+) -> None:
+    """Show the count and a sample, ask, and change the schedules of all databases."""
+    try:
+        change = Change(action, *values)
+    except ValidationError as error:
+        raise _as_option(error) from None
+
+    async def work(session: Session) -> None:
+        out = session.out
+        plan = await session.call(many.apply, change, reason=reason, preview=True)
+        out.say(wording.selected_words(change, plan))
+        if plan["sample"] and not out.as_json:
+            out.listing(plan["sample"], _SAMPLE_COLUMNS, empty="")
+            if more := plan["count"] - len(plan["sample"]):
+                out.say(f"… and {more:,} more.")
+        out.warn(plan.get("warnings", ()))
+        if not only_preview and plan["count"]:
+            if not yes:
+                confirm(out, f"{wording.change_words(change, plan['count'])}?")
+            session.if_interrupted = "Interrupted. Run the command again to see what is left."
+            plan = await session.call(many.apply, change, by=by, reason=reason)
+            out.say(wording.changed_words(change, plan))
+        if out.as_json:
+            out.json(plan)
+
+    run(context, work)
 
 
 def _offer_backfill(context: typer.Context, out: Output, row: CronHistory) -> None:
@@ -285,6 +439,8 @@ def _line(row: CronJob) -> dict[str, Any]:
     state = "" if row["state"] == "active" else row["state"]
     if row["versions"] > 1:
         state = f"workers declare {row['versions']} versions"
+    if wording.has_ended(row):
+        state = state or "ended"
     if row["paused_by"]:
         state = f"paused by {row['paused_by']}"
     if row["last_error"]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Unpack
 
@@ -14,16 +14,16 @@ from awa.core.fleet.gather import as_only
 from awa.core.job import Job
 from awa.core.options import JobOptions
 from awa.core.support.caller import warn
-from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import Missed, Schedule, make_schedule
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
     from awa.core.fleet.placement import Key
-    from awa.cron import backfill, created, history, service
+    from awa.cron import backfill, created, history, many, service
     from awa.cron.backfill import Backfill
     from awa.cron.history import CronHistory
+    from awa.cron.many import CronChange
     from awa.cron.service import CronJob
 else:
     backfill = lazy.module("awa.cron.backfill")
@@ -31,9 +31,11 @@ else:
     Connection = lazy.hint("awa.core.db.run", "Connection")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
     history = lazy.module("awa.cron.history")
+    many = lazy.module("awa.cron.many")
     service = lazy.module("awa.cron.service")
     Backfill = lazy.hint("awa.cron.backfill", "Backfill")
     CronHistory = lazy.hint("awa.cron.history", "CronHistory")
+    CronChange = lazy.hint("awa.cron.many", "CronChange")
     CronJob = lazy.hint("awa.cron.service", "CronJob")
 
 _LEFT_OUT: Any = object()
@@ -54,8 +56,10 @@ class CronMethods(ClientBase):
         args_type: Any,
         args: Any = _LEFT_OUT,
         *,
-        timezone: str = "UTC",
+        timezone: str | tzinfo = "UTC",
         missed: Missed | str = Missed.COALESCE,
+        start: datetime | str | None = None,
+        end: datetime | str | None = None,
         **options: Unpack[JobOptions],
     ) -> None:
         """Declare a schedule: `periodic("report", "0 9 * * 1-5", Report(…),
@@ -63,7 +67,8 @@ class CronMethods(ClientBase):
 
         The expression has five fields (minute, hour, day, month, weekday), or six with seconds
         first. It may also be a shorthand such as `@daily`, or a timedelta for an interval. One that
-        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning.
+        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning. There is no
+        tick before `start` or after `end`, and an interval counts from `start`.
 
         The arguments may be preceded by their type. If runs are missed because there is no
         maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one for
@@ -80,6 +85,8 @@ class CronMethods(ClientBase):
             given,
             timezone=timezone,
             missed=missed,
+            start=start,
+            end=end,
             tasks=self.tasks,
             options=options,
         )
@@ -87,7 +94,7 @@ class CronMethods(ClientBase):
             raise Conflict(
                 f"there is a schedule {name!r} already", hint="give one of them another name"
             )
-        for pitfall in pitfalls(schedule.cron_expr):
+        for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the schedule {name!r} ({cron_expr}): {pitfall}"))
         self._warn_if_started(f"the schedule {name!r}")
         self.schedules[name] = schedule
@@ -98,8 +105,10 @@ class CronMethods(ClientBase):
         cron_expr: str | timedelta,
         args: Any,
         *,
-        timezone: str = "UTC",
+        timezone: str | tzinfo = "UTC",
         missed: Missed | str = Missed.COALESCE,
+        start: datetime | str | None = None,
+        end: datetime | str | None = None,
         jitter: float | timedelta = 0,
         connection: object = None,
         key: Key | None = None,
@@ -121,13 +130,15 @@ class CronMethods(ClientBase):
             args,
             timezone=timezone,
             missed=missed,
+            start=start,
+            end=end,
             jitter=jitter,
             tasks=self.tasks,
             options=options,
         )
         if name in self.schedules:
             raise created.declared_in_code(name, self.app)
-        for pitfall in pitfalls(schedule.cron_expr):
+        for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the expression {cron_expr!r} of a schedule: {pitfall}"))
         if connection is None:
             return await self._place_schedule(schedule, key, database)
@@ -155,13 +166,14 @@ class CronMethods(ClientBase):
         limit: int = 50,
         cursor: str | None = None,
         search: str | None = None,
+        kind: str | None = None,
     ) -> list[CronJob]:
         """Return schedules by name. `retired` includes those that no program declares any more.
 
-        `search` is a part of the name.
+        `search` is a part of the name, and `kind` is the kind of their jobs.
         """
-        rows, _next = await self.cron_jobs_page(
-            retired=retired, limit=limit, cursor=cursor, search=search
+        rows, _next = await service.page(
+            self._databases, retired=retired, limit=limit, cursor=cursor, search=search, kind=kind
         )
         return rows
 
@@ -172,10 +184,11 @@ class CronMethods(ClientBase):
         limit: int = 50,
         cursor: str | None = None,
         search: str | None = None,
+        kind: str | None = None,
     ) -> tuple[list[CronJob], str | None]:
         """As `list_cron_jobs`, with the cursor of the next page (None: the last page)."""
         return await service.page(
-            self._databases, retired=retired, limit=limit, cursor=cursor, search=search
+            self._databases, retired=retired, limit=limit, cursor=cursor, search=search, kind=kind
         )
 
     async def get_cron_job(
@@ -242,6 +255,60 @@ class CronMethods(ClientBase):
         Raises NotFound, UniqueConflict.
         """
         return await service.trigger(self._databases, name, reason=reason, app=self._app_of(name))
+
+    async def pause_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange:
+        """Pause the schedules with this `kind` of job, and this `search` in their name.
+
+        Returns their `count` and a `sample`. With `preview`, nothing changes. Raises
+        ValidationError if neither `kind` nor `search` is given.
+        """
+        change = many.Change("pause", kind, search)
+        return await many.apply(self._databases, change, reason=reason, preview=preview)
+
+    async def resume_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange:
+        """Resume schedules from their next due times. Select them as for `pause_cron_jobs`."""
+        change = many.Change("resume", kind, search)
+        return await many.apply(self._databases, change, reason=reason, preview=preview)
+
+    async def remove_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange:
+        """Delete created schedules with their arguments. Select them as for `pause_cron_jobs`."""
+        change = many.Change("remove", kind, search)
+        return await many.apply(self._databases, change, reason=reason, preview=preview)
+
+    async def change_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        to_kind: str | None = None,
+        to_queue: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange:
+        """Give created schedules another kind or queue. Select them as for `pause_cron_jobs`."""
+        change = many.Change("change", kind, search, to_kind, to_queue)
+        return await many.apply(self._databases, change, reason=reason, preview=preview)
 
     def _app_of(self, name: str) -> str | None:
         """Prefer this application's schedule to another one's of the same name.

@@ -6,7 +6,7 @@ a single statement, so it works on the connection of any library, with or withou
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 import orjson
@@ -19,10 +19,9 @@ from awa.core.fleet.gather import Databases, gather
 from awa.core.query.advising import remarks
 from awa.cron import service
 from awa.cron.declarations import columns_of, expression_of
-from awa.cron.pitfalls import pitfalls
 from awa.cron.schedule import CREATED, Missed, Schedule
 from awa.cron.service import CronJob
-from awa.cron.ticks import latest_tick, next_tick, ticks_between
+from awa.cron.ticks import Bounds, latest_tick, ticks_between
 from awa.toolkit.fleet import log_gaps, takes_target
 
 STORE_MAX_ROUNDS: Final = 100
@@ -32,18 +31,20 @@ DUE_MAX_TICKS: Final = 10_000
 async def store(conn: Connection, schedule: Schedule) -> CronJob:
     """Create or replace a schedule. Raises Conflict if a program declares its name."""
     columns = columns_of(schedule) | {
+        **schedule.bounds._asdict(),
         "name": schedule.name,
         "jitter_s": schedule.jitter_s,
         "options": orjson.dumps(schedule.job.options).decode(),
     }
-    for _ in range(STORE_MAX_ROUNDS):
+    for repeats in range(STORE_MAX_ROUNDS):
         seen = await _stored_times(conn, schedule.name)
         has_new_times = any(seen[n] != columns[n] for n in ("cron_expr", "every_s", "timezone"))
         params = columns | {
-            "next": next_tick(schedule.cron_expr, schedule.timezone, seen["now"]),
+            "next": schedule.first_tick(seen["now"]),
             "seen_next": seen["next_fire_at"],
             "seen_declared": seen["declared_at"],
-            "due": _due_ticks(schedule.name, seen) if has_new_times else [],
+            # Only the database compares the start, and asks for a repeat if it has changed.
+            "due": _due_ticks(schedule.name, seen) if has_new_times or repeats else None,
         }
         if (stored := await run.value(conn, "awa.set_schedule", params)) is not None:
             return service.from_json(stored)
@@ -56,8 +57,9 @@ async def store_by_kind(conn: Connection, schedule: Schedule, given: Mapping[str
     published = PublishedOptions()
     (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(given))])
     warnings = published.warnings + await remarks.NewNames().about(conn, [job.options])
-    warnings += [f"Check the expression: {pitfall}." for pitfall in pitfalls(schedule.cron_expr)]
-    stored = await store(conn, replace(schedule, job=job))
+    schedule = replace(schedule, job=job)
+    warnings += [f"Check the schedule: {pitfall}." for pitfall in schedule.pitfalls()]
+    stored = await store(conn, schedule)
     if warnings:
         stored["warnings"] = warnings
     return stored
@@ -102,11 +104,11 @@ def _due_ticks(name: str, seen: Row) -> list[datetime]:
     first, now = seen["next_fire_at"], seen["now"]
     if first is None or first > now or seen["is_paused"]:
         return []
-    when = expression_of(seen), seen["timezone"]
+    when, bounds = (expression_of(seen), seen["timezone"]), Bounds(first.astimezone(UTC))
     try:
         if seen["missed"] == Missed.COALESCE:
-            return [max(first, latest_tick(*when, now) or first)]
-        ticks = sorted({first, *ticks_between(*when, first, now, DUE_MAX_TICKS + 1)})
+            return [max(first, latest_tick(*when, now, bounds) or first)]
+        ticks = sorted({first, *ticks_between(*when, first, now, DUE_MAX_TICKS + 1, bounds=bounds)})
     except ValidationError:  # the new times repair it, and only this tick is known
         return [first]
     if len(ticks) > DUE_MAX_TICKS:

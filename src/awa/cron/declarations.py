@@ -3,7 +3,7 @@
 See docs/adr/0048-schedules-follow-live-workers.md.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from hashlib import sha256
 from json import dumps
@@ -19,7 +19,7 @@ from awa.core.errors import AwaError, Conflict, ValidationError
 from awa.core.logs import Log
 from awa.cron.expression import interval_s, interval_text
 from awa.cron.schedule import Schedule
-from awa.cron.ticks import next_tick
+from awa.cron.ticks import Bounds, next_tick
 
 log = Log("awa")
 
@@ -29,9 +29,14 @@ DECLARATION_KEEP_S: Final = 24 * 3600
 EVERY_SECOND: Final = "* * * * * *"
 
 
-def expression_of(row: Row) -> str:
+def expression_of(row: Mapping[str, Any]) -> str:
     """Return the standard form of a stored schedule's times."""
     return interval_text(row["every_s"]) if row["every_s"] else str(row["cron_expr"])
+
+
+def tick_after(row: Mapping[str, Any], moment: datetime) -> datetime | None:
+    """Return the next tick of a stored schedule. Raises ValidationError."""
+    return next_tick(expression_of(row), row["timezone"], moment, Bounds.of(row))
 
 
 def name_with_app(name: str, app: str) -> str | None:
@@ -80,14 +85,17 @@ def columns_of(schedule: Schedule) -> dict[str, Any]:
 
 def _declaration(schedule: Schedule, app: str, now: datetime) -> dict[str, Any]:
     columns = columns_of(schedule)
-    digest = sha256(dumps([columns, schedule.job.options], sort_keys=True, default=str).encode())
+    # A schedule without bounds has the version that earlier releases give it.
+    parts = [columns, schedule.job.options, *(schedule.bounds if any(schedule.bounds) else ())]
+    digest = sha256(dumps(parts, sort_keys=True, default=str).encode())
     return columns | {
+        **schedule.bounds._asdict(),
         "name": schedule.name,
         "own_name": name_with_app(schedule.name, app),
         "app": app,
         "version": digest.hexdigest()[:16],
         "options": Jsonb(schedule.job.options),
-        "next": next_tick(schedule.cron_expr, schedule.timezone, now),
+        "next": schedule.first_tick(now),
     }
 
 
@@ -108,7 +116,7 @@ async def follow_workers(conn: Connection, now: datetime | None = None) -> int:
 
 async def _use(conn: Connection, row: Row, now: datetime) -> bool:
     try:
-        following = next_tick(expression_of(row), row["timezone"], now)
+        following = tick_after(row, now)
     except ValidationError:  # for example, this host lacks the time zone
         following = now  # the leader records the error when it tries to run the schedule
     params = {key: row[key] for key in ("name", "seen", "app", "version")} | {"next": following}

@@ -7,12 +7,12 @@ The standard form is five or six fields that cronsim can read, or an interval su
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
-from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.units.times import DURATION_EXAMPLES, duration
+from awa.cron.zones import load_zone
 
 EXPRESSION_MAX_CHARS: Final = 200
 INTERVAL_MAX_DAYS: Final = 3650
@@ -125,7 +125,7 @@ def interval_parts(seconds: int) -> list[tuple[int, str]]:
 def is_timezone(name: str) -> bool:
     """Return whether this is the name of an IANA time zone."""
     try:
-        ZoneInfo(name)
+        load_zone(name)
     except (ValueError, OSError, LookupError):
         return False
     return True

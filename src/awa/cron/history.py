@@ -8,8 +8,9 @@ See docs/adr/0070-ticks.md.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Final, TypedDict
+from typing import Final, TypedDict, TypeVar
 
 from awa.core.checks import check_page
 from awa.core.db import run
@@ -17,11 +18,14 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError
 from awa.core.fleet.gather import Gathered
 from awa.cron import service
+from awa.cron.declarations import tick_after
 from awa.cron.service import CronJob
-from awa.cron.ticks import INSTANT, last_ticks, next_tick
+from awa.cron.ticks import INSTANT, Bounds, last_ticks
 from awa.cron.times import past_time
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
+
+T = TypeVar("T")
 
 SHOWN_TICKS: Final = 10
 # Missed ticks are counted among this many of the last ones.
@@ -124,11 +128,22 @@ async def recorded(
     return dict(await run.tuples(conn, "cron/recorded_ticks", params))
 
 
+async def off_loop(compute: Callable[[], T]) -> T:
+    """Compute many ticks in a thread. Django's calls have no event loop, and can't wait for one."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return compute()
+    return await asyncio.to_thread(compute)
+
+
 async def _expected(schedule: CronJob, before: datetime, limit: int) -> list[datetime]:
     times = schedule["cron_expr"], schedule["timezone"]
     since = schedule["recorded_since"]
     try:
-        return await asyncio.to_thread(last_ticks, *times, since, before, limit)
+        return await off_loop(
+            lambda: last_ticks(*times, since, before, limit, bounds=Bounds.of(schedule))
+        )
     except ValidationError:
         if schedule["last_error"] is None:
             raise
@@ -145,7 +160,7 @@ async def _start_of_gap(conn: Connection, schedule: CronJob, missed: datetime) -
     params = {"name": schedule["name"], "before": missed, "max_rows": 1}
     earlier = [row["tick"] for row in await run.rows(conn, "cron/ticks", params)]
     after = max([schedule["recorded_since"] - INSTANT, *earlier])
-    return next_tick(schedule["cron_expr"], schedule["timezone"], after)
+    return tick_after(schedule, after)
 
 
 def _is_due(schedule: CronJob, tick: datetime) -> bool:

@@ -1,28 +1,31 @@
 """The console pages of schedules."""
 
-from typing import Final
+from typing import Any, Final, cast, get_args
 
 from fastapi import APIRouter, Request, Response
 
-from awa.core.errors import ValidationError
-from awa.cron import backfill, history, service, wording
+from awa.core.errors import ValidationError, invalid_field
+from awa.cron import api, backfill, history, many, service, wording
+from awa.cron.many import Action, Change
 from awa.cron.times import local_time
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading
+from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 PAGE_TICKS: Final = 20
+CHANGE_FIELDS: Final = ("action", "kind", "search", "to_kind", "to_queue")
 
 
 @router.get("/cron")
 @needs(Right.READ)
 async def schedules(
-    request: Request, cursor: str | None = None, retired: str = "", search: str = ""
+    request: Request, cursor: str | None = None, retired: str = "", search: str = "", kind: str = ""
 ) -> Response:
     """Show the list. `retired` includes schedules that no program declares any more."""
     async with reading(request) as conn:
@@ -32,16 +35,66 @@ async def schedules(
             cursor=cursor,
             retired=bool(retired),
             search=search.strip(),
+            kind=kind.strip() or None,
         )
     return render(
         request,
         "cron/cron.html",
         rows=rows,
         search_text=search.strip(),
+        kind=kind.strip(),
+        has_ended=wording.has_ended,
         cursor=cursor,
         next_cursor=next_cursor,
         retired="1" if retired else "",
     )
+
+
+@router.get("/cron/change")
+@needs(Right.READ)
+async def preview_change(
+    request: Request,
+    *,
+    action: str = "pause",
+    kind: str = "",
+    search: str = "",
+    to_kind: str = "",
+    to_queue: str = "",
+) -> Response:
+    """Show the form for many schedules, and the preview once some are selected."""
+    given = dict(zip(CHANGE_FIELDS, (action, kind, search, to_kind, to_queue), strict=True))
+    seen: dict[str, Any] = {"given": given, "problems": {}, "plan": None}
+    try:
+        change = _read_change(given) if kind or search else None
+    except ValidationError as error:
+        seen["problems"] = {problem.field: problem.message for problem in error.fields}
+        return render(request, "cron/change.html", status=422, **seen)
+    if change:
+        seen["plan"] = plan = await many.apply(target_of(request), change, preview=True)
+        seen["words"] = wording.selected_words(change, plan)
+        seen["button"] = wording.change_words(change, plan["count"])
+    return render(request, "cron/change.html", **seen)
+
+
+@router.post("/cron/change")
+@needs(Right.CHANGE)
+async def confirm_change(request: Request) -> Response:
+    """Change the schedules of the selection that was previewed."""
+    form = await read_form(request)
+    change = _read_change({field: form.get(field) for field in CHANGE_FIELDS})
+    done = await api.apply_change(request, change, form.get("reason") or None)
+    notice = wording.changed_words(change, done)
+    if missing := done.get("unreachable"):
+        notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
+    kind = change.to_kind or change.kind
+    return go(request, "/cron", notice=notice, search=change.search, kind=kind)
+
+
+def _read_change(given: dict[str, str]) -> Change:
+    action, *values = (given[field].strip() for field in CHANGE_FIELDS)
+    if action not in get_args(Action):
+        raise invalid_field("action", f"expected one of {', '.join(get_args(Action))}")
+    return Change(cast("Action", action), *(value or None for value in values))
 
 
 @router.get("/cron/schedule")
@@ -57,6 +110,7 @@ async def schedule(request: Request, name: str, cursor: str | None = None) -> Re
         cursor=cursor,
         missed=wording.missed_words(row),
         local_time=local_time,
+        has_ended=wording.has_ended,
         tick_note=wording.tick_note,
     )
 
@@ -133,12 +187,11 @@ async def pause(request: Request) -> Response:
 
 
 @router.post("/cron/remove")
-@needs(Right.ADMIN)
+@needs(Right.CHANGE)
 async def remove(request: Request) -> Response:
     """Delete it, if it is created or retired."""
     name = (await read_form(request)).one("name")
-    async with changing(request) as conn:
-        await service.remove(conn, name)
+    await api.remove_one(request, name)
     return _to_list(request, f"The schedule {name} was removed.")
 
 
@@ -157,6 +210,5 @@ async def resume(request: Request) -> Response:
 def _to_list(request: Request, notice: str) -> Response:
     """Go back to the page of the list that had the button."""
     query = request.query_params
-    return go(
-        request, "/cron", notice=notice, search=query.get("search"), cursor=query.get("cursor")
-    )
+    place = {name: query.get(name) for name in ("search", "kind", "cursor")}
+    return go(request, "/cron", notice=notice, **place)

@@ -3,7 +3,7 @@
 -- index: cron_jobs_latest
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
-SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.next_fire_at,
+SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.next_fire_at, c.start_at, c.end_at,
        coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
   FROM awa.cron_jobs c
  WHERE c.paused_at IS NULL AND c.retired_at IS NULL
@@ -18,8 +18,8 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.next_fire_at,
 -- index: cron_jobs_declared
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
-SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at,
-       coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at, c.start_at,
+       c.end_at, coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
   FROM awa.cron_jobs c
  WHERE c.app <> '' AND c.paused_at IS NULL AND c.retired_at IS NULL
    AND c.next_fire_at <= coalesce(%(now)s::timestamptz, now())
@@ -32,8 +32,8 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
 -- The clock of each schedule is behind by its offset.
-SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at,
-       coalesce(%(now)s::timestamptz, now()) - c.offset_s * interval '1 second' AS now
+SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at, c.start_at,
+       c.end_at, coalesce(%(now)s::timestamptz, now()) - c.offset_s * interval '1 second' AS now
   FROM awa.cron_jobs c
  WHERE c.app = '' AND c.paused_at IS NULL AND c.retired_at IS NULL
    AND c.due_at <= coalesce(%(now)s::timestamptz, now())
@@ -79,9 +79,9 @@ DELETE FROM awa.cron_declarations gone
 -- index: cron_jobs primary key; one look-up per job
 -- bound: max_rows
 -- params: name (null: all), after (null: from the first), retired (also those that no program
---         declares any more), search (part of the name, null: any), max_rows
+--         declares any more), search (part of the name, null: any), kind (null: any), max_rows
 SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.options,
-       c.jitter_s, c.offset_s,
+       c.jitter_s, c.offset_s, c.start_at, c.end_at,
        coalesce(d.versions, 1) AS versions, c.next_fire_at, c.last_tick_at, c.fired_at,
        c.fired_count, c.skipped_count, c.last_job_id, j.state AS last_job_state,
        c.last_error, c.paused_at, c.paused_by, c.retired_at, c.declared_at, c.created_at,
@@ -92,6 +92,7 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.op
  WHERE (%(name)s::text IS NULL OR c.name = %(name)s)
    AND (%(after)s::text IS NULL OR c.name > %(after)s)
    AND (%(search)s::text IS NULL OR strpos(lower(c.name), lower(%(search)s)) > 0)
+   AND (%(kind)s::text IS NULL OR c.options ->> 'kind' = %(kind)s)
    AND (%(retired)s OR c.retired_at IS NULL)
  ORDER BY c.name LIMIT %(max_rows)s
 
@@ -105,7 +106,8 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.op
 -- release has written (version '') stays until it stops or a worker of this release disagrees.
 WITH live AS MATERIALIZED (SELECT * FROM awa.live_schedules())
 SELECT w.*, c.version AS seen, clock_timestamp() AS now
-  FROM (SELECT DISTINCT ON (d.name) d.name, d.app, d.version, d.cron_expr, d.every_s, d.timezone
+  FROM (SELECT DISTINCT ON (d.name) d.name, d.app, d.version, d.cron_expr, d.every_s, d.timezone,
+               d.start_at, d.end_at
           FROM awa.cron_declarations d JOIN live USING (name, app, version)
          ORDER BY d.name, d.version = '', d.first_declared_at DESC) w
   JOIN awa.cron_jobs c ON c.name = w.name AND c.app <> ''

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final, cast
+from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
@@ -14,16 +15,19 @@ from awa.core import context
 from awa.core.checks import check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
-from awa.core.options import JobOptions, check_options
+from awa.core.options import EXPIRES_KEY, JobOptions, check_options
 from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
+from awa.core.units.times import InvalidTime, read_time
 from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezone, read_expression
-from awa.cron.ticks import next_tick
+from awa.cron.pitfalls import pitfalls
+from awa.cron.ticks import EPOCH, UNBOUNDED, Bounds, next_tick
 
 # The app of the schedules that no program declares, because they were created while it ran.
 CREATED: Final = ""
 JITTER_MAX_S: Final = 7 * 24 * 3600
+BOUND_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)  # so that the ticks after it are valid dates
 
 
 class Missed(StrEnum):
@@ -45,6 +49,20 @@ class Schedule:
     missed: Missed
     job: NewJob
     jitter_s: int = 0
+    bounds: Bounds = UNBOUNDED
+
+    def first_tick(self, after: datetime) -> datetime | None:
+        """Return the next tick, or None if the schedule has ended."""
+        return next_tick(self.cron_expr, self.timezone, after, self.bounds)
+
+    def pitfalls(self) -> Iterator[str]:
+        """Yield a sentence with the remedy for each part that doesn't mean what it seems to."""
+        yield from pitfalls(self.cron_expr)
+        if isinstance(expires := self.job.options.get("metadata", {}).get(EXPIRES_KEY), str):
+            yield (
+                f"expires is a fixed time, so every job after {expires} is enqueued only to "
+                "expire; give a duration, or stop the schedule with end"
+            )
 
 
 def make_schedule(
@@ -55,6 +73,8 @@ def make_schedule(
     timezone: object = "UTC",
     missed: object = Missed.COALESCE,
     jitter: object = 0,
+    start: object = None,
+    end: object = None,
     tasks: Tasks | None = None,
     options: Mapping[str, Any],
 ) -> Schedule:
@@ -66,6 +86,7 @@ def make_schedule(
         lambda: read_expression(cron_expr),
         lambda: _check_missed(missed),
         lambda: _check_jitter(jitter),
+        lambda: _check_bounds(start, end),
         lambda: _refuse_per_job(options),
     ):
         try:
@@ -85,6 +106,7 @@ def make_schedule(
         missed=_check_missed(missed),
         job=_without_parent(job),
         jitter_s=_check_jitter(jitter),
+        bounds=_check_bounds(start, end),
     )
 
 
@@ -108,7 +130,11 @@ def _times(cron_expr: object, timezone: str) -> tuple[str, str]:
 
 
 def check_timezone(name: object, *, field: str = "timezone") -> str:
-    """Check the name of an IANA time zone, such as Europe/Berlin."""
+    """Return the name of an IANA time zone, such as Europe/Berlin. It may be a `ZoneInfo`."""
+    if isinstance(name, ZoneInfo) and name.key:
+        name = name.key
+    elif name is UTC:
+        name = "UTC"
     if not isinstance(name, str):
         raise invalid_field(field, f"expected a name such as 'Europe/Berlin', got {name!r}")
     if not is_timezone(name):
@@ -157,6 +183,25 @@ def _check_jitter(jitter: object) -> int:
             "jitter", f"expected whole seconds from 0 to {JITTER_MAX_S}, got {jitter!r}"
         )
     return int(seconds)
+
+
+def _check_bounds(start: object, end: object) -> Bounds:
+    bounds = Bounds(_check_bound(start, "start"), _check_bound(end, "end"))
+    if bounds.start and bounds.end and bounds.end < bounds.start:
+        raise invalid_field("end", f"{bounds.end} is before the start, {bounds.start}")
+    return bounds
+
+
+def _check_bound(value: object, field: str) -> datetime | None:
+    if value is None:
+        return None
+    try:
+        moment = read_time(value)
+    except InvalidTime as problem:
+        raise invalid_field(field, str(problem)) from None
+    if not EPOCH <= moment < BOUND_MAX:
+        raise invalid_field(field, f"expected a time in the years 1970 to 8999, got {moment}")
+    return moment.astimezone(UTC)
 
 
 def _without_parent(job: NewJob) -> NewJob:

@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple, cast
 
 from awa.core import json
-from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page, check_reason
+from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_kind, check_page, check_reason
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify
 from awa.core.db.reasons import because
@@ -28,9 +28,9 @@ from awa.core.paging import BY_NAME
 from awa.core.rows import Result
 from awa.core.telemetry.metrics import Counter
 from awa.cron import declarations
-from awa.cron.declarations import expression_of
+from awa.cron.declarations import expression_of, tick_after
 from awa.cron.schedule import CREATED, Missed, check_schedule_name, explain
-from awa.cron.ticks import latest_tick, next_tick, next_ticks
+from awa.cron.ticks import Bounds, latest_tick, next_ticks
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
 
@@ -66,6 +66,8 @@ class CronJob(JobOptions, Result):
     missed: str
     jitter_s: int
     offset_s: int
+    start_at: datetime | None
+    end_at: datetime | None
     args: Any
     state: str
     versions: int
@@ -146,7 +148,14 @@ def _plan_batch(due: list[Row]) -> tuple[list[_Firing], list[tuple[Row, AwaError
     ticks = 0
     for row in due:
         moments = row["next_fire_at"].timestamp(), row["now"].timestamp()
-        times = row["cron_expr"], row["every_s"], row["timezone"], row["missed"], moments
+        times: tuple[object, ...] = (
+            row["cron_expr"],
+            row["every_s"],
+            row["timezone"],
+            row["missed"],
+            moments,
+        )
+        times += (Bounds.of(row),)
         try:
             by_times[times] = by_times.get(times) or _ticks_of(row)
         except ValidationError as problem:
@@ -184,15 +193,15 @@ async def _fire_together(conn: Connection, batch: list[_Firing], until_s: float)
 def _ticks_of(row: Row) -> tuple[list[datetime], datetime | None]:
     """Return the ticks to run now, and the next one."""
     when = expression_of(row), row["timezone"]
-    first, now = row["next_fire_at"], row["now"]
+    first, now, bounds = row["next_fire_at"], row["now"], Bounds.of(row)
     if row["missed"] == Missed.COALESCE:
-        following = next_tick(*when, first)
+        following = tick_after(row, first)
         if following is None or following > now:
             return [first], following
-        return [latest_tick(*when, now) or first], next_tick(*when, now)
-    later = next_ticks(*when, first, CATCH_UP_MAX_TICKS)
+        return [latest_tick(*when, now, bounds) or first], tick_after(row, now)
+    later = next_ticks(*when, first, CATCH_UP_MAX_TICKS, bounds)
     ticks = [first, *(tick for tick in later if tick <= now)][:CATCH_UP_MAX_TICKS]
-    return ticks, next_tick(*when, ticks[-1])
+    return ticks, tick_after(row, ticks[-1])
 
 
 async def _fire(conn: Connection, row: Row) -> bool:
@@ -249,9 +258,7 @@ async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
     for row in await run.rows(conn, "cron/ahead", {"now": now, "max_rows": BATCH_MAX_SCHEDULES}):
         seen = row["next_fire_at"]
         try:
-            following = min(
-                seen, next_tick(expression_of(row), row["timezone"], row["now"]) or seen
-            )
+            following = min(seen, tick_after(row, row["now"]) or seen)
         except ValidationError as problem:
             await _handle_error(conn, row, problem)
             continue
@@ -269,13 +276,13 @@ async def page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
+    kind: str | None = None,
 ) -> tuple[list[CronJob], str | None]:
     """Return schedules by name, with their state, next runs and expression in words."""
-    params = {"after": BY_NAME.decode(cursor), "max_rows": check_page(limit) + 1}
+    params: Row = {"after": BY_NAME.decode(cursor), "max_rows": check_page(limit) + 1}
     part = check_schedule_name(search, field="search") if search else None
-    rows = await run.rows(
-        conn, "cron/list", {"name": None, "search": part, "retired": retired, **params}
-    )
+    params |= {"name": None, "search": part, "kind": kind and check_kind(kind), "retired": retired}
+    rows = await run.rows(conn, "cron/list", params)
     shown, following = BY_NAME.page(rows, limit, lambda row: row["name"])
     return [_document(row) for row in shown], following
 
@@ -283,7 +290,7 @@ async def page(
 async def get(conn: Connection, name: str) -> CronJob:
     """Return a schedule. Raises NotFound."""
     params = {"name": check_schedule_name(name), "after": None, "retired": True, "max_rows": 1}
-    if (row := await run.row(conn, "cron/list", params | {"search": None})) is None:
+    if (row := await run.row(conn, "cron/list", params | {"search": None, "kind": None})) is None:
         raise _no_such(name)
     return _document(row)
 
@@ -330,7 +337,7 @@ async def resume(
     async with because(conn, reason):
         name = await own_name(conn, name, app)
         row = await get(conn, name)
-        following = next_tick(row["cron_expr"], row["timezone"], row["now"])
+        following = tick_after(row, row["now"])
         await run.rows(conn, "cron/resume", {"name": name, "next_fire_at": following})
         return await get(conn, name)
 
@@ -394,7 +401,8 @@ def _document(row: Row) -> CronJob:
     if fires and row["next_fire_at"] is not None:
         upcoming = [row["next_fire_at"]]
         try:
-            upcoming += next_ticks(row["cron_expr"], row["timezone"], upcoming[0], NEXT_FIRES - 1)
+            when = row["cron_expr"], row["timezone"]
+            upcoming += next_ticks(*when, upcoming[0], NEXT_FIRES - 1, Bounds.of(row))
         except ValidationError as problem:  # the list of the others must still open
             row["last_error"] = str(problem)
     if row["offset_s"] and row["next_fire_at"] is not None:

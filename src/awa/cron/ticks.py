@@ -9,14 +9,15 @@ hour, treats six fields differently from five, and misses times where clocks mov
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from itertools import count, islice, takewhile
-from typing import Final
+from typing import Any, Final, NamedTuple, Self
 from zoneinfo import ZoneInfo
 
 from awa.core.errors import invalid_field
 from awa.cron.expression import interval_s, local_times, read_expression
+from awa.cron.zones import load_zone
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 SECOND: Final = timedelta(seconds=1)
@@ -25,26 +26,57 @@ INSTANT: Final = timedelta.resolution
 SEARCH_MAX_YEARS: Final = 50
 
 
-def next_ticks(cron_expr: str, timezone: str, after: datetime, limit: int) -> list[datetime]:
+class Bounds(NamedTuple):
+    """The earliest and the latest time of a tick. An interval counts from `start`."""
+
+    start: datetime | None = None
+    end: datetime | None = None
+
+    @classmethod
+    def of(cls, row: Mapping[str, Any]) -> Self:
+        """Return the bounds of a stored schedule, in UTC."""
+        return cls(*(row[name] and row[name].astimezone(UTC) for name in ("start_at", "end_at")))
+
+
+UNBOUNDED: Final = Bounds()
+
+
+def next_ticks(
+    cron_expr: str, timezone: str, after: datetime, limit: int, bounds: Bounds = UNBOUNDED
+) -> list[datetime]:
     """Return the next `limit` ticks after `after`, in UTC. Fewer if the expression ends."""
-    return list(islice(_ticks(cron_expr, timezone, after), limit))
+    return list(islice(_ticks(cron_expr, timezone, after, bounds), limit))
 
 
-def next_tick(cron_expr: str, timezone: str, after: datetime) -> datetime | None:
+def next_tick(
+    cron_expr: str, timezone: str, after: datetime, bounds: Bounds = UNBOUNDED
+) -> datetime | None:
     """Return the next tick after `after`, in UTC."""
-    return next(_ticks(cron_expr, timezone, after), None)
+    return next(_ticks(cron_expr, timezone, after, bounds), None)
 
 
 def ticks_between(
-    cron_expr: str, timezone: str, since: datetime, until: datetime, limit: int
+    cron_expr: str,
+    timezone: str,
+    since: datetime,
+    until: datetime,
+    limit: int,
+    *,
+    bounds: Bounds = UNBOUNDED,
 ) -> list[datetime]:
     """Return the first `limit` ticks from `since` to `until`, both included, in UTC."""
-    ticks = _ticks(cron_expr, timezone, since.astimezone(UTC) - INSTANT)
+    ticks = _ticks(cron_expr, timezone, since.astimezone(UTC) - INSTANT, bounds)
     return list(islice(takewhile(lambda tick: tick <= until, ticks), limit))
 
 
 def last_ticks(
-    cron_expr: str, timezone: str, since: datetime, before: datetime, limit: int
+    cron_expr: str,
+    timezone: str,
+    since: datetime,
+    before: datetime,
+    limit: int,
+    *,
+    bounds: Bounds = UNBOUNDED,
 ) -> list[datetime]:
     """Return the last `limit` ticks from `since` that are earlier than `before`, newest first.
 
@@ -54,7 +86,7 @@ def last_ticks(
     end, span = before.astimezone(UTC), SECOND
     while len(newest) < limit and end > since:
         start = max(since, end - span).astimezone(UTC)
-        ticks = ticks_between(cron_expr, timezone, start, end - INSTANT, limit + 1)
+        ticks = ticks_between(cron_expr, timezone, start, end - INSTANT, limit + 1, bounds=bounds)
         if len(ticks) > limit:
             span /= 4
         else:
@@ -63,11 +95,13 @@ def last_ticks(
     return newest[:limit]
 
 
-def latest_tick(cron_expr: str, timezone: str, until: datetime) -> datetime | None:
+def latest_tick(
+    cron_expr: str, timezone: str, until: datetime, bounds: Bounds = UNBOUNDED
+) -> datetime | None:
     """Return the last tick until `until`, in UTC. It bisects with `next_tick`, so both agree."""
 
     def first_after(moment: datetime) -> datetime | None:
-        tick = next_tick(cron_expr, timezone, moment)
+        tick = next_tick(cron_expr, timezone, moment, bounds)
         return tick if tick is not None and tick <= until else None
 
     until = end = until.astimezone(UTC)  # there is no tick between `end` and `until`
@@ -85,16 +119,25 @@ def latest_tick(cron_expr: str, timezone: str, until: datetime) -> datetime | No
     return latest
 
 
-def _ticks(cron_expr: str, timezone: str, after: datetime) -> Iterator[datetime]:
+def _ticks(cron_expr: str, timezone: str, after: datetime, bounds: Bounds) -> Iterator[datetime]:
     """Yield ascending ticks. Raises ValidationError, because the table may have been edited."""
+    start, end = bounds
+    after = after if start is None else max(after, start - INSTANT)
+    ticks = _endless_ticks(cron_expr, timezone, after, start or EPOCH)
+    return ticks if end is None else takewhile(lambda tick: tick <= end, ticks)
+
+
+def _endless_ticks(
+    cron_expr: str, timezone: str, after: datetime, origin: datetime
+) -> Iterator[datetime]:
     text, own_zone = read_expression(cron_expr)
     after = after.astimezone(UTC)
     if (every_s := interval_s(text)) is not None:
         every = every_s * SECOND
-        yield from (EPOCH + n * every for n in count((after - EPOCH) // every + 1))
+        yield from (origin + n * every for n in count((after - origin) // every + 1))
         return
     try:
-        zone = ZoneInfo(own_zone or timezone)
+        zone = load_zone(own_zone or timezone)
     except (ValueError, OSError, LookupError) as problem:
         raise invalid_field("timezone", str(problem)) from None
     minute, hour = text.split()[-5:-3]

@@ -4,11 +4,11 @@ import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from typing import Any, Final
-from zoneinfo import ZoneInfo
 
 from awa.core.errors import invalid_field
 from awa.core.units.times import InvalidTime, typed_time
 from awa.cron.expression import is_timezone
+from awa.cron.zones import load_zone
 
 _DAY: Final = re.compile(r"\s*(\d{4}-\d\d-\d\d|today|yesterday|tomorrow)\s*", re.I)
 _LOCAL_ISO: Final = re.compile(r"\s*(\d{4}-\d\d-\d\d)T(\d\d:\d\d(?::\d\d)?)\s*", re.I)
@@ -52,4 +52,4 @@ def local_time(moment: datetime, timezone: str) -> str:
 
 
 def _zone(name: str) -> tzinfo:
-    return ZoneInfo(name) if is_timezone(name) else UTC
+    return load_zone(name) if is_timezone(name) else UTC

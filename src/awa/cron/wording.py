@@ -10,6 +10,7 @@ from awa.core.query.hiding.shown import shown
 from awa.core.units.formatting import brief, format_span, quantity
 from awa.cron.backfill import Backfill
 from awa.cron.history import COUNTED_TICKS, CronHistory, Tick
+from awa.cron.many import Change, CronChange
 from awa.cron.service import CronJob
 from awa.cron.times import local_time
 
@@ -85,6 +86,45 @@ def backfill_words(done: Backfill) -> str:
     return words
 
 
+def change_words(change: Change, count: int) -> str:
+    """Return the text of a question or a button: "Pause 40 schedules"."""
+    return f"{change.action.capitalize()} {_object_of(change, count)}"
+
+
+def changed_words(change: Change, result: CronChange) -> str:
+    """Describe what a change of many schedules has done."""
+    verb = f"{change.action.capitalize()}d"
+    return f"{verb} {_object_of(change, result['count'])}.{_left_out(change, result)}"
+
+
+def selected_words(change: Change, plan: CronChange) -> str:
+    """Describe what a change of many schedules would do."""
+    if not plan["count"] + plan["unchanged"] + plan["declared"]:
+        return "No schedule matches."
+    words = f"This would {change.action} {_object_of(change, plan['count'])}."
+    if change.action == "remove" and plan["count"]:
+        words += " Their arguments and ticks are deleted, which can't be undone."
+    return words + _left_out(change, plan)
+
+
+def _object_of(change: Change, count: int) -> str:
+    targets = ("kind", change.to_kind), ("queue", change.to_queue)
+    to = " and ".join(f"the {noun} {name}" for noun, name in targets if name)
+    return quantity(count, "schedule") + (f" to {to}" if to else "")
+
+
+def _left_out(change: Change, result: CronChange) -> str:
+    already = {"pause": "already paused", "resume": "not paused"}.get(change.action, "already so")
+    others = (result["unchanged"], already), (result["declared"], "declared in code")
+    words = ", ".join(f"{count:,} {why}" for count, why in others if count)
+    return f" Left out: {words}." if words else ""
+
+
+def has_ended(row: CronJob) -> bool:
+    """Return whether a schedule has no tick left before its end."""
+    return row["end_at"] is not None and row["next_fire_at"] is None and not row["last_error"]
+
+
 def _state(row: CronJob) -> Iterator[str]:
     def at(moment: datetime) -> str:
         length = format_span((moment - row["now"]).total_seconds())
@@ -97,6 +137,10 @@ def _state(row: CronJob) -> Iterator[str]:
         yield f"It was paused by {row['paused_by']} at {at(row['paused_at'])}."
     if row["last_error"]:
         yield f"An error has stopped it: {row['last_error']}"
+    if row["start_at"]:
+        yield f"Its start is {at(row['start_at'])}."
+    if row["end_at"]:
+        yield f"Its end is {at(row['end_at'])}{', so no tick is left' * has_ended(row)}."
     if row["next_fires"]:
         yield f"Its next tick is at {at(row['next_fires'][0])}."
     if row["versions"] > 1:

@@ -61,6 +61,10 @@ ACTIONS: Final = {
     "schedule.retired": "Retired the schedule {}",
     "schedule.restored": "Restored the schedule {}",
     "schedule.removed": "Removed the schedule {}",
+    "schedule.many_paused": "Paused schedules",
+    "schedule.many_resumed": "Resumed schedules",
+    "schedule.many_changed": "Changed schedules",
+    "schedule.many_removed": "Removed schedules",
     "job.cancelled": "Cancelled the job {}",
     "job.retried": "Retried the job {}",
     "job.moved": "Moved the job {}",
@@ -90,6 +94,8 @@ def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
         return value_event_words(action, details)
     if action not in ACTIONS:
         return f"{action}: {subject}"
+    if action.startswith("schedule.many_"):
+        return _of_many_schedules(ACTIONS[action].split()[0], subject, details)
     return ": ".join(filter(None, (ACTIONS[action].format(subject), _details(action, details))))
 
 
@@ -130,6 +136,14 @@ def _details(action: str, details: Mapping[str, Any]) -> str:
         case ["job", "moved" | "reprioritised" | "rescheduled" | "signalled"]:
             return str(details["change"]).partition(" ")[2]
     return ""
+
+
+def _of_many_schedules(verb: str, search: str, details: Mapping[str, Any]) -> str:
+    kind = f" of the kind {details['kind']}" if details["kind"] else ""
+    named = f" with {search!r} in the name" if search else ""
+    targets = " and ".join(f"the {noun} {name}" for noun, name in details["to"].items())
+    schedules = quantity(details["schedules"], "schedule")
+    return f"{verb} {schedules}{kind}{named}{f' to {targets}' if targets else ''}"
 
 
 def _of_workers(action: str, details: Mapping[str, Any]) -> str:

@@ -24,7 +24,7 @@ EXCEPTIONS = {
     "stranger": r"GET /(healthz|readyz|login|static/.*)|POST /(login|api/session)",
     "viewer": r"POST /(api/(batch-ops|rules|cron)/.*preview|logout|theme|operations/new/(list|check))|DELETE /api/session",
     "operator": r"GET /queue/(drain|limits)",
-    "admin": r"DELETE /api/(batch-ops|cron/.*)|POST /(api/dlq/purge|cron/remove)|\w+ /dead-letters/purge.*",
+    "admin": r"DELETE /api/batch-ops|POST /api/dlq/purge|\w+ /dead-letters/purge.*",
 }
 
 

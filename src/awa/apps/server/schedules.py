@@ -27,6 +27,8 @@ class NewSchedule(NewJob):
     timezone: StrictStr = "UTC"
     missed: StrictStr = Field("coalesce", description="coalesce or catch_up")
     jitter: StrictInt = Field(0, description="It runs later by a stable part of these seconds.")
+    start: StrictStr | None = Field(None, description="The earliest tick. Intervals count from it.")
+    end: StrictStr | None = Field(None, description="There is no tick after this time.")
 
 
 @router.put("/{name:name}", summary="Set", **like(SCHEDULE | {"app": ""}, 409, 413, 415))
@@ -35,6 +37,7 @@ async def set_schedule(request: Request, name: ScheduleName, body: NewSchedule) 
     """Create or replace a schedule. Returns 409 if a program declares one of this name."""
     options = body.model_dump(exclude={"args"}, exclude_none=True)
     times = {field: options.pop(field) for field in ("cron_expr", "timezone", "missed", "jitter")}
+    times |= {field: options.pop(field, None) for field in ("start", "end")}
     if "kind" not in options:
         raise invalid_field("kind", "is missing")
     schedule = make_schedule(name, args=with_long_integers(body.args), options=options, **times)

@@ -1,7 +1,7 @@
 """The kind `set_kind`: give jobs the new name of their task."""
 
 from collections.abc import Iterator
-from shlex import quote
+from shlex import join, quote
 from typing import Annotated, Any, Final
 
 from pydantic import Field
@@ -15,6 +15,7 @@ from awa.core.checks import check_kind
 from awa.core.errors import nearest
 from awa.core.pydantic_errors import checked_by
 from awa.core.states import WAITING_STATES, JobState
+from awa.core.units.formatting import quantity
 
 NAMED_MAX_COUNT: Final = 5
 
@@ -81,5 +82,8 @@ class SetKind(EditingKind):
             )
         for rule in counts["rules"][:NAMED_MAX_COUNT]:
             yield f"A rule selects the old kind, and won't match these jobs: awa rule show {rule}"
-        for name in counts["schedules"][:NAMED_MAX_COUNT]:
+        for name in counts["declared"][:NAMED_MAX_COUNT]:
             yield f"A schedule still enqueues the old kind: awa cron show {quote(name)}"
+        for kind, count in sorted(counts["created"].items())[:NAMED_MAX_COUNT]:
+            command = join(["awa", "cron", "change", "--kind", kind, "--to-kind", self.kind])
+            yield f"{quantity(count, 'schedule')} will still enqueue the old kind: {command}"

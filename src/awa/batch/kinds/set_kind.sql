@@ -39,5 +39,9 @@ SELECT ARRAY(SELECT o.kind FROM old o ORDER BY 1) AS kinds,
                            AND NOT starts_with(%(to_kind)s::text, r.filter ->> 'kind_prefix'))
               ORDER BY r.created_at) AS rules,
        ARRAY(SELECT c.name FROM awa.cron_jobs c
-              WHERE c.retired_at IS NULL AND c.options ->> 'kind' IN (SELECT o.kind FROM old o)
-              ORDER BY 1) AS schedules
+              WHERE c.app <> '' AND c.retired_at IS NULL
+                AND c.options ->> 'kind' IN (SELECT o.kind FROM old o) ORDER BY 1) AS declared,
+       (SELECT coalesce(jsonb_object_agg(k.kind, k.schedules), jsonb_build_object())
+          FROM (SELECT o.kind, count(*) AS schedules
+                  FROM awa.cron_jobs c JOIN old o ON o.kind = c.options ->> 'kind'
+                 WHERE c.app = '' GROUP BY 1) k) AS created

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypedDict
 
 from awa.core.db import run
@@ -45,19 +46,23 @@ async def preview(databases: Databases) -> Growth:
     if not members or not adding:
         return Growth(adding, [])
 
-    async def rows(statement: str) -> list[Row]:
-        found = await gather(only(databases, members), lambda _, conn: run.rows(conn, statement))
-        return [row for own in found.check_all().results.values() for row in own]
-
+    rows = partial(rows_in, only(databases, members))
     rules = Counter(row["name"] for row in await rows("fleet/limit_rules"))
     limits = [f"rule {name}" for name, count in rules.items() if count == len(members)]
     sizes = len(members), len(databases)
     effects = [
         *key_effects(await rows("fleet/keyed_jobs")),
         *_schedules(members, len(databases)),
+        *created_effects(await rows("fleet/created_schedules")),
         *_limits([*_queue_limits(members, len(databases)), *limits], *sizes),
     ]
     return Growth(adding, effects)
+
+
+async def rows_in(databases: Databases, statement: str) -> list[Row]:
+    """Return the rows of a statement in all of these databases."""
+    found = await gather(databases, lambda _, conn: run.rows(conn, statement))
+    return [row for own in found.check_all().results.values() for row in own]
 
 
 def some(names: Sequence[str]) -> str:
@@ -92,6 +97,21 @@ def key_effects(rows: Sequence[Row]) -> Iterator[Effect]:
                 next_step="Wait until these jobs have ended, or keep their keys in place with "
                 "Fleet(placement=…). Jobs that were enqueued without key= aren't affected.",
             )
+
+
+def created_effects(rows: Sequence[Row]) -> Iterator[Effect]:
+    """Describe what it means for the rows of `fleet/created_schedules` that their keys move."""
+    kinds = sum((Counter({row["kind"]: row["schedules"]}) for row in rows), Counter[str]())
+    if count := kinds.total():
+        yield Effect(
+            code="created_schedules",
+            count=count,
+            names=list(kinds),
+            title=f"{quantity(count, 'created schedule')} won't move ({by_count(kinds)}). If its "
+            "key= moves, such a schedule goes on enqueueing jobs in its old database.",
+            next_step="Afterwards, move each with set_cron_job(…, key=). With connection=, it "
+            "would run in both databases.",
+        )
 
 
 def _shared(members: controls.Standings, kind: str) -> list[Row]:

@@ -33,3 +33,10 @@ SELECT (SELECT coalesce(jsonb_object_agg(d.queue, d.letters), '{}')
           FROM (SELECT queue, count(*) AS letters FROM awa.dlq_entries GROUP BY 1) d)
            AS dead_letters,
        (SELECT count(*) FROM awa.cron_jobs c WHERE c.app = '' AND c.retired_at IS NULL) AS schedules
+
+
+-- name: created_schedules
+-- Returns how many created schedules of each kind have ticks left.
+-- bound: the schedules
+SELECT c.options ->> 'kind' AS kind, count(*) AS schedules FROM awa.cron_jobs c
+ WHERE c.app = '' AND (c.next_fire_at IS NOT NULL OR c.end_at IS NULL) GROUP BY 1

@@ -8,7 +8,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound
 from awa.core.fleet import nodes, roster
 from awa.core.fleet.gather import Databases, gather, named_errors, only, responsive
-from awa.core.fleet.growth import by_count, key_effects, some
+from awa.core.fleet.growth import by_count, created_effects, key_effects, rows_in, some
 from awa.core.units.formatting import quantity
 
 
@@ -27,7 +27,7 @@ async def drain(
 ) -> list[str]:
     """Give the keys of a member to the others, or back to it. Raises NotFound and Conflict.
 
-    Returns warnings about the open jobs whose keys may move.
+    Returns warnings about the open jobs and the created schedules whose keys may move.
     """
     entries = [e for e in await _entries(databases, name) if not e.is_removed]
     if all(entry.name != name for entry in entries):
@@ -35,11 +35,13 @@ async def drain(
     if is_draining and all(entry.name == name or entry.is_draining for entry in entries):
         raise Conflict(f"only the database {name} takes new jobs", hint="add another one first")
     giving = only(databases, [one for one in databases if (one == name) == is_draining])
-    keyed = await gather(giving, lambda _, conn: run.rows(conn, "fleet/keyed_jobs"))
-    rows = [row for own in keyed.check_all().results.values() for row in own]
+    effects = [
+        *key_effects(await rows_in(giving, "fleet/keyed_jobs")),
+        *created_effects(await rows_in(giving, "fleet/created_schedules")),
+    ]
     if not preview:
         await _mark(databases, "fleet/mark_draining", {"name": name, "is_draining": is_draining})
-    return [f"{effect['title']} {effect['next_step']}" for effect in key_effects(rows)]
+    return [f"{effect['title']} {effect['next_step']}" for effect in effects]
 
 
 async def remove(databases: Databases, name: str, *, preview: bool = False) -> Removal:

@@ -16,7 +16,7 @@ LANGUAGE plpgsql VOLATILE SET timezone = 'UTC' AS $$
 BEGIN
     RETURN (SELECT to_json(s)::text FROM (
         SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.jitter_s, c.offset_s,
-               CASE WHEN p_with_job THEN c.args END AS args,
+               c.start_at, c.end_at, CASE WHEN p_with_job THEN c.args END AS args,
                CASE WHEN p_with_job THEN c.options ELSE '{}' END AS options, 1 AS versions,
                c.next_fire_at, c.last_tick_at, c.fired_at, c.fired_count, c.skipped_count,
                c.last_job_id, (SELECT f.state FROM awa.find_job(c.last_job_id) f
@@ -26,17 +26,22 @@ BEGIN
           FROM awa.cron_jobs c WHERE c.name = p_name) s);
 END $$;
 
+DROP FUNCTION IF EXISTS awa.set_schedule(text, text, int, text, text, int, text, text, timestamptz,
+                                         timestamptz, timestamptz, timestamptz[]);
+
 -- Creates or replaces a schedule that no program declares, and returns it as awa.schedule_json.
 -- Returns null, and changes nothing, if the caller has to read awa.schedule_times again.
 -- moves: nothing -> available
 -- index: cron_jobs primary key
 -- params: the columns; the first tick from now on; next_fire_at and declared_at as the caller read
---         them; the ticks of the stored times that were due then
+--         them; the ticks of the stored times that were due then (null: not computed); bounds
 -- If the times change, the due ticks are enqueued here, because nobody could compute them later.
+-- A new end alone keeps the next tick.
 CREATE OR REPLACE FUNCTION awa.set_schedule(
     p_name text, p_cron_expr text, p_every_s int, p_timezone text, p_missed text, p_jitter_s int,
     p_args text, p_options text, p_next timestamptz, p_seen_next timestamptz,
-    p_seen_declared timestamptz, p_due timestamptz[]) RETURNS text
+    p_seen_declared timestamptz, p_due timestamptz[], p_start timestamptz DEFAULT NULL,
+    p_end timestamptz DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
     own_offset_s constant int := ('x' || left(encode(sha256(convert_to(p_name, 'UTF8')), 'hex'), 7)
@@ -47,16 +52,16 @@ BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.check_job(jsonb_populate_record(awa.default_options(), p_options::jsonb));
     INSERT INTO awa.cron_jobs (name, app, cron_expr, every_s, timezone, missed, jitter_s, offset_s,
-                               args, options, next_fire_at)
+                               args, options, next_fire_at, start_at, end_at)
     VALUES (p_name, '', p_cron_expr, p_every_s, p_timezone, p_missed, p_jitter_s, own_offset_s,
-            p_args::json, p_options::jsonb, p_next)
+            p_args::json, p_options::jsonb, p_next, p_start, p_end)
     ON CONFLICT (name) DO NOTHING;
     SELECT * INTO stored FROM awa.cron_jobs c WHERE c.name = p_name AND c.app = '' FOR UPDATE;
     IF NOT FOUND THEN RETURN NULL; END IF;
-    has_new_times := (stored.cron_expr, stored.every_s, stored.timezone)
-                     IS DISTINCT FROM (p_cron_expr, p_every_s, p_timezone);
-    IF has_new_times AND (stored.next_fire_at, stored.declared_at)
-                         IS DISTINCT FROM (p_seen_next, p_seen_declared) THEN
+    has_new_times := (stored.cron_expr, stored.every_s, stored.timezone, stored.start_at)
+                     IS DISTINCT FROM (p_cron_expr, p_every_s, p_timezone, p_start);
+    IF has_new_times AND (p_due IS NULL OR (stored.next_fire_at, stored.declared_at)
+                                           IS DISTINCT FROM (p_seen_next, p_seen_declared)) THEN
         RETURN NULL;
     END IF;
     UPDATE awa.cron_jobs c
@@ -64,14 +69,17 @@ BEGIN
            jitter_s = p_jitter_s, offset_s = own_offset_s, args = p_args::json,
            options = p_options::jsonb, declared_at = clock_timestamp(), last_error = NULL,
            retired_at = NULL,  -- an older release copies a pause in a fleet as a retired schedule
+           start_at = p_start, end_at = p_end,
            recorded_since = CASE WHEN has_new_times THEN clock_timestamp()
                                  ELSE c.recorded_since END,
            next_fire_at = CASE WHEN has_new_times THEN p_next
-                               ELSE coalesce(c.next_fire_at, p_next) END
+                               ELSE awa.unless_after(coalesce(c.next_fire_at, p_next), p_end) END
      WHERE c.name = p_name
        AND (has_new_times OR c.last_error IS NOT NULL
-            OR (c.missed, c.jitter_s, c.args::text, c.options)
-               <> (p_missed, p_jitter_s, p_args, p_options::jsonb));
+            OR (c.missed, c.jitter_s, c.args::text, c.options, c.end_at)
+               IS DISTINCT FROM (p_missed, p_jitter_s, p_args, p_options::jsonb, p_end));
+    p_due := ARRAY(SELECT DISTINCT coalesce(awa.unless_after(t, stored.end_at), stored.next_fire_at)
+                     FROM unnest(p_due) t ORDER BY 1);
     IF has_new_times AND p_due <> '{}' AND stored.paused_at IS NULL THEN
         PERFORM awa.enqueue_ticks(ARRAY[p_name], ARRAY[p_next],
                                   array_fill(p_name, ARRAY[cardinality(p_due)]), p_due);
@@ -95,11 +103,84 @@ BEGIN
     RETURN removed;
 END $$;
 
--- Calls awa.enqueue_ticks for many schedules, and returns the number of jobs.
+-- Calls awa.enqueue_bounded_ticks for many schedules, and returns the number of jobs.
 -- moves: nothing -> available
 -- bound: waits only briefly for a unique key, because the other schedules wait meanwhile
 CREATE OR REPLACE FUNCTION awa.fire_schedules(
     p_names text[], p_nexts timestamptz[], p_tick_names text[], p_ticks timestamptz[]) RETURNS int
 LANGUAGE sql VOLATILE SET lock_timeout = '50ms' AS $$
-    SELECT cardinality(awa.enqueue_ticks(p_names, p_nexts, p_tick_names, p_ticks));
+    SELECT cardinality(awa.enqueue_bounded_ticks(p_names, p_nexts, p_tick_names, p_ticks));
 $$;
+
+-- Returns what an action does to a schedule: changed, unchanged, or declared if only its code can do
+-- that. Null unless it has this kind and this text in its name (null: any).
+CREATE OR REPLACE FUNCTION awa.schedule_outcome(
+    c awa.cron_jobs, p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text)
+RETURNS text LANGUAGE sql STABLE
+    RETURN CASE
+        WHEN (c).retired_at IS NOT NULL OR (c).options ->> 'kind' <> p_kind
+          OR strpos(lower((c).name), lower(p_search)) = 0 THEN NULL
+        WHEN p_action = 'pause' AND (c).paused_at IS NOT NULL
+          OR p_action = 'resume' AND (c).paused_at IS NULL
+          OR p_action = 'change' AND ((c).options ->> 'kind' <> p_to_kind OR coalesce(
+                 (c).options ->> 'queue', 'default') <> p_to_queue) IS NOT TRUE THEN 'unchanged'
+        WHEN p_action IN ('change', 'remove') AND (c).app <> '' THEN 'declared'
+        ELSE 'changed' END;
+
+-- Returns a text that is the same for schedules with the same ticks, apart from their end.
+CREATE OR REPLACE FUNCTION awa.times_key(p_schedule awa.cron_jobs) RETURNS text
+LANGUAGE sql STABLE
+    RETURN concat_ws('|', (p_schedule).cron_expr, (p_schedule).every_s, (p_schedule).timezone,
+                     extract(epoch FROM (p_schedule).start_at));
+
+-- Pauses, resumes, removes or changes the selected schedules, records one event, and returns their
+-- number.
+-- index: seq scan of cron_jobs
+-- bound: the selected schedules; waits up to 10 s for each one that a transaction is changing
+-- params: those of awa.schedule_outcome; to resume, a JSON object with the next tick of each
+--         awa.times_key; actor and reason (null: those of the transaction)
+-- The leader skips the locked schedules until the commit, and runs the others meanwhile.
+CREATE OR REPLACE FUNCTION awa.change_schedules(
+    p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text, p_nexts text,
+    p_actor text, p_reason text) RETURNS bigint
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '10s' SET plan_cache_mode = force_custom_plan AS $$
+DECLARE
+    nexts constant jsonb := p_nexts;
+    actor constant text := coalesce(p_actor, awa.actor());
+    targets constant jsonb := jsonb_strip_nulls(
+        jsonb_build_object('kind', p_to_kind, 'queue', p_to_queue));
+    names text[];
+    queues text[];
+    changed bigint;
+BEGIN
+    PERFORM awa.require_read_committed();
+    -- In the order of their names, so that two such changes can't deadlock.
+    SELECT array_agg(l.name), array_agg(DISTINCT l.queue) INTO names, queues
+      FROM (SELECT c.name, coalesce(c.options ->> 'queue', 'default') AS queue FROM awa.cron_jobs c
+             WHERE awa.schedule_outcome(c, p_action, p_kind, p_search, p_to_kind, p_to_queue)
+                   = 'changed' ORDER BY c.name FOR UPDATE) l;
+    PERFORM set_config('awa.many_schedules', 'on', true);
+    CASE p_action
+    WHEN 'pause' THEN
+        UPDATE awa.cron_jobs c SET paused_at = statement_timestamp(), paused_by = actor
+         WHERE c.name = ANY (names);
+    WHEN 'resume' THEN  -- one whose times have changed since the caller read them stays paused
+        UPDATE awa.cron_jobs c
+           SET paused_at = NULL, paused_by = NULL,
+               next_fire_at = awa.unless_after((nexts ->> awa.times_key(c))::timestamptz, c.end_at)
+         WHERE c.name = ANY (names) AND nexts ? awa.times_key(c);
+    WHEN 'change' THEN
+        UPDATE awa.cron_jobs c SET options = c.options || targets WHERE c.name = ANY (names);
+    WHEN 'remove' THEN
+        DELETE FROM awa.cron_jobs c WHERE c.name = ANY (names);
+    END CASE;
+    GET DIAGNOSTICS changed = ROW_COUNT;
+    PERFORM set_config('awa.many_schedules', '', true);
+    -- The search is the subject, because an erasure looks there for names of schedules.
+    PERFORM awa.add_event('schedule.many_' || p_action || 'd', coalesce(p_search, ''),
+                          array_remove(queues || p_to_queue, NULL),
+                          jsonb_build_object('schedules', changed, 'kind', p_kind, 'to', targets),
+                          p_actor, p_reason)
+      WHERE changed > 0;
+    RETURN changed;
+END $$;

@@ -19,19 +19,23 @@ LANGUAGE sql STABLE AS $$
       FROM (SELECT d.name, min(d.first_declared_at) AS since
               FROM awa.cron_declarations d JOIN awa.live_schedules() l USING (name, app, version)
              GROUP BY d.name, d.cron_expr, d.every_s, d.timezone, d.missed, d.args::text,
-                      d.options) k
+                      d.options, d.start_at, d.end_at) k
      GROUP BY k.name HAVING count(*) > 1;
 $$;
+
+DROP FUNCTION IF EXISTS awa.declare_schedule(text, text, text, text, text, int, text, text, json,
+                                             jsonb, timestamptz);
 
 -- Stores a worker's declaration of a schedule, and returns the name that the schedule has in the
 -- database: p_name, or p_own_name if another application has a different schedule of that name.
 -- Null if both are taken. Applications share a schedule only while they declare it identically.
 -- index: cron_jobs and cron_declarations primary keys
--- params: the two names; the columns of cron_declarations; the first tick from now on
+-- params: the two names; the columns of cron_declarations; the first tick from now on; bounds
 -- The declaration is in force at once, unless a live worker declares the schedule differently.
 CREATE OR REPLACE FUNCTION awa.declare_schedule(
     p_name text, p_own_name text, p_app text, p_version text, p_cron_expr text, p_every_s int,
-    p_timezone text, p_missed text, p_args json, p_options jsonb, p_next timestamptz) RETURNS text
+    p_timezone text, p_missed text, p_args json, p_options jsonb, p_next timestamptz,
+    p_start timestamptz DEFAULT NULL, p_end timestamptz DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     candidate text;
@@ -42,29 +46,31 @@ BEGIN
         CONTINUE WHEN candidate IS NULL OR candidate <> p_own_name AND EXISTS (
             SELECT FROM awa.cron_jobs c WHERE c.name = p_own_name AND c.app = p_app);
         INSERT INTO awa.cron_jobs (name, app, version, cron_expr, every_s, timezone, missed, args,
-                                   options, next_fire_at)
+                                   options, next_fire_at, start_at, end_at)
         VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,
-                p_options, p_next)
+                p_options, p_next, p_start, p_end)
         -- Locks the row, so that it isn't removed before the next statement.
         ON CONFLICT (name) DO UPDATE SET name = excluded.name WHERE false;
         SELECT * INTO schedule FROM awa.cron_jobs c WHERE c.name = candidate FOR UPDATE;
         CONTINUE WHEN schedule.app = '' OR EXISTS (
             SELECT FROM (SELECT schedule.app, schedule.cron_expr, schedule.every_s,
-                                schedule.timezone, schedule.missed, schedule.args, schedule.options
+                                schedule.timezone, schedule.missed, schedule.args, schedule.options,
+                                schedule.start_at, schedule.end_at
                          UNION ALL
                          SELECT d.app, d.cron_expr, d.every_s, d.timezone, d.missed, d.args,
-                                d.options
+                                d.options, d.start_at, d.end_at
                            FROM awa.cron_declarations d
                            JOIN awa.live_schedules() l USING (name, app, version)
                           WHERE d.name = candidate) o
              WHERE o.app <> p_app
-               AND (o.cron_expr, o.every_s, o.timezone, o.missed, o.args::text, o.options)
-                   IS DISTINCT FROM
-                   (p_cron_expr, p_every_s, p_timezone, p_missed, p_args::text, p_options));
+               AND (o.cron_expr, o.every_s, o.timezone, o.missed, o.args::text, o.options,
+                    o.start_at, o.end_at)
+                   IS DISTINCT FROM (p_cron_expr, p_every_s, p_timezone, p_missed, p_args::text,
+                                     p_options, p_start, p_end));
         INSERT INTO awa.cron_declarations (name, app, version, cron_expr, every_s, timezone, missed,
-                                           args, options)
+                                           args, options, start_at, end_at)
         VALUES (candidate, p_app, p_version, p_cron_expr, p_every_s, p_timezone, p_missed, p_args,
-                p_options)
+                p_options, p_start, p_end)
         ON CONFLICT (name, app, version) DO UPDATE SET last_declared_at = clock_timestamp();
         IF (schedule.app, schedule.version) = (p_app, p_version) OR NOT EXISTS (
                SELECT FROM awa.live_schedules() l WHERE l.name = candidate) THEN
@@ -105,13 +111,15 @@ BEGIN
     UPDATE awa.cron_jobs c
        SET cron_expr = chosen.cron_expr, timezone = chosen.timezone, missed = chosen.missed,
            app = chosen.app, args = chosen.args, options = chosen.options,
+           start_at = chosen.start_at, end_at = chosen.end_at,
            declared_at = clock_timestamp(), last_error = NULL,
            recorded_since = CASE WHEN c.every_s IS NOT DISTINCT FROM chosen.every_s
                                  THEN c.recorded_since ELSE clock_timestamp() END,
-           next_fire_at = CASE WHEN (c.cron_expr, c.every_s, c.timezone) IS NOT DISTINCT FROM
-                                    (chosen.cron_expr, chosen.every_s, chosen.timezone)
-                                AND c.retired_at IS NULL
-                               THEN coalesce(c.next_fire_at, p_next) ELSE p_next END
+           next_fire_at = awa.unless_after(
+               CASE WHEN (c.cron_expr, c.every_s, c.timezone, c.start_at) IS NOT DISTINCT FROM
+                         (chosen.cron_expr, chosen.every_s, chosen.timezone, chosen.start_at)
+                     AND c.retired_at IS NULL
+                    THEN coalesce(c.next_fire_at, p_next) ELSE p_next END, chosen.end_at)
      WHERE c.name = p_name;
     -- A second statement, because the trigger forget_version has just cleared these columns.
     UPDATE awa.cron_jobs c SET version = chosen.version, every_s = chosen.every_s

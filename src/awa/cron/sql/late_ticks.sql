@@ -1,5 +1,6 @@
 -- Starts the records of a schedule anew, because its earlier ticks had other times. A trigger also
 -- sees the changes that workers of older releases make. awa.use_declaration compares intervals.
+-- A schedule that runs again after its end hasn't missed the ticks in between.
 CREATE OR REPLACE FUNCTION awa.restart_tick_records() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -7,8 +8,12 @@ BEGIN
     RETURN new;
 END $$;
 
-CREATE OR REPLACE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone ON awa.cron_jobs
-    FOR EACH ROW WHEN ((old.cron_expr, old.timezone) <> (new.cron_expr, new.timezone))
+CREATE OR REPLACE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone, start_at, end_at
+    ON awa.cron_jobs FOR EACH ROW
+    WHEN ((old.cron_expr, old.timezone, old.start_at)
+          IS DISTINCT FROM (new.cron_expr, new.timezone, new.start_at)
+          OR old.next_fire_at IS NULL AND old.end_at < coalesce(new.end_at, 'infinity')
+             AND old.end_at < clock_timestamp())
     EXECUTE FUNCTION awa.restart_tick_records();
 
 -- Enqueues the jobs of the ticks that a backfill has queued, oldest first. Returns their ids, and

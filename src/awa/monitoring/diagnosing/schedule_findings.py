@@ -1,13 +1,17 @@
-"""Findings about schedules that don't run as they are declared."""
+"""Findings about schedules that don't run as they should."""
 
+import json
 from collections.abc import Iterator
 from dataclasses import replace
+from shlex import join
 from typing import Final
 
+from awa.core.checks import QUEUE_DEFAULT
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
-from awa.core.units.formatting import format_span
-from awa.monitoring.findings import Finding, Severity
+from awa.core.errors import nearest
+from awa.core.units.formatting import format_span, quantity
+from awa.monitoring.findings import Finding, Severity, some
 
 # During a deploy, it is normal that workers disagree.
 DISPUTED_S: Final = 15 * 60
@@ -35,7 +39,7 @@ _TROUBLES: Final = {
         Severity.WARNING,
         "The schedule {} has been paused for more than a day",
         "It was paused {age} ago.",
-        "Resume it, or remove it from the program.",
+        "Resume it, or remove it.",
     ),
     "disputed": (
         Severity.WARNING,
@@ -56,6 +60,47 @@ def query() -> Query[list[Row]]:
     """Return the query for `about_schedules`."""
     params = {"disputed_s": DISPUTED_S, "overdue_s": OVERDUE_S, "paused_s": LONG_PAUSE_S}
     return Query("monitoring/troubled_schedules", params | {"max_rows": SCHEDULES_MAX_ROWS}, list)
+
+
+def unserved_query() -> Query[list[Row]]:
+    """Return the query for `about_unserved`."""
+    return Query("diagnosing/unserved_schedules", {"max_rows": SCHEDULES_MAX_ROWS}, list)
+
+
+def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
+    """Report created schedules that a deploy has left behind, once for each kind."""
+    for kind in dict.fromkeys(row["kind"] for row in unserved):
+        rows = [row for row in unserved if row["kind"] == kind]
+        first, queues = rows[0], sorted(row["queue"] for row in rows)
+        schedules = quantity(sum(row["schedules"] for row in rows), "schedule")
+        if first["queues_of_kind"]:
+            code, target = "schedules_without_worker", ["--to-queue", _new_queue(first)]
+            title = f"No worker runs the kind {kind} in {some(queues)}, the queue of {schedules}"
+            step = "If the task has moved, change their queue. Otherwise start a worker for it."
+        else:
+            code, target = "schedules_of_unknown_kind", ["--to-kind", "NEW_KIND"]
+            title = f"No worker knows the kind {kind} of {schedules}"
+            close = nearest(kind, first["known_kinds"])
+            step = "If the task was renamed, change their kind. Otherwise remove them, or start "
+            step += f"its worker. A similar kind is {close}." if close else "its worker."
+        due = f"in {format_span(first['due_in_s'])}" if first["due_in_s"] >= 1 else "due"
+        yield Finding(
+            code,
+            Severity.WARNING,
+            title,
+            f"Their jobs will wait. One of them is {first['example']}. The next tick is {due}.",
+            step,
+            join(["awa", "cron", "change", "--kind", kind, *target]),
+            page="cron",
+            subject=kind,
+        )
+
+
+def _new_queue(row: Row) -> str:
+    """Return the task's queue if it has a worker, or the only possible one, or a placeholder."""
+    served: list[str] = row["queues_of_kind"]
+    own: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
+    return own if own in served else served[0] if len(served) == 1 else "NEW_QUEUE"
 
 
 def about_schedules(troubled: list[Row]) -> Iterator[Finding]:

@@ -183,6 +183,8 @@ BEGIN
              ('created', tg_op = 'INSERT'),
              ('changed', (old.cron_expr, old.timezone, old.args::text, old.options)
                          <> (new.cron_expr, new.timezone, new.args::text, new.options)
+                         OR tg_op = 'UPDATE' AND (old.start_at, old.end_at)
+                            IS DISTINCT FROM (new.start_at, new.end_at)
                          OR old.app = '' AND (old.every_s, old.missed, old.jitter_s)
                             IS DISTINCT FROM (new.every_s, new.missed, new.jitter_s)),
              ('paused', old.paused_at IS NULL AND new.paused_at IS NOT NULL),
@@ -196,7 +198,9 @@ END $$;
 
 CREATE OR REPLACE TRIGGER timeline
     AFTER INSERT OR UPDATE OF cron_expr, timezone, args, options, paused_at, retired_at
-    ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.add_schedule_events();
+    ON awa.cron_jobs FOR EACH ROW
+    WHEN (current_setting('awa.many_schedules', true) IS DISTINCT FROM 'on')
+    EXECUTE FUNCTION awa.add_schedule_events();
 
 CREATE OR REPLACE FUNCTION awa.add_policy_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
