@@ -107,16 +107,23 @@ SELECT c.job_id FROM awa.deferred_jobs d, awa.current_of_key(d.concurrency_key) 
 
 
 -- name: line_obstacles
--- Returns the failed job that halts the key of a job, and the operation that its line waits for.
+-- Returns what the key of a job waits for: a failed job, a retry, a handler, or an operation.
 -- index: deferred_jobs and finished_jobs primary keys; those of awa.first_in_line
 -- bound: one job
 -- params: id
 SELECT (SELECT f.job_id FROM awa.finished_jobs f
          WHERE f.job_id = coalesce(l.first_id, %(id)s)
            AND awa.halts_key(f.concurrency_key, f.state, f.metadata) IS TRUE) AS halted_by,
-       awa.removal_of(l.first_id) AS operation_id
-  FROM (SELECT (SELECT awa.first_in_line(d.concurrency_key) FROM awa.deferred_jobs d
-                 WHERE d.job_id = %(id)s) AS first_id OFFSET 0) l
+       EXISTS (SELECT FROM awa.dlq_entries q JOIN awa.finished_jobs f USING (job_id)
+                WHERE q.job_id = coalesce(l.first_id, %(id)s)
+                  AND awa.halts_key(f.concurrency_key, f.state, f.metadata) IS TRUE)
+           AS is_dead_letter,
+       (SELECT d.job_id FROM awa.deferred_jobs d
+         WHERE d.job_id = l.first_id AND (d.state = 'retryable') IS TRUE) AS retried,
+       awa.awaited_handler(l.key) AS handler_of, awa.removal_of(l.first_id) AS operation_id
+  FROM (SELECT k.key, awa.first_in_line(k.key) AS first_id
+          FROM (SELECT (SELECT d.concurrency_key FROM awa.deferred_jobs d
+                         WHERE d.job_id = %(id)s) OFFSET 0) k(key) OFFSET 0) l
 
 
 -- name: behind_halt

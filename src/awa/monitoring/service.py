@@ -46,6 +46,7 @@ class QueueBacklog(queues.Flow):
 
     queue: str
     available: Count
+    blocked: Count
     oldest_age_s: float
     paused: bool
 
@@ -148,10 +149,11 @@ def _backlog(
         {
             "queue": name,
             "available": backlog.total,
+            "blocked": backlog.blocked,
             "oldest_age_s": backlog.age_s(results["now"]),
             "paused": name in results["paused"],
             **queues.flow(
-                backlog.total.jobs - backlog.held.jobs,
+                backlog.moving,
                 results["rates"].get(name),
                 results["statistics"],
                 results["limits"].get(name),

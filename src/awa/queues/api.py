@@ -100,6 +100,7 @@ _QUEUE: dict[str, Any] = {
     **_SETTINGS,
     "depth": {"available": COUNT},
     "waiting_for_key": COUNT,
+    "blocked": COUNT,
     "held": COUNT,
     "by_priority": {"1": COUNT},
     "oldest_available_at": "2026-06-01T09:30:00Z",

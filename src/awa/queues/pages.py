@@ -114,8 +114,8 @@ async def queue_page(request: Request, name: str) -> Response:
     series = charts.since_known(queue["series"], "completed_per_s")
     due = queue["depth"]["available"]
     # A new job passes those that wait for their concurrency key, and those that rules hold.
-    due = Count(due.jobs - queue["held"].jobs, due.bound)
-    ahead = Count(due.jobs - queue["waiting_for_key"].jobs, due.bound)
+    ahead = Count(due.jobs - queue["held"].jobs - queue["waiting_for_key"].jobs, due.bound)
+    due = Count(due.jobs - queue["held"].jobs - queue["blocked"].jobs, due.bound)
     return render(
         request,
         "queues/queue.html",

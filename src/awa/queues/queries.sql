@@ -40,6 +40,25 @@ SELECT q.queue, count(*) AS jobs, min(d.ready_at) AS oldest
  WHERE r.action = 'fair' GROUP BY q.queue
 
 
+-- name: behind_failures
+-- Counts by queue the parked jobs whose key waits because of a failure, and returns the time of the
+-- oldest other one. No rows if no key waits.
+-- index: those of awa.blocking_jobs; deferred_jobs (queue, job_id) of parked jobs
+-- bound: looked_max keys, and as many jobs of each queue
+-- params: queues, looked_max
+WITH blocked AS MATERIALIZED (SELECT b.key FROM awa.blocking_jobs b LIMIT %(looked_max)s)
+SELECT q.queue, count(*) AS looked, count(*) FILTER (WHERE d.is_blocked) AS jobs,
+       min(d.ready_at) FILTER (WHERE d.is_blocked IS NOT TRUE) AS oldest
+  FROM unnest(%(queues)b::text[]) q(queue)
+ CROSS JOIN LATERAL (
+       SELECT k.concurrency_key IN (SELECT key FROM blocked) AS is_blocked,
+              awa.due_since(k.created_at, k.run_at, k.deferred_at) AS ready_at
+         FROM awa.deferred_jobs k
+        WHERE k.queue = q.queue AND k.state = 'available' AND k.held_by IS NULL
+        LIMIT %(looked_max)s) d
+ WHERE EXISTS (SELECT FROM blocked) GROUP BY q.queue
+
+
 -- name: queue_elsewhere
 -- Returns deferred and ended jobs of some queues by state, without the completed jobs that have no
 -- row in finished_jobs.

@@ -51,6 +51,7 @@ class Queue(QueueSettings, Flow):
     depth: Counts
     by_priority: dict[int, Count]
     waiting_for_key: Count
+    blocked: Count
     held: Count
     oldest_available_at: datetime | None
     oldest_available_age_s: float | None
@@ -150,13 +151,17 @@ def backlog_query(queues: Sequence[str] | None) -> Query[list[Row]]:
 async def whole_backlog(
     conn: Connection, queues: Sequence[str] | None, lanes: list[Row]
 ) -> dict[str, "Backlog"]:
-    """Return the waiting jobs by queue. Sends more queries if many wait or some are held."""
+    """Return the waiting jobs by queue. Sends more queries if many wait, or not all in lanes."""
     looked = lanes[0]["looked"] if lanes else 0
     counted = count.up_to(count.AT_MOST_JOBS, looked, "backlog", {"available": looked})
     rest = await count.sample_rest(conn, [counted], sample.in_queues(queues))
     backlogs: dict[str, Backlog] = {}
     for row in rest.groups or lanes:
         backlogs.setdefault(row["queue"], Backlog()).add(row)
+    if keyed := [name for name, backlog in backlogs.items() if backlog.parked.jobs]:
+        params = {"queues": keyed, "looked_max": count.AT_MOST_JOBS}
+        for row in await run.rows(conn, "queues/behind_failures", params):
+            backlogs[row["queue"]].add_blocked(row)
     if holding := [name for name, backlog in backlogs.items() if backlog.held.jobs]:
         params = {"queues": holding, "looked_max": count.AT_MOST_JOBS}
         for row in await run.rows(conn, "queues/awaiting_turns", params):
@@ -172,6 +177,9 @@ class Backlog:
     oldest: datetime | None = None
     parked: Count = ZERO
     """Those that wait for their concurrency key."""
+    blocked: Count = ZERO
+    """The parked ones whose sequential key waits because of a failure. Not part of `oldest`."""
+    oldest_in_lanes: datetime | None = None
     held: Count = ZERO
     """Those that rules hold. They don't count for `oldest`."""
     turns: int = 0
@@ -181,6 +189,11 @@ class Backlog:
     def total(self) -> Count:
         """The sum of all priorities."""
         return sum(self.by_priority.values(), start=ZERO)
+
+    @property
+    def moving(self) -> int:
+        """The number of jobs that workers will get to without anybody's help."""
+        return self.total.jobs - self.held.jobs - self.blocked.jobs
 
     @property
     def in_lanes(self) -> bool:
@@ -198,9 +211,19 @@ class Backlog:
             self.held += jobs
         elif lane["lane_id"] is None:
             self.parked += jobs
+        elif lane["oldest"] is not None:
+            self.oldest_in_lanes = min(self.oldest_in_lanes or lane["oldest"], lane["oldest"])
         self.by_priority[lane["priority"]] = self.by_priority.get(lane["priority"], ZERO) + jobs
         if lane["oldest"] is not None:
             self.oldest = min(self.oldest or lane["oldest"], lane["oldest"])
+
+    def add_blocked(self, row: Row) -> None:
+        """Count parked jobs as blocked. If there were too many to count, their share decides."""
+        if row["jobs"]:
+            is_exact = row["looked"] < count.AT_MOST_JOBS
+            jobs = row["jobs"] if is_exact else self.parked.jobs * row["jobs"] // row["looked"]
+            self.blocked = Count(min(jobs, self.parked.jobs), "exact" if is_exact else "about")
+            self.oldest = min(filter(None, (self.oldest_in_lanes, row["oldest"])), default=None)
 
     def add_turns(self, row: Row) -> None:
         """Count held jobs as waiting for their turn. If there were too many to count, all are."""
@@ -263,10 +286,11 @@ async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
             "depth": {str(state): depth[state] for state in STATES},
             "by_priority": {n: here.by_priority.get(n, ZERO) for n in range(1, 5)},
             "waiting_for_key": here.parked,
+            "blocked": here.blocked,
             "held": here.held,
             "oldest_available_at": here.oldest,
             "oldest_available_age_s": here.age_s(seen["now"]) if here.oldest else None,
-            **flow(here.total.jobs - here.held.jobs, seen["rates"].get(name), seen["fresh"], row),
+            **flow(here.moving, seen["rates"].get(name), seen["fresh"], row),
             "workers": serving.get("workers", 0),
             "slots": serving.get("slots", 0),
         }

@@ -84,3 +84,10 @@ UPDATE awa.runtimes
 -- Returns the sleeping queues that have work.
 -- params: queues, runtime
 SELECT ARRAY(SELECT awa.queues_to_wake(%(queues)s::text[], %(runtime)s))
+
+
+-- name: stopping_handlers
+-- Returns the positions of a runtime's attempts whose handlers a sequential key waits for.
+-- bound: the handlers that are stopping
+-- params: runtime
+SELECT h.lane_seq FROM awa.stopping_handlers h WHERE h.runtime_id = %(runtime)s

@@ -16,25 +16,42 @@ _OF_KEY: Final = f"OVER (PARTITION BY {_KEY})"
 _WILL_HALT: Final = "n.state = 'failed' AND j.metadata -> '_awa_sequential' = 'true'"
 _LEAVES: Final = f"n.state IN ('failed', 'cancelled', 'gone') AND NOT ({_WILL_HALT})"
 
-_RELEASES: Final = Case(
-    "This releases {jobs} waiting behind the selected sequential jobs, to run without them.",
-    f"$tie AND j.id = min(j.id) FILTER (WHERE {_LEAVES}) {_OF_KEY}",
-    detail=f"awa.released_by({_KEY}, array_agg(j.id) FILTER (WHERE {_LEAVES}) {_OF_KEY})::text",
-    counts_others=True,
-    hint=_HINT,
-    has_search=False,
+_CHANGES_KEY: Final = (
+    f"CASE WHEN n.has_new_args THEN awa.edited_key({_KEY}, j.kind, j.args, n.args) <> {_KEY} END"
 )
+_EXPIRES: Final = (
+    "j.metadata ? '_awa_expires'"
+    " AND awa.expiry_time(j.metadata, n.created_at) <= greatest(now(), n.run_at)"
+)
+
+
+def _gap(leaves: str, which: str = "", *, in_rules: bool | None = None) -> Case:
+    """Return the case of jobs that leave their line. One job of each key counts those behind."""
+    leaving = f"FILTER (WHERE {_HINT} AND {leaves}) {_OF_KEY}"
+    return Case(
+        f"{{jobs}} with the same key will run without the selected sequential jobs{which}.",
+        f"j.id = min(j.id) {leaving}",
+        detail=f"awa.released_by({_KEY}, array_agg(j.id) {leaving})::text",
+        counts_others=True,
+        noun="later job",
+        hint=_HINT,
+        has_search=False,
+        in_rules=in_rules,
+    )
+
+
+_REMOVES: Final = _gap(_LEAVES)
 
 SEQUENTIAL: Final[Row] = {
     STOPS: (
-        _RELEASES,
+        _REMOVES,
         Case(
             "This fails {jobs}, which halts the later jobs with the same key.",
             _WILL_HALT,
             noun="sequential job",
         ),
     ),
-    DELETES: (_RELEASES,),
+    DELETES: (_REMOVES,),
     MERGES: (
         Case(
             "This cancels {jobs}. The job that is kept has another place in the order.",
@@ -53,14 +70,16 @@ SEQUENTIAL: Final[Row] = {
         ),
     ),
     EDITS: (
+        _gap(_CHANGES_KEY, ", which get another key"),
         Case(
-            "This includes {jobs}. Such jobs run one at a time with any limit, and in no order "
-            "without their key.",
+            "This includes {jobs}. Such jobs run one at a time with any limit. If they lose their "
+            "key, later jobs run without them, in no order.",
             "n.has_new_limit AND $tie",
             noun="sequential job",
         ),
     ),
     TIMES: (
+        _gap(_EXPIRES, ", which will expire", in_rules=False),
         Case(
             "This postpones {jobs}, and so all later jobs with the same key.",
             "(n.run_at > greatest(now(), j.run_at) OR n.spread_s > 0) AND $tie",

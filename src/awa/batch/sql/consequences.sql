@@ -16,6 +16,11 @@ BEGIN
         new_recipe := coalesce(awa.changed_recipe(recipe, p_kind, p_new_kind, p_args, p_new_args),
                                recipe);
     END IF;
+    IF p_state = 'failed' AND p_new_state <> 'failed' AND awa.waits_behind(
+           (SELECT u.job_id FROM awa.unique_keys u
+             WHERE u.key = awa.held_key(new_recipe, p_new_queue)), p_id) THEN
+        RETURN NULL;  -- see awa.refuse_duplicates
+    END IF;
     RETURN nullif(awa.held_key(new_recipe, p_new_queue),
                   CASE WHEN p_state <> 'completed' AND awa.holds_key_in(recipe, p_state)
                        THEN awa.held_key(recipe, p_queue) END);

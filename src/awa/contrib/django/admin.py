@@ -27,6 +27,7 @@ from awa.batch.previewing.preview import preview
 from awa.batch.records.read import operations_page
 from awa.batch.submitting.submit import submit
 from awa.bridge.django import conninfo_of
+from awa.contrib.django import stopped_keys
 from awa.contrib.django.models import Job, Queue
 from awa.core.checks import check_queue
 from awa.core.db.errors import mapped_errors
@@ -125,6 +126,7 @@ class JobAdmin(_Pages):
             cursor=cursor,
             states={state: found.having("state", f"state:{state}") for state in JobState},
             actions=self._bulk_actions(request),
+            stops=_run(stopped_keys.of_all_keys),
             operations=[{**one, "headline": headline(one)} for one in operations],
         )
 
@@ -135,7 +137,10 @@ class JobAdmin(_Pages):
             for name, value in job.items()
             if name != "errors" and value not in (None, {}, [])
         }
-        return self._render(request, "job", f"Job {job_id}", fields=fields, errors=job["errors"])
+        stops = _run(stopped_keys.of_job, job_id)
+        return self._render(
+            request, "job", f"Job {job_id}", fields=fields, errors=job["errors"], stops=stops
+        )
 
     def _operation(self, request: Any) -> Any:
         """Show the fields of an operation, then its preview, and submit it on confirmation."""
@@ -182,6 +187,7 @@ class QueueAdmin(_Pages):
             cursor=cursor,
             columns=("Queue", "Status", "Workers", *_STATES),
             actions=actions,
+            stops=_run(stopped_keys.of_all_keys),
         )
 
     def _act(self, request: Any) -> Any:

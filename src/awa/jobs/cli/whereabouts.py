@@ -76,6 +76,15 @@ def about_line(job_id: int, where: Row) -> str | None:
             f"After fixing the cause: awa job retry {failed}\n"
             f"To go on without it: awa job cancel {failed}"
         )
+    if stopping := line.get("handler_of"):
+        return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
+    if retried := line.get("retried"):
+        who = "it" if retried == job_id else f"job {retried}"
+        return (
+            f"Later jobs of this concurrency key wait until {who} has been retried successfully.\n"
+            f"To try it now: awa job retry {retried}\n"
+            f"To go on without it: awa job cancel {retried}"
+        )
     if operation := line.get("operation_id"):
         return f"Its key waits for an operation to remove jobs: awa bulk show {operation}"
     return None

@@ -1,49 +1,100 @@
-"""The findings about sequential keys that a failed job has halted."""
+"""The findings about sequential keys that stand still because of a failure.
+
+They name jobs instead of keys, because a key may be made of a secret.
+"""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, Final
 
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.units.formatting import quantity
-from awa.monitoring.findings import SEPARATE_MAX, Finding, Severity
+from awa.monitoring.diagnosing.queue_findings import LONG_WAIT_S
+from awa.monitoring.findings import NAMES_MAX, SEPARATE_MAX, Finding, Severity, some
 
 BEHIND_MAX_JOBS: Final = 10_000
-RETRY_ALL: Final = "awa bulk retry is:halting --dead-letters include"
+EXAMINED_MAX_KEYS: Final = 2_000
+# One or two failed attempts are normal, unless the key has waited long for the next.
+FAILURES_MIN: Final = 3
 
 
 def query() -> Query[Any]:
     """Return the query for `about_halts`."""
-    limits = {"max_rows": SEPARATE_MAX - 1, "count_max": BEHIND_MAX_JOBS}
-    return Query("diagnosing/halted_keys", limits, list)
+    params = {
+        "max_rows": SEPARATE_MAX - 1,
+        "keys_max": EXAMINED_MAX_KEYS,
+        "count_max": BEHIND_MAX_JOBS,
+        "failures_min": FAILURES_MIN,
+        "wait_s": LONG_WAIT_S,
+    }
+    return Query("diagnosing/blocked_keys", params, list)
 
 
-def about_halts(halts: list[Row]) -> Iterator[Finding]:
-    """Report the oldest halted keys by their jobs, because a key may be made of a secret."""
-    for halt in halts:
-        job_id = halt["job_id"]
-        behind = ("at least " if halt["behind"] == BEHIND_MAX_JOBS else "") + quantity(
-            halt["behind"]
-        )
+def about_halts(groups: list[Row]) -> Iterator[Finding]:
+    """Report the keys of each cause together."""
+    more = groups[0]["all_keys"] - sum(group["keys"] for group in groups) if groups else 0
+    for group in groups:
+        yield _about_cause(group, is_only_cause=len(groups) == 1)
+    if more:
         yield Finding(
             "key_halted",
             Severity.PROBLEM,
-            f"Job {job_id} has failed and halted its key, with {behind} behind it",
-            f"Jobs of the kind {halt['kind']} are sequential, so no later job of this key starts.",
-            "Fix the cause and retry the job, or cancel it to go on without it. "
-            f"For all halted keys: {RETRY_ALL}",
-            f"awa job show {job_id}",
-            queues=(halt["queue"],),
-            subject=str(job_id),
-            kind=halt["kind"],
-            job_id=job_id,
-        )
-    if halts and (more := halts[0]["keys"] - len(halts)):
-        yield Finding(
-            "key_halted",
-            Severity.PROBLEM,
-            f"Failed jobs have halted {quantity(more, 'more key')}",
-            next_step=f"Fix the cause, and run: {RETRY_ALL}",
-            command="awa job list is:halting",
+            f"Failures have stopped {quantity(more, 'more key')}",
+            "Later jobs of these keys wait.",
+            "Fix the causes, and retry the first job of each key.",
+            "awa job count 'is:sequential state:failed,retryable' --by cause",
             page="queues",
+            subject="more",
         )
+
+
+def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
+    job_id, kinds, is_one = group["job_id"], group["kinds"], group["keys"] == 1
+    keys = quantity(group["keys"], "key")
+    behind = ("at least " if group["behind"] == BEHIND_MAX_JOBS else "") + quantity(group["behind"])
+    detail = f"Jobs of the kind {some(kinds)} are sequential, so later jobs of the same key wait."
+    # The message of an error may contain personal data, which must not reach a notice.
+    if group["error"]:
+        which = "It" if is_one else f"The oldest is job {job_id}, which"
+        detail += f" {which} failed with {group['error']}."
+    finding = partial(
+        Finding,
+        severity=Severity.PROBLEM,
+        detail=detail,
+        command=f"awa job show {job_id}",
+        queues=tuple(group["queues"][:NAMES_MAX]),
+        subject=group["cause"] if group["error"] else "",
+        kind=kinds[0] if len(kinds) == 1 else None,
+        job_id=job_id,
+    )
+    cause = f" cause:{group['cause']}" if group["error"] else ""  # RetryAfter stores no error
+    if group["reason"] == "handler":
+        return finding(
+            "key_awaits_handler",
+            title=f"The handler of job {job_id} still runs after its attempt, with {behind} waiting"
+            if is_one
+            else f"Handlers that don't return block {keys}, with {behind} waiting",
+            next_step="Give the handler's network calls a timeout. To free the key now, restart "
+            "the worker whose log names the job.",
+        )
+    if group["reason"] == "halted":
+        search = "is:halting" if is_only_cause else f"'is:halting{cause}'"
+        return finding(
+            "key_halted",
+            title=f"Job {job_id} has failed and halted its key, with {behind} behind it"
+            if is_one
+            else f"Jobs that failed with one cause have halted {keys}, with {behind} behind them",
+            next_step=f"Fix the cause, and run: awa bulk retry {search} --dead-letters include. "
+            "To go on without a job, cancel it.",
+        )
+    return finding(
+        "key_blocked",
+        title=f"Job {job_id} blocks its key after {quantity(group['failures'], 'failed attempt')}, "
+        f"with {behind} behind it"
+        if is_one
+        else f"Jobs that keep failing with one cause block {keys}, with {behind} behind them",
+        next_step="More workers won't help. Fix the cause, and wait for the next attempt or run: "
+        f"awa bulk retry 'is:sequential state:retryable{cause}'. "
+        "To go on without a job, cancel it.",
+    )

@@ -1,18 +1,33 @@
--- name: halted_keys
--- Returns the first failed job of each halted key, and the number of jobs behind it.
--- index: finished_jobs_halting, deferred_jobs_sequential
--- bound: the halting jobs, and count_max jobs for each of max_rows keys
--- params: max_rows, count_max
-SELECT h.job_id, h.kind, h.queue, h.keys,
+-- name: blocked_keys
+-- Returns the sequential keys that stand still, grouped by the reason and the cause of their first
+-- job, with the oldest such job and the number of jobs behind them. Large groups come first.
+-- index: those of awa.blocking_jobs; deferred_jobs_sequential
+-- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
+-- params: max_rows, keys_max, count_max; failures_min and wait_s, after which a retried job counts
+WITH blocking AS MATERIALIZED (
+    SELECT DISTINCT ON (b.key) b.* FROM awa.blocking_jobs b
+     WHERE b.reason = 'halted'
+        OR (b.reason = 'handler' OR b.since < now() - make_interval(secs => %(wait_s)s)
+            OR b.failures >= %(failures_min)s AND NOT awa.is_pacing('retried', b.errors -> -1))
+           AND EXISTS (SELECT FROM awa.parked_jobs d WHERE d.concurrency_key = b.key OFFSET 0)
+     ORDER BY b.key, b.reason <> 'handler', b.job_id
+), causes AS (
+    SELECT b.reason, awa.error_fingerprint(b.error) AS cause,
+           min(b.error ->> 'kind') AS error, count(*) AS keys, array_agg(b.key) AS names,
+           min(b.job_id) AS job_id, max(b.failures) AS failures,
+           array_agg(DISTINCT b.kind) AS kinds, array_agg(DISTINCT b.queue) AS queues
+      FROM (SELECT k.*, k.errors -> -1 AS error
+              FROM (SELECT * FROM blocking ORDER BY job_id LIMIT %(keys_max)s) k OFFSET 0) b
+     GROUP BY 1, 2 ORDER BY keys DESC, job_id LIMIT %(max_rows)s
+)
+SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queues,
+       (SELECT count(*) FROM blocking) AS all_keys,
        (SELECT count(*) FROM (
-               SELECT FROM awa.deferred_jobs d
-                WHERE d.concurrency_key = h.concurrency_key AND d.job_id > h.job_id
-                  AND awa.is_sequential(d.concurrency_key, d.metadata)
-                ORDER BY d.has_turn, d.job_id LIMIT %(count_max)s) b) AS behind
-  FROM (SELECT k.*, count(*) OVER () AS keys
-          FROM (SELECT DISTINCT ON (f.concurrency_key) f.concurrency_key, f.job_id, f.kind, f.queue
-                  FROM awa.finished_jobs f
-                 WHERE awa.halts_key(f.concurrency_key, f.state, f.metadata)
-                 ORDER BY f.concurrency_key, f.job_id) k
-         ORDER BY k.job_id LIMIT %(max_rows)s) h
- ORDER BY h.job_id
+               SELECT FROM unnest(c.names) k(key) CROSS JOIN LATERAL (
+                      SELECT FROM awa.deferred_jobs d
+                       WHERE d.concurrency_key = k.key AND d.has_turn IS NULL
+                         AND awa.is_sequential(d.concurrency_key, d.metadata)
+                       ORDER BY d.has_turn, d.job_id LIMIT %(count_max)s) j
+                LIMIT %(count_max)s) b) AS behind
+  FROM causes c
+ ORDER BY c.keys DESC, c.job_id

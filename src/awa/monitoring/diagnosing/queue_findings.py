@@ -162,7 +162,7 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
     """Describe queues whose jobs haven't waited for long yet."""
     by_trend: dict[str, list[str]] = defaultdict(list)
     for name, one in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
-        waiting, rates = one.total.jobs - one.held.jobs, facts["rates"].get(name)
+        waiting, rates = one.moving, facts["rates"].get(name)
         flow = queues.flow(waiting, rates, facts["statistics"], facts["limits"].get(name))
         is_stalled = flow["trend"] == "steady" and not flow["started_per_s"]
         by_trend["unknown" if is_stalled else flow["trend"]].append(name)
@@ -170,6 +170,8 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
         return f"More jobs arrive than start in {some(growing)}"
     if by_trend["unknown"] or by_trend["failing"]:
         return f"No job has waited for more than {format_span(LONG_WAIT_S)}"
+    if any(one.blocked.jobs for one in backlogs.values()):
+        return "Apart from keys that wait for a failed job, all queues are keeping up"
     return "All queues are keeping up"
 
 

@@ -4,6 +4,8 @@ lost.
 Attempts older than a few seconds get a row in awa.attempts, so that `open_since` can advance. If
 the database declared this runtime dead, its attempts belong to others. Older attempts that a
 heartbeat leaves out are stranded, and the leader rescues them.
+
+Heartbeats also release the sequential keys that wait for a handler which has stopped.
 """
 
 from __future__ import annotations
@@ -65,6 +67,7 @@ class Heartbeat:
         self._worker = worker
         self._soon = asyncio.Event()
         self._stacks_wanted = False
+        self._may_hold_turns = False
         self._to_verify: set[int] = set()
         self._retry = Retry("heartbeat")
         self._reported: tuple[UUID, Trouble] | None = None
@@ -116,11 +119,14 @@ class Heartbeat:
         await asyncio.sleep(min(LOCKED_PAUSE_S, self._worker.settings.heartbeat_interval_s))
 
     async def close(self, timeout_s: float) -> None:
-        """Hand back the jobs of claims without a response. If that fails, they are rescued."""
-        if self._worker.ledger.unanswered_since is not None:
-            with suppress(AwaError, TimeoutError):
-                async with asyncio.timeout(timeout_s):
+        """Hand back the jobs of claims without a response, and release keys. If that fails, the
+        leader does it.
+        """
+        with suppress(AwaError, TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                if self._worker.ledger.unanswered_since is not None:
                     await self.settle_unanswered(self._worker.ledger)
+                await self._release_turns(self._worker.ledger)
 
     async def beat(self) -> None:
         """Send one heartbeat. Raises AwaError if the database can't be reached."""
@@ -167,6 +173,7 @@ class Heartbeat:
         if ledger.dead:
             return
         await self._answered(ledger, older, reports, response)
+        await self._release_turns(ledger)
         if response.alive and (since := ledger.unanswered_since) is not None:
             await self.settle_unanswered(ledger)
             if (response.db_now - since).total_seconds() > UNANSWERED_WATCH_S:
@@ -174,6 +181,30 @@ class Heartbeat:
         # Without notifications, requests are found as soon as an attempt has run for a while.
         if older or self._stacks_wanted:
             await self._report_stacks(ledger.runtime_id)
+
+    async def _release_turns(self, ledger: HeldAttempts) -> None:
+        """Release the sequential keys that wait for a handler which doesn't run here.
+
+        Once a key may have waited, each heartbeat checks, so a failed call stops no key for long.
+        """
+        has_unknown_jobs = ledger.unanswered_since is not None or bool(ledger.forgotten)
+        self._may_hold_turns |= self._worker.finisher.has_stopped_sequential or has_unknown_jobs
+        if not self._may_hold_turns:
+            return
+        own = {"runtime": ledger.runtime_id}
+        async with self._worker.lifeline.connection() as conn:
+            awaited = {seq for (seq,) in await run.tuples(conn, "worker/stopping_handlers", own)}
+        if not awaited - self._positions_in_use(ledger):
+            return
+        # The response to a claim may be on its way, with a job that was cancelled meanwhile.
+        async with self._worker.gate.emptied() as quiet:
+            stopped = awaited - self._positions_in_use(ledger) if quiet else set()
+        async with self._worker.lifeline.connection() as conn:
+            await run.value(conn, "awa.release_turns", {**own, "seqs": sorted(stopped)})
+
+    def _positions_in_use(self, ledger: HeldAttempts) -> set[int]:
+        in_use = (*ledger, *self._worker.running(), *ledger.thread_calls.copy().values())
+        return {attempt.row.lane_seq for attempt in in_use}
 
     def _forget_strays(self, ledger: HeldAttempts) -> None:
         """Stop reporting attempts that only the ledger still knows, so that they are rescued."""

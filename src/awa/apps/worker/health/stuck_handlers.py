@@ -47,11 +47,12 @@ class TroubleWatch:
             row, line = attempt.row, line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s is still running%s although its attempt has ended, and takes up "
-                "a slot of queue %s; give its network calls a timeout",
+                "a slot of queue %s%s; give its network calls a timeout",
                 row.job_id,
                 row.kind,
                 f" at {line}" if line else "",
                 row.queue,
+                "; later jobs of its key wait until it returns" if row.sequential else "",
             )
         self._lost = now
 

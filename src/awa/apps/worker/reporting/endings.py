@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
 from awa.core.engine.working.finish import Ending
 
 UNSTORABLE: Final = "Unstorable"
+# Makes the key of a sequential job wait for a handler that a shutdown has given up. Not stored.
+_STILL_RUNS: Final = {"error": "the handler is still running", "kind": "Shutdown"}
 
 
 def queue_and_final_outcome(attempt: Attempt) -> tuple[str, str]:
@@ -76,13 +78,16 @@ def is_plain(attempt: Attempt) -> bool:
 def ending_of(attempt: Attempt) -> Ending:
     """Return the values for awa.finish."""
     row, ending = attempt.row, attempt.ending
+    still_runs = (
+        ending is RETURNED and row.sequential and (attempt.executor or attempt.calling_thread())
+    )
     return Ending(
         row.lane_id,
         row.claim_no,
         row.lane_seq,
         ending.outcome,
         ending.delay_s,
-        ending.error,
+        _STILL_RUNS if still_runs else ending.error,
         attempt.carried(ending.outcome),
         ending.callback_id,
     )

@@ -17,6 +17,7 @@ from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
 from awa.apps.worker.support.exceptions import NO_TRACEBACK, RemoteTraceback
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
+from awa.core.engine.observing.metrics import about_later_jobs
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.query.hiding.masking import MASKED
@@ -49,6 +50,11 @@ class Failure(NamedTuple):
         """ERROR if the job has failed for good."""
         return logging.ERROR if self.state == "failed" else logging.WARNING
 
+    def later_jobs(self) -> str:
+        """Return what the failure means for the later jobs of a sequential key, or nothing."""
+        row, is_recorded = self.attempt.row, self.state != _UNRECORDED
+        return about_later_jobs(row.job_id, is_recorded and row.sequential, self.state)
+
     def fields(self) -> dict[str, Any]:
         """The fields of a JSON log. `error` is the type and the first line of the message."""
         row, error = self.attempt.row, self.ending.error or _CALLBACK
@@ -76,11 +82,12 @@ class _Cause(NamedTuple):
 class _Repeated:
     """The numbers of logged and of omitted failures of one cause, and the latest omitted one."""
 
-    __slots__ = ("last", "left_out", "whole")
+    __slots__ = ("last", "later_jobs", "left_out", "whole")
 
     def __init__(self) -> None:
         self.whole = 0
         self.left_out = 0
+        self.later_jobs = ""
         self.last: dict[str, Any] | None = None
 
 
@@ -136,7 +143,7 @@ class FailureLog:
             repeated.whole += 1
             return True
         repeated.left_out += 1
-        repeated.last = failure.fields()
+        repeated.last, repeated.later_jobs = failure.fields(), failure.later_jobs()
         return False
 
     def _on_timer(self) -> None:
@@ -152,7 +159,7 @@ class FailureLog:
         now_s = monotonic()
         for cause, repeated in list(self._causes.items()):
             if repeated.last is not None:
-                _log_summary(cause, repeated.left_out, repeated.last, now_s - self._since_s)
+                _log_summary(cause, repeated, repeated.last, now_s - self._since_s)
             if repeated.left_out < DETAILED_MAX_FAILURES:
                 del self._causes[cause]
             repeated.left_out, repeated.last = 0, None
@@ -187,8 +194,9 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         wait_s = max((step.run_at - step.now).total_seconds(), 0.0)
         result = f"and runs again in {format_span(wait_s)}"
         fields["run_at"] = step.run_at.isoformat()
-    stop = "" if fields["error"].endswith((".", "!", "?")) else "."
-    advice = f"{stop} To run it again: {command}" if command else ""
+    advice = failure.later_jobs()
+    stop = "" if (advice or fields["error"]).endswith((".", "!", "?")) else "."
+    advice += f"{stop} To run it again: {command}" if command else ""
     # The exception itself still has the secrets that were replaced in its stored form.
     stored = (failure.ending.error or {}).get("traceback") or ""
     if MASKED in stored:
@@ -209,18 +217,20 @@ def _has_traceback(failure: Failure) -> bool:
     return text is not None and not text.startswith(NO_TRACEBACK)
 
 
-def _log_summary(cause: _Cause, count: int, last: dict[str, Any], span_s: float) -> None:
+def _log_summary(cause: _Cause, repeated: _Repeated, last: dict[str, Any], span_s: float) -> None:
+    count = repeated.left_out
     values = {
         "count": count,
         "attempts": plural("attempt", count),
         "for_good": " for good" if cause.level == logging.ERROR else "",
         "span": format_span(span_s),
         "place": f" (at {cause.place})" if cause.place else "",
+        "later_jobs": repeated.later_jobs,
     }
     log.log(
         cause.level,
         "%(count)d more %(attempts)s of %(kind)s failed%(for_good)s in the last %(span)s, the "
-        "latest of job %(job_id)d (queue %(queue)s): %(error)s%(place)s",
+        "latest of job %(job_id)d (queue %(queue)s): %(error)s%(place)s%(later_jobs)s",
         {**last, **values},
         extra={**last, "count": count},
     )

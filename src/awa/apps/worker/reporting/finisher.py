@@ -94,7 +94,7 @@ class Finisher:
         self._is_saturated = is_saturated
         self._waiting: deque[Attempt] = deque()
         self._batch: list[Attempt] = []  # being sent
-        self._stopped: list[Attempt] = []  # whose handlers a workflow may be waiting for
+        self._stopped: list[Attempt] = []  # whose handlers a workflow or a key may wait for
         self._waiting_bytes = 0
         self._something = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -102,6 +102,7 @@ class Finisher:
         self._failures = FailureLog(pool)
         self.saturated_interval_s = SATURATED_INTERVAL_S
         self.returned = 0  # attempts handed back so far
+        self.has_stopped_sequential = False
 
     def end(self, attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
         """Add an ended attempt. If it is added twice, the first outcome counts."""
@@ -119,7 +120,7 @@ class Finisher:
 
     def _note_stopped(self, attempt: Attempt) -> None:
         """Remember that a stopped handler has ended. A deadline first ends only the attempt."""
-        if is_in_workflow(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
+        if _is_awaited(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
             self._stopped.append(attempt)
             self._something.set()
 
@@ -127,7 +128,11 @@ class Finisher:
         """Report the stopped handlers whose jobs have ended in the database."""
         stopped = self._stopped
         self._stopped = [a for a in stopped if a.is_open() and not a.ledger.dead]
-        await release_workflows(self._pool, [a for a in stopped if not a.is_open()])
+        ended = [a for a in stopped if not a.is_open()]
+        if any(a.row.sequential for a in ended):
+            self.has_stopped_sequential = True
+            self._on_not_owned()  # the heartbeat releases their keys
+        await release_workflows(self._pool, list(filter(is_in_workflow, ended)))
 
     def held(self) -> list[Attempt]:
         """Return the attempts whose end is being sent, or waits for that."""
@@ -268,7 +273,7 @@ class Finisher:
         ledger.close(*endings)
         if lost:  # cancelled before this worker has heard of it
             late = (a for a in endings if a.row.lane_seq in lost and a.why is None)
-            self._stopped += filter(is_in_workflow, late)
+            self._stopped += filter(_is_awaited, late)
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
@@ -321,6 +326,11 @@ class Finisher:
             ending = ending._replace(error={"error": sentence, "kind": UNSTORABLE})
         attempt.amend(ending)
         await self._send(endings)
+
+
+def _is_awaited(attempt: Attempt) -> bool:
+    """Return whether a workflow or a key waits for the handler, if the attempt ends first."""
+    return is_in_workflow(attempt) or bool(attempt.row.sequential)
 
 
 async def _send_with_results(

@@ -172,9 +172,9 @@ class Runners:
 
 async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:
     """Keep the slot taken while a thread still works for a stopped attempt. A child doesn't fail
-    before, because its workflow may go on to undo the thread's work.
+    before, because its workflow may go on to undo the thread's work. Neither does a sequential job.
     """
-    is_child = PARENT_KEY in (attempt.row.metadata or ())
-    is_stopped = attempt.ended or (is_child and ending.error is not None)
+    is_awaited = PARENT_KEY in (attempt.row.metadata or ()) or attempt.row.sequential
+    is_stopped = attempt.ended or (is_awaited and ending.error is not None)
     while is_stopped and attempt.calling_thread() is not None:  # noqa: ASYNC110
         await asyncio.sleep(THREAD_CHECK_S)

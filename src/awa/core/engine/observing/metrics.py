@@ -266,6 +266,14 @@ def rescued_stranded(attempts: int) -> None:
         log.error("ended %s that no worker held", quantity(attempts, "stranded attempt"))
 
 
+def about_later_jobs(job_id: int, sequential: object, state: str) -> str:
+    """Return the end of a log line about a failure, if later jobs of the job's key wait for it."""
+    if not sequential or (state == "failed" and sequential is not True):
+        return ""
+    until = "you retry or cancel it" if state == "failed" else "it succeeds or you cancel it"
+    return f"; later jobs of its key wait until {until} (awa job cancel {job_id})"
+
+
 def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[str, Any]]) -> None:
     """Jobs were rescued. No worker logs or counts their failure.
 
@@ -283,7 +291,8 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
         ended = ended if job.get("counts", True) else "lost its worker"
         log.log(
             logging.ERROR if fails else logging.WARNING,
-            f"job %(job_id)d (%(kind)s, queue %(queue)s) {ended} %(result)s: %(error)s{where}",
+            f"job %(job_id)d (%(kind)s, queue %(queue)s) {ended} %(result)s: %(error)s{where}"
+            + about_later_jobs(job["job_id"], job.get("sequential"), job["state"]),
             {**job, "result": "for good" if fails else "and runs again later"},
             extra=dict(job),
         )

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.options import SEQUENTIAL_KEY
 from awa.core.support.objects import create_all
 
 
@@ -37,6 +38,11 @@ class ClaimedJob:
     ready_at_s: float
     claimed_at_s: float
     deadline_at_s: float | None
+
+    @property
+    def sequential(self) -> object:
+        """The job's option `sequential`: True, "continue", or None."""
+        return self.metadata.get(SEQUENTIAL_KEY) if isinstance(self.metadata, dict) else None
 
     @property
     def run_at(self) -> datetime:

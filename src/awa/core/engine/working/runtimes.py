@@ -121,12 +121,14 @@ async def register(
     kinds: Sequence[str] | None = None,
     isolates: bool = False,
     release: str | None = None,
+    releases_turns: bool = False,
 ) -> datetime:
     """Register a runtime, and return the database's time.
 
     `schedules` are the names of those that its program `app` declares, or None. `kinds` are those
     that it can run, and `on_failed` those with such a hook. If it `isolates` the jobs that may
-    kill it, its crash doesn't count as an attempt.
+    kill it, its crash doesn't count as an attempt. If it `releases_turns`, sequential keys wait
+    for its handlers to stop.
     """
     found = await run.value(
         conn,
@@ -144,6 +146,7 @@ async def register(
             "kinds": None if kinds is None else list(kinds),
             "isolates": isolates,
             "release": release,
+            "releases_turns": releases_turns,
         },
     )
     assert isinstance(found, datetime)

@@ -22,3 +22,31 @@ SELECT r.job_id AS id, r.kind, l.queue, 'running' AS state, l.priority,
  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                       WHERE e.lane_id = o.lane_id AND e.lane_seq = o.lane_seq OFFSET 0) r
  WHERE NOT t.settled;
+
+-- The sequential jobs that their keys wait for because of a failure. `reason` is halted, retried,
+-- or handler if the attempt has ended a minute ago and its handler hasn't. A job that has failed
+-- three times also counts while it runs, so that its key doesn't seem to recover at each attempt.
+-- index: finished_jobs_halting, deferred_jobs_with_turn; those of awa.running_jobs
+CREATE OR REPLACE VIEW awa.blocking_jobs AS
+SELECT 'halted' AS reason, f.concurrency_key AS key, f.job_id, f.kind, f.queue,
+       f.attempt::int AS failures, f.finalized_at AS since, f.errors
+  FROM awa.finished_jobs f WHERE awa.halts_key(f.concurrency_key, f.state, f.metadata)
+UNION ALL
+SELECT 'retried', d.concurrency_key, d.job_id, d.kind, d.queue, d.attempt, d.deferred_at, d.errors
+  FROM awa.deferred_jobs d WHERE d.has_turn AND (d.state = 'retryable') IS TRUE
+UNION ALL
+SELECT 'retried', (SELECT e.concurrency_key FROM awa.ready_entries e
+                    WHERE e.job_id = r.id ORDER BY e.lane_seq + 0 DESC LIMIT 1),
+       r.id, r.kind, r.queue, r.attempt - 1, r.attempted_at, r.errors
+  FROM awa.running_jobs r
+ WHERE r.attempt > 3 AND r.metadata ? '_awa_sequential'
+   AND r.errors -> -1 -> 'attempt' = to_jsonb(r.attempt - 1)
+UNION ALL
+SELECT 'handler', j.concurrency_key, h.job_id, j.kind, j.queue, j.attempt, h.ended_at, NULL
+  FROM awa.awaited_handlers h CROSS JOIN LATERAL (
+       SELECT d.concurrency_key, d.kind, d.queue, d.attempt FROM awa.deferred_jobs d
+        WHERE d.job_id = h.job_id
+       UNION ALL
+       SELECT f.concurrency_key, f.kind, f.queue, f.attempt FROM awa.finished_jobs f
+        WHERE f.job_id = h.job_id OFFSET 0) j
+ WHERE h.ended_at < now() - interval '1 minute';

@@ -44,6 +44,8 @@ LANGUAGE sql IMMUTABLE
 -- Takes the unique keys that ended jobs need to wait again. Returns the jobs that can't have
 -- theirs: unique_conflict with the holder, or locked if an open transaction holds the key.
 -- index: that of awa.take_keys
+-- A job that halts its concurrency key goes on without the unique key if the holder waits behind
+-- it. Otherwise, each would wait for the other.
 CREATE OR REPLACE FUNCTION awa.refuse_duplicates(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE AS $$
@@ -53,5 +55,6 @@ LANGUAGE sql VOLATILE AS $$
               FROM unnest(p_changes) c
              WHERE c.unique_key IS NOT NULL AND awa.is_revival(c.source, c.target)) a
      CROSS JOIN LATERAL awa.take_keys(a.ids, a.recipes, a.queues, a.states) k
-     CROSS JOIN LATERAL awa.key_conflict(k.job_id, k.holder) r;
+     CROSS JOIN LATERAL awa.key_conflict(k.job_id, k.holder) r
+     WHERE NOT awa.waits_behind(k.holder, k.job_id);
 $$;

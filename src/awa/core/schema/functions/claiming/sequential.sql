@@ -2,7 +2,8 @@
 -- "continue". The *line* of a concurrency key is its sequential jobs in deferred_jobs, in any
 -- state, and the failed ones that halt it. Only the first of a line is admitted, and only while no
 -- other job of the key is. The line is derived from the jobs' rows, so a job's new row must be
--- written before its place is released.
+-- written before its place is released. A deadline, a cancellation or a shutdown ends an attempt
+-- while its handler may go on. Then the line waits until the worker has seen the handler stop.
 
 CREATE OR REPLACE FUNCTION awa.is_sequential(p_key text, p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -58,6 +59,64 @@ BEGIN
          WHERE i.indexrelid = to_regclass('awa.finished_jobs_halting') AND i.indisvalid);
 END $$;
 
+CREATE OR REPLACE FUNCTION awa.hash_of_key(p_key text) RETURNS bigint LANGUAGE sql IMMUTABLE
+    RETURN hashtextextended(p_key COLLATE "C", 0);
+
+-- The handlers that their keys wait for. After a shutdown, a process needs a moment to exit.
+CREATE OR REPLACE VIEW awa.awaited_handlers AS
+SELECT h.* FROM awa.stopping_handlers h
+ WHERE (SELECT r.state = 'alive' OR r.state = 'stopped' AND r.ended_at > now() - interval '10 s'
+          FROM awa.runtimes r WHERE r.id = h.runtime_id);
+
+-- Returns a job whose attempt has ended, and whose handler the key still waits for.
+-- index: stopping_handlers primary key
+CREATE OR REPLACE FUNCTION awa.awaited_handler(p_key text) RETURNS bigint
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT h.job_id FROM awa.awaited_handlers h
+             WHERE h.key_hash = awa.hash_of_key(p_key) LIMIT 1);
+END $$;
+
+-- Makes a key wait for the handler of an attempt that is ending. Returns whether it does.
+CREATE OR REPLACE FUNCTION awa.await_handler(p_key text, p_seq bigint, p_job bigint, p_runtime uuid)
+RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id)
+    SELECT awa.hash_of_key(p_key), p_seq, p_job, r.id FROM awa.runtimes r
+     WHERE r.id = p_runtime AND r.releases_turns
+    ON CONFLICT (key_hash, lane_seq) DO UPDATE SET runtime_id = excluded.runtime_id;
+    RETURN FOUND;
+END $$;
+
+-- Records that the handlers of these attempts have stopped, and admits the next job of their keys.
+-- moves: available (parked) -> available
+-- index: finished_jobs and deferred_jobs primary keys; those of awa.admit
+-- If a job was deleted meanwhile, awa.admit_waiting finds its key.
+CREATE OR REPLACE FUNCTION awa.release_turns(p_runtime uuid, p_seqs bigint[]) RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
+    ids bigint[];
+BEGIN
+    PERFORM awa.require_read_committed();
+    WITH stopped AS (
+        DELETE FROM awa.stopping_handlers h
+         WHERE h.runtime_id = p_runtime AND h.lane_seq = ANY (p_seqs) RETURNING h.job_id
+    ) SELECT array_agg(s.job_id) INTO ids FROM stopped s;
+    RETURN awa.admit(own_txid, ARRAY(
+        SELECT d.concurrency_key FROM awa.deferred_jobs d WHERE d.job_id = ANY (ids)
+        UNION SELECT f.concurrency_key FROM awa.finished_jobs f WHERE f.job_id = ANY (ids)));
+END $$;
+
+-- Returns whether a job waits behind a failed job that halts their key.
+-- index: finished_jobs and deferred_jobs primary keys
+CREATE OR REPLACE FUNCTION awa.waits_behind(p_job bigint, p_failed bigint) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN (SELECT f.concurrency_key FROM awa.finished_jobs f WHERE f.job_id = p_failed
+               AND awa.halts_key(f.concurrency_key, f.state, f.metadata) IS TRUE)
+           = (SELECT d.concurrency_key FROM awa.deferred_jobs d WHERE d.job_id = p_job) IS TRUE;
+
 -- Returns the job that the other jobs of a sequential key wait for.
 CREATE OR REPLACE FUNCTION awa.current_of_key(p_key text) RETURNS bigint
 LANGUAGE sql STABLE
@@ -66,12 +125,14 @@ LANGUAGE sql STABLE
 
 -- Locks the first job of a line if it is parked with this key, and returns whether it did. A job
 -- that an operation is about to cancel or erase stays parked. Otherwise, each chunk of the
--- operation would start the first job of the next chunk.
+-- operation would start the first job of the next chunk. Any job stays parked while its key waits
+-- for a handler.
 -- index: deferred_jobs primary key; IS TRUE hides the other conditions from the other indexes
 CREATE OR REPLACE FUNCTION awa.lock_parked(p_key text, p_job bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF awa.removal_of(p_job) IS NOT NULL THEN RETURN false; END IF;
+    IF awa.awaited_handler(p_key) IS NOT NULL THEN RETURN false; END IF;
     PERFORM FROM awa.deferred_jobs d
       WHERE d.job_id = p_job
         AND (d.concurrency_key = p_key AND d.state = 'available' AND d.held_by IS NULL) IS TRUE
@@ -86,7 +147,9 @@ BEGIN
     IF NOT awa.lock_parked(p_key, p_first) THEN RETURN false; END IF;
     IF NOT awa.take_place(p_key, p_first, 1) THEN RETURN false; END IF;
     -- A new statement: another job may have had the place meanwhile, and be back in the line.
-    IF awa.first_in_line(p_key) = p_first THEN RETURN true; END IF;
+    IF awa.first_in_line(p_key) = p_first AND awa.awaited_handler(p_key) IS NULL THEN
+        RETURN true;
+    END IF;
     DELETE FROM awa.concurrency_admissions a WHERE a.key = p_key AND a.job_id = p_first;
     RETURN false;
 END $$;
@@ -122,22 +185,28 @@ BEGIN
     RETURN true;
 END $$;
 
--- Counts the jobs of a key that can go on once these jobs have left its line.
+-- Counts the jobs of a key that will run without an earlier job, if these jobs leave its line.
 -- index: deferred_jobs_sequential, finished_jobs_halting
 -- bound: the line
 CREATE OR REPLACE FUNCTION awa.released_by(p_key text, p_ids bigint[]) RETURNS bigint
 LANGUAGE plpgsql STABLE SET jit = off AS $$
 DECLARE
     leaving constant int8multirange := (SELECT range_agg(int8range(i, i + 1)) FROM unnest(p_ids) i);
-    next_halt bigint;
+    first_gap bigint := 0;
 BEGIN
-    IF (awa.current_of_key(p_key) <@ leaving) IS NOT TRUE THEN RETURN 0; END IF;
-    SELECT min(f.job_id + 0) INTO next_halt FROM awa.finished_jobs f  -- not by the primary key
-     WHERE f.concurrency_key = p_key AND awa.halts_key(f.concurrency_key, f.state, f.metadata)
-       AND NOT f.job_id <@ leaving;
+    IF (awa.current_of_key(p_key) <@ leaving) IS NOT TRUE THEN
+        SELECT min(l.job_id + 0) INTO first_gap  -- not by the primary keys
+          FROM (SELECT d.job_id FROM awa.deferred_jobs d WHERE d.concurrency_key = p_key
+                   AND awa.is_sequential(d.concurrency_key, d.metadata)
+                UNION ALL
+                SELECT f.job_id FROM awa.finished_jobs f WHERE f.concurrency_key = p_key
+                   AND awa.halts_key(f.concurrency_key, f.state, f.metadata)) l
+         WHERE l.job_id <@ leaving;
+    END IF;
     RETURN (SELECT count(*) FROM awa.deferred_jobs d
              WHERE d.concurrency_key = p_key AND awa.is_sequential(d.concurrency_key, d.metadata)
-               AND NOT d.job_id <@ leaving AND (d.job_id > next_halt) IS NOT TRUE);
+               AND NOT d.job_id <@ leaving AND d.job_id + 0 > first_gap
+               AND d.has_turn IS NOT TRUE);
 END $$;
 
 -- The retention of release 0.6.1 doesn't know that a failed job can halt a key. Only the names of

@@ -100,12 +100,18 @@ BEGIN
         SELECT awa.follow_keys(array_agg(j.job_id), array_agg(j.unique_key), array_agg(j.queue),
                                array_agg('running'::text), array_agg(awa.state_after(j.outcome)))
           FROM job j WHERE j.unique_key IS NOT NULL HAVING count(*) > 0
+    ), handlers AS MATERIALIZED (
+        SELECT awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
+                                 coalesce(p_runtime, awa.error_runtime(j.error)))
+          FROM job j WHERE j.error ->> 'kind' IN ('DeadlineExceeded', 'Cancelled', 'Shutdown')
+           AND awa.is_sequential(j.concurrency_key, j.metadata)
     ), places AS MATERIALIZED (
         SELECT awa.release_places(p_txid, array_agg(j.job_id), array_agg(j.concurrency_key))
           FROM job j WHERE j.concurrency_key IS NOT NULL
            AND j.outcome <> 'returned' HAVING count(*) > 0
            -- Writes the new rows first, because they keep the order of sequential jobs.
            AND count(*) + (SELECT count(*) FROM deferred) + (SELECT count(*) FROM finished) > 0
+           AND count(*) + (SELECT count(*) FROM handlers) > 0
     ), children AS MATERIALIZED (
         SELECT awa.count_children(array_agg(j.job_id), array_agg(j.parent_step))
           FROM job j WHERE j.parent_step IS NOT NULL
@@ -119,7 +125,7 @@ BEGIN
     -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
     SELECT j.lane_seq, awa.state_after(j.outcome) FROM job j CROSS JOIN closed
       LEFT JOIN keys ON true LEFT JOIN places ON true LEFT JOIN children ON true
-      LEFT JOIN culprits ON true;
+      LEFT JOIN culprits ON true CROSS JOIN (SELECT count(*) FROM handlers) awaited;
     IF 'returned' = ANY (p_outcomes) THEN
         PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = ANY (p_lanes);
     END IF;

@@ -39,6 +39,10 @@ BEGIN
                              THEN awa.rescue_attempts(p_limit, now_, false) ELSE 0 END;
     deadlines_passed := CASE WHEN awa.deadline_passed(now_)
         THEN awa.rescue_attempts(p_limit, now_, true) ELSE 0 END;
+    DELETE FROM awa.stopping_handlers h WHERE h.ctid = ANY (ARRAY(
+        SELECT s.ctid FROM awa.stopping_handlers s
+         WHERE s.runtime_id NOT IN (SELECT a.runtime_id FROM awa.awaited_handlers a)
+           FOR UPDATE SKIP LOCKED));
     UPDATE awa.runtimes r SET settled = true
      WHERE r.state <> 'alive' AND NOT r.settled
        AND r.settle_from <= pg_snapshot_xmin(pg_current_snapshot())
@@ -136,6 +140,7 @@ BEGIN
                    'error', CASE e.last ->> 'kind' WHEN 'WorkerKilled' THEN 'WorkerKilled: '
                             ELSE '' END || (e.last ->> 'error'),
                    'counts', NOT e.last @> '{"counts": false}',
+                   'sequential', j.metadata -> '_awa_sequential',
                    'host', t.host, 'pid', t.pid)), '[]')
           FROM unnest(p_ids) n(id)
          CROSS JOIN LATERAL awa.find_job(n.id) j

@@ -1,0 +1,42 @@
+"""The admin's notes about sequential keys that stand still, with links to their repairs."""
+
+from typing import Final
+
+from awa.core.db import run
+from awa.core.db.reading import run_query
+from awa.core.db.run import Connection, Row
+from awa.monitoring.diagnosing import halt_findings
+
+_SEARCHES: Final = {"key_halted": "is:halting", "key_blocked": "is:sequential state:retryable"}
+
+
+async def of_all_keys(conn: Connection) -> list[Row]:
+    """Return a note for each cause that stops keys."""
+    notes = []
+    for found in halt_findings.about_halts(await run_query(conn, halt_findings.query())):
+        repair: Row = {}
+        if found.job_id and (search := _SEARCHES.get(found.code)):
+            search += f" cause:{found.subject}" if found.subject else ""
+            repair = await _repair(conn, found.job_id) | {"q": search}
+        notes.append({"title": found.title, "next_step": found.next_step, **repair})
+    return notes
+
+
+async def of_job(conn: Connection, job_id: int) -> list[Row]:
+    """Return the note about a failure that the key of this job waits for, if there is one."""
+    if not (repair := await _repair(conn, job_id)):
+        return []
+    first = repair["job_id"]
+    return [{"title": f"Job {first} has failed", "q": f"id:{first}", **repair}]
+
+
+async def _repair(conn: Connection, job_id: int) -> Row:
+    """Return the failed job that a job's key waits for, and the operations that apply to it."""
+    (line,) = await run.rows(conn, "jobs/line_obstacles", {"id": job_id})
+    if line["retried"]:
+        return {"job_id": line["retried"], "retry": "retry", "remove": "cancel"}
+    if line["is_dead_letter"]:
+        return {"job_id": line["halted_by"], "retry": "retry_from_dlq", "remove": "purge_dlq"}
+    if line["halted_by"]:
+        return {"job_id": line["halted_by"], "retry": "retry", "remove": "discard"}
+    return {}
