@@ -16,6 +16,7 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off SET lock_timeout = 0 AS $$
 DECLARE
+    now_ constant timestamptz := clock_timestamp();  -- the same for all: see awa.cut_journal
     lost int[];
     step_ids bigint[];  -- 0 for entries that aren't added
     added jsonb;
@@ -44,11 +45,11 @@ BEGIN
     WITH recorded AS (
         INSERT INTO awa.workflow_steps AS s
                (id, workflow_id, key, type, digest, wake_at, signal_id, child_count, value,
-                children, function, classes, compensates, notes)
+                children, function, classes, compensates, notes, recorded_at)
         SELECT e.id, p_ids[e.attempt], e.key, e.type, e.digest, to_timestamp(e.wake_at_s),
                e.signal_id, e.child_count, CASE WHEN e.has_value THEN e.value END,
                coalesce(e.children, added ->> e.id::text)::int8multirange,
-               e.function, e.classes, e.compensates, e.notes
+               e.function, e.classes, e.compensates, e.notes, now_
           FROM ROWS FROM (unnest(step_ids), unnest(p_values), jsonb_to_recordset(p_entries) AS (
                    attempt int, key text, type text, digest bigint, wake_at_s float8,
                    signal_id bigint, child_count int, has_value boolean, children text,
