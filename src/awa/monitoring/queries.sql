@@ -29,6 +29,7 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 -- name: failed_kinds
 -- Returns the kinds of the jobs that have just failed for good, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
+-- So do jobs that halt their key.
 -- index: finished_jobs_failed_at, finished_jobs primary key
 -- bound: max_rows jobs, and the errors of 20 for each kind
 -- params: window_s, max_rows
@@ -39,6 +40,7 @@ SELECT k.kind, k.jobs, k.queues, k.looked, j.*
           FROM (SELECT e.job_id, e.kind, e.queue, e.finalized_at FROM awa.finished_jobs e
                  WHERE e.state = 'failed'
                    AND e.finalized_at > now() - make_interval(secs => %(window_s)s)
+                   AND awa.halts_key(e.concurrency_key, e.state, e.metadata) IS NOT TRUE
                  ORDER BY e.finalized_at DESC LIMIT %(max_rows)s) f
          GROUP BY f.kind) k
  CROSS JOIN LATERAL (

@@ -304,6 +304,7 @@ class Worker:
                 on_failed=on_failed,
                 kinds=kinds,
                 isolates=True,
+                releases_turns=True,
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)
