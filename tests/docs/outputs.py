@@ -15,7 +15,7 @@ from tests.docs.pages import Block
 
 LEFT_OUT = "…"
 WIDTH = 100
-_TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|\+00:00)?"
+_TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|\+00:00|\s+UTC)?"
 _DAY = r"\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\s+"
 _SPAN = r"\d[\d,.]*\s+(?:µs|ms|s|min|h|d)\b"
 VARYING = {

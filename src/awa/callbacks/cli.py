@@ -6,6 +6,7 @@ import typer
 
 from awa.callbacks import service
 from awa.core.callback import Action, check_callback_id
+from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import json_value, seconds
 from awa.toolkit.fleet import holder_of
@@ -96,7 +97,7 @@ def _result_text(response: service.CallbackResult) -> str:
         case "extended":
             return (
                 f"Job {response['job_id']} continues to wait until "
-                f"{response['expires_at']:%Y-%m-%d %H:%M:%S %Z}."
+                f"{with_zone(response['expires_at'])}."
             )
         case "recorded":
             return (

@@ -61,7 +61,9 @@ async def export_to(
 ) -> int:
     """Write the jobs of a filter or a search to a path or a binary file. Return their number."""
     if isinstance(filter, str):
-        filter = search.parse(filter, now=datetime.now(UTC)).filter
+        found = search.parse(filter, now=datetime.now(UTC))
+        remarks.log(found.warnings(zone=None))
+        filter = found.filter
     export = await Export.begin(databases, JobFilter.parse(filter), format_named(format))
     remarks.log(export.warnings)
     with (

@@ -121,7 +121,9 @@ async def _with_fields(
 ) -> JobFilter:
     """Return a filter or a search with more fields. Raises ValidationError."""
     if isinstance(given, str):
-        given = search.parse(given, now=await reading.clock(conn)).filter
+        found = search.parse(given, now=await reading.clock(conn))
+        remarks.log(found.warnings(zone=None))
+        given = found.filter
     own = JobFilter.parse(given).given()
     if twice := own.keys() & fields.keys():
         raise invalid_field(min(twice), "is in the filter and in an argument; keep one of them")

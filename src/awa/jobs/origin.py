@@ -8,6 +8,7 @@ from urllib.parse import quote
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.job import parent_in
+from awa.core.units.formatting import with_zone
 
 PARENTS_MAX_COUNT: Final = 10
 # The clocks of workers and the database may differ.
@@ -60,7 +61,7 @@ def describe(origin: Origin) -> list[str]:
         chain = (f"job {parent['id']} ({parent['kind'] or 'not found here'})" for parent in parents)
         sentences.append(f"It was enqueued by {', and that by '.join(chain)}.")
     if until := origin["kept_until"]:
-        sentences.append(f"It is kept at least until {until.astimezone():%Y-%m-%d %H:%M}.")
+        sentences.append(f"It is kept at least until {with_zone(until.astimezone())}.")
     if origin["logs_url"]:
         sentences.append(f"Its log: {origin['logs_url']}")
     return sentences

@@ -1,7 +1,6 @@
 """`awa rule …`: create, list, show, change and end rules."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from inspect import Parameter, signature
 from typing import Annotated, Any
 
@@ -13,7 +12,7 @@ from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.query.rule_values import PER_EXAMPLES
-from awa.core.query.searching import search, search_text
+from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
 from awa.core.units.rates import read_rate
 from awa.rules import render, service
@@ -23,6 +22,7 @@ from awa.rules.reading.read import StoredRule
 from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
+from awa.toolkit.cli.search import read_search
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import seconds, wrong
@@ -297,8 +297,7 @@ def _create(
     context: typer.Context, action: str, spec: dict[str, Any], text: str, flags: NewRule
 ) -> None:
     """Preview a rule, ask, and create it."""
-    found = search.parse(text, now=datetime.now(UTC))
-    rule = Rule.parse(action, spec, found.filter)
+    rule = Rule.parse(action, spec, read_search(context, [text]))
     options: dict[str, Any] = {"expires_at": flags.lifetime, "allow_all": flags.all_}
     options["reason"] = check_reason(flags.reason)
     read_expiry(flags.lifetime)

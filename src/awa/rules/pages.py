@@ -40,6 +40,7 @@ class RuleForm:
     texts: dict[str, str]
     rule: Rule | None = None
     had_states: bool = False
+    typed: search.Search | None = None
     problems: dict[str, str] = field(default_factory=dict)
 
 
@@ -183,7 +184,7 @@ def _read(request: Request, given: Mapping[str, str]) -> RuleForm:
     try:
         rule = Rule.parse(form.action, _spec(form.action, own), found.filter)
         rule.check_value(served(request).settings)
-        form.rule = rule
+        form.rule, form.typed = rule, found
     except ValidationError as error:
         form.problems = _problems(error, f"{form.action}.")
     return form

@@ -7,6 +7,7 @@ import typer
 from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format
+from awa.core.units.formatting import with_zone
 from awa.timeline import service
 from awa.timeline.service import Event, Wanted
 from awa.timeline.wording import TYPES, actor_words
@@ -69,7 +70,7 @@ def events(
         bounds = (("From", wanted.since), ("Before", wanted.until))
         for words, at in bounds:
             if at is not None:
-                out.say(f"{words} {at.astimezone():%Y-%m-%d %H:%M:%S %Z}.", style="dim")
+                out.say(f"{words} {with_zone(at.astimezone())}.", style="dim")
         out.page(
             rows if out.as_json else [_line(event) for event in rows],
             (DATABASE_COLUMN, *_COLUMNS) if session.is_fleet else _COLUMNS,

@@ -18,6 +18,7 @@ from awa.core.fleet.gather import Databases, gather, is_fleet
 from awa.core.formats.tables import Format
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query.rule_values import hide_value
+from awa.core.units.formatting import with_zone
 from awa.core.units.times import InvalidTime, typed_time
 from awa.timeline.wording import ACTIONS, TYPES, actor_words, describe
 from awa.toolkit import merge
@@ -72,7 +73,7 @@ class Wanted:
         """Check the conditions. A time of day is in `zone`; None is that of this machine."""
         start, end = _time(since, "since", zone), _time(until, "until", zone)
         if start and end and start >= end:
-            raise invalid_field("until", f"must be later than since, {start:%Y-%m-%d %H:%M:%S %Z}")
+            raise invalid_field("until", f"must be later than since, {with_zone(start)}")
         if action is not None and action not in (known := (*TYPES, *ACTIONS)):
             raise invalid_field("action", f"unknown action {action!r}; {suggestion(action, known)}")
         return cls(

@@ -21,6 +21,7 @@ from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search_text
+from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.flags import OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
@@ -83,7 +84,7 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         choice = given.pop("dead_letters", None)
         chosen = letters.chosen_kind(kind, choice, given)
         spec = _spec(out, chosen, given, as_json.spec, flags.reason)
-        selected = with_list(context, _filter(words, as_json.filter_), listed)
+        selected = with_list(context, _filter(context, words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
         out.say(f"Selecting {search_text.sentence(selected)}.", style="dim")
         if kind.name == "cancel" and _OPERATION_ID.fullmatch(selected.text or ""):
@@ -100,9 +101,9 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
     return with_flags(with_parameters(change, [context, words, *own, *shared]))
 
 
-def _filter(words: list[str] | None, text: str | None) -> JobFilter:
+def _filter(context: typer.Context, words: list[str] | None, text: str | None) -> JobFilter:
     if text is None:
-        return read_search(words)
+        return read_search(context, words)
     if words:
         raise wrong("--filter", "--filter can't be combined with a search")
     return checked_object(text, "--filter", JobFilter.model_fields, JobFilter.parse)
@@ -120,7 +121,9 @@ def _spec(
     for option in options_of_kind(kind):
         if option.form == "time" and option.field in spec:
             moment = datetime.fromisoformat(spec[option.field]).astimezone()
-            out.say(f"{option.names[0]} is {moment:%a %Y-%m-%d %H:%M:%S %Z}.", style="dim")
+            out.say(
+                f"{option.names[0]} is {with_zone(moment, '%a %Y-%m-%d %H:%M:%S')}.", style="dim"
+            )
     return spec
 
 

@@ -38,7 +38,7 @@ from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, selection_again, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
-from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import checked_object
 
@@ -354,7 +354,7 @@ def show_preview(out: Output, seen: Preview, words: list[str]) -> None:
     elif seen["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
     elif seen["total_matched"] and (until := seen["plan_expires_at"]):
-        out.say(f"To submit exactly this (valid until {until.astimezone():%Y-%m-%d %H:%M}):")
+        out.say(f"To submit exactly this (valid until {short_time(until)}):")
         out.literally(shlex.join(["awa", *words, "--plan", seen["plan_token"]]))
 
 

@@ -22,7 +22,7 @@ from awa.core.options import RUN_AT_FIRST, RUN_AT_LAST
 from awa.core.pydantic_errors import checked_by, field_problems
 from awa.core.query.filter import JobFilter
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
-from awa.core.units.formatting import format_span, plural, quantity
+from awa.core.units.formatting import format_span, plural, quantity, with_zone
 
 UNDO: Final = "undo"
 _PRIORITY_CHOICES: Final = [
@@ -94,7 +94,7 @@ def past_warnings(run_at: datetime | None, spread_s: float | None) -> list[str]:
     if run_at is None or datetime.now(UTC) - run_at < timedelta(minutes=1):
         return []
     when = f"from now on{spread_words(spread_s)}" if spread_s else "immediately"
-    return [f"{run_at:%Y-%m-%d %H:%M:%S %Z} is in the past, so the jobs become due {when}."]
+    return [f"{with_zone(run_at)} is in the past, so the jobs become due {when}."]
 
 
 def tag_words(tags: list[str]) -> str:

@@ -25,6 +25,7 @@ from awa.core.checks import check_dlq_reason
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import Moment
 from awa.core.states import JobState
+from awa.core.units.formatting import with_zone
 
 
 class EndedKind(Kind):
@@ -121,7 +122,7 @@ class RetryFromDlq(EndedKind):
     def target(self) -> str:
         queue = f" in {self.queue}" if self.queue else ""
         priority = f" with priority {self.priority}" if self.priority else ""
-        when = f" at {self.run_at:%Y-%m-%d %H:%M:%S %Z}" if self.run_at else ""
+        when = f" at {with_zone(self.run_at)}" if self.run_at else ""
         return f"from the dead letters{queue}{priority}{when}{spread_words(self.spread_seconds)}"
 
 

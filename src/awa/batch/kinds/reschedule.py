@@ -18,7 +18,7 @@ from awa.batch.kinds.base import (
 from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import SPREAD, Effect, values
 from awa.core.query.filter import Moment
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import format_span, with_zone
 
 
 @register
@@ -75,7 +75,7 @@ class Reschedule(Kind):
 
     def target(self) -> str:
         if self.run_at is not None:
-            when = f"to run at {self.run_at:%Y-%m-%d %H:%M:%S %Z}"
+            when = f"to run at {with_zone(self.run_at)}"
         elif not self.shift_seconds:
             when = "to run when due"
         else:

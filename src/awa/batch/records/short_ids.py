@@ -9,6 +9,7 @@ from awa.batch.records.read import as_uuid, no_such_operation
 from awa.core.db import run
 from awa.core.errors import NotFound, ValidationError
 from awa.core.fleet.gather import Databases, as_databases, gather
+from awa.core.units.formatting import with_zone
 from awa.toolkit.fleet import Target
 
 P = ParamSpec("P")
@@ -52,7 +53,7 @@ async def complete(target: Target, given: UUID | str, statement: str, noun: str)
     rows = {row["id"]: row for rows in gathered.check().results.values() for row in rows}
     if len(rows) > 1:
         candidates = "; ".join(
-            f"{row['id']} ({row['op_kind']}, {row['state']}, {row['submitted_at']:%Y-%m-%d %H:%M})"
+            f"{row['id']} ({row['op_kind']}, {row['state']}, {with_zone(row['submitted_at'])})"
             for row in rows.values()
         )
         raise ValidationError(

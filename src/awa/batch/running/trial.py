@@ -20,6 +20,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import Databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.finding import variants
+from awa.core.units.formatting import with_zone
 
 POLL_FIRST_S: Final = 0.2
 POLL_MAX_S: Final = 5.0
@@ -128,7 +129,7 @@ async def _why_waiting(conn: Connection, jobs: list[Row]) -> str | None:
     if any(job["held"] for job in jobs):
         reasons.append("A rule holds some of these jobs.")
     if due := [job["run_at"] for job in jobs if job["state"] in ("scheduled", "retryable")]:
-        reasons.append(f"The last of them is due at {max(due):%Y-%m-%d %H:%M:%S %Z}.")
+        reasons.append(f"The last of them is due at {with_zone(max(due))}.")
     return " ".join(reasons) or None
 
 

@@ -21,6 +21,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.shortcuts import redirect
 from django.template.response import TemplateResponse
 from django.urls import path, reverse
+from django.utils.timezone import get_current_timezone
 
 from awa.batch import headline, kinds, preview_outline
 from awa.batch.previewing.preview import preview
@@ -268,7 +269,11 @@ def _submitted(request: Any, *operation: Any) -> bool:
 
 
 def _search(request: Any) -> search.Search:
-    return search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
+    found = search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
+    if request.method == "GET":
+        for warning in found.warnings(get_current_timezone()):
+            messages.warning(request, warning)
+    return found
 
 
 def _mask() -> Mask:

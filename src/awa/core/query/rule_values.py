@@ -109,7 +109,7 @@ def outage_words(details: Mapping[str, Any], subject: str) -> str:
     )
     form = "%H:%M" if began.date() == ended.date() else "%Y-%m-%d %H:%M"
     form += ":%S" if f"{began:{form}}" == f"{ended:{form}}" else ""
-    period = f"from {began:{form}} to {ended:{form}} UTC"
+    period = f"from {began:{form}} UTC to {ended:{form}} UTC"
     failed = f"{details['failed']:,} failed" if details["failed"] else "none failed"
     if details["spec"].get("observe"):
         return f"Would have held {subject} {period}: {failed}"

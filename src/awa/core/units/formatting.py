@@ -7,6 +7,7 @@ import re
 import signal
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 from itertools import islice
 from typing import Any, Final, Literal, Self
@@ -171,6 +172,16 @@ def format_span(seconds: float) -> str:
 
 DASH: Final = "\N{EN DASH}"
 _SPACE: Final = "\N{NO-BREAK SPACE}"
+
+
+def with_zone(moment: datetime, form: str = "%Y-%m-%d %H:%M:%S") -> str:
+    """Format an aware time as a search reads it: "2026-06-01 19:45:00+02:00", or "… UTC"."""
+    return f"{moment:{form}}{offset_of(moment)}".replace("+00:00", " UTC")
+
+
+def offset_of(moment: datetime) -> str:
+    """Return the distance of a time's zone from UTC: "+02:00"."""
+    return ":".join(re.findall(r"[+-]?\d\d", f"{moment:%z}"))
 
 
 def number(value: float | None) -> str:

@@ -36,7 +36,7 @@ def count(
     """Count the jobs of a search by kind, tag, argument, release or cause."""
     from awa.jobs.causes import hints  # slow to import, and `awa why` doesn't need it
 
-    wanted = read_search(words)
+    wanted = read_search(context, words)
     groups.check_by(by, _mask())
 
     async def work(session: Session) -> None:
@@ -101,7 +101,7 @@ def why(
     Looks at tags, arguments, releases, kinds and queues, but never at hidden values. Changes
     nothing: the commands that it suggests show a preview and ask.
     """
-    wanted, start = read_search(words), read_since(since, None)
+    wanted, start = read_search(context, words), read_since(since, None)
 
     async def work(session: Session) -> None:
         explanation = await session.call(explain, wanted, mask=_mask(), since=start)

@@ -45,7 +45,7 @@ def export(
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
-    given = with_list(context, read_search(search), listed, is_preview=False)
+    given = with_list(context, read_search(context, search), listed, is_preview=False)
     if unmatched is not None and not given.has_list:
         raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
 

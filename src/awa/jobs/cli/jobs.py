@@ -23,7 +23,7 @@ from awa.core.query.hiding.masking import hidden_in_output
 from awa.core.query.hiding.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
-from awa.core.units.formatting import attempts, brief
+from awa.core.units.formatting import attempts, brief, with_zone
 from awa.jobs import change as jobs_change
 from awa.jobs import fleet
 from awa.jobs.causes.cli import count
@@ -166,7 +166,7 @@ def list_jobs(
     refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
     options = {"state": state, "kind": kind, "queue": queue, "tag": tag}
     given = {name: value for name, value in options.items() if value is not None}
-    searched = read_search(words).given()
+    searched = read_search(context, words).given()
     if twice := given.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
     chosen = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
@@ -361,7 +361,7 @@ def reschedule(
         warnings: list[str] = []
         async with session.connection() as conn:
             job = await jobs_change.reschedule_job(conn, job_id, moment, warn=warnings.extend)
-        due = f"at {moment:%Y-%m-%d %H:%M:%S %Z}" if job.state != "available" else "now"
+        due = f"at {with_zone(moment)}" if job.state != "available" else "now"
         session.out.result(
             remarks.added(job_document(job), warnings), f"Job {job_id} is due {due}."
         )

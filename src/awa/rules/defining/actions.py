@@ -15,6 +15,7 @@ from awa.core.query.hiding.masking import Mask
 from awa.core.query.rule_values import is_hidden
 from awa.core.query.searching import search_text
 from awa.core.settings import Settings
+from awa.core.units.formatting import with_zone
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time
 from awa.rules.defining.definitions import DEFAULT_LIFETIME, DEFINITIONS, Admitting, Hold, Holding
 
@@ -136,9 +137,7 @@ class Rule:
         if self.filter.created_at_lt is not None and self.filter.created_at_lt <= now:
             found.append("No new job matches, because the filter limits the time of creation.")
         if (due := self.filter.run_at_lt) is not None:
-            found.append(
-                f"The time is fixed: no job that is due after {due:%Y-%m-%d %H:%M %Z} matches."
-            )
+            found.append(f"The time is fixed: no job that is due after {with_zone(due)} matches.")
         if self.filter.reads_args:
             fate = "held" if isinstance(self.spec, Hold) else "left alone"
             large = "" if self.filter.large_args else "are above 1 MiB or "

@@ -9,6 +9,7 @@ from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import is_fleet
 from awa.core.query.rule_values import effect_words, hide_value, subject_of, value_event_words
+from awa.core.units.formatting import with_zone
 from awa.toolkit import merge
 
 R = TypeVar("R", bound=Mapping[str, Any])
@@ -83,4 +84,4 @@ async def why(conn: Connection, rule: Row) -> str | None:
 
 
 def _time(state: Row) -> str:
-    return f"{state['due_at']:%H:%M:%S %Z}"
+    return f"{with_zone(state['due_at'], '%H:%M:%S')}"

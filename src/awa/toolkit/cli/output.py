@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -23,6 +24,7 @@ from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
 from awa.core.query.hiding.shown import shown as without_secrets
+from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.terminal import escaped_json, printable
@@ -34,6 +36,9 @@ PLAIN_WIDTH: Final = 500
 
 ELASTIC_MIN_WIDTH: Final = 8
 GAP_WIDTH: Final = 2
+
+about_input: Final = ContextVar[Sequence[str]]("awa_about_input", default=())
+"""Warnings about what was typed, for the JSON documents of this command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +84,8 @@ class Output:
 
     def json(self, document: Any) -> None:
         """Write a JSON document as one line."""
+        if (warnings := about_input.get()) and isinstance(document, Mapping):
+            document = remarks.added(document, [*warnings, *document.get("warnings", ())])
         sys.stdout.write(escaped_json(to_text(without_secrets(document))) + "\n")
         sys.stdout.flush()
 
@@ -232,7 +239,7 @@ def cell(value: Any) -> Text:
         case float():
             return Text(f"{value:,.1f}")
         case datetime():
-            return Text(value.astimezone().strftime("%Y-%m-%d %H:%M:%S"))
+            return Text(with_zone(value.astimezone()))
         case str():
             return Text(value)
         case list() | tuple() if all(isinstance(item, str) for item in value):
@@ -268,10 +275,10 @@ def _interruptible() -> Iterator[None]:
 
 
 def short_time(moment: datetime) -> str:
-    """Format a local time, with the day unless it is today."""
+    """Format a local time with its zone, and with the day unless it is today."""
     local = moment.astimezone()
     today = local.date() == datetime.now(local.tzinfo).date()
-    return local.strftime("%H:%M:%S" if today else "%Y-%m-%d %H:%M")
+    return with_zone(local, "%H:%M:%S" if today else "%Y-%m-%d %H:%M")
 
 
 def short_day(moment: datetime) -> str:
@@ -281,5 +288,5 @@ def short_day(moment: datetime) -> str:
     local = moment.astimezone()
     now = datetime.now(local.tzinfo)
     if local.date() == now.date():
-        return local.strftime("%H:%M:%S")
+        return with_zone(local, "%H:%M")
     return local.strftime("%d %b" if local.year == now.year else "%b %Y")

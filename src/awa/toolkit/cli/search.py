@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 from datetime import UTC, datetime
+from functools import partial
 from typing import Annotated, Final
 
 import typer
@@ -19,7 +20,8 @@ from awa.core.query.advising.search_values import (
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search
 from awa.core.query.searching.search_words import quoted
-from awa.toolkit.cli.options import find_fleet, find_url, take_options
+from awa.toolkit.cli.options import find_fleet, find_url, options_of, take_options
+from awa.toolkit.cli.output import about_input
 from awa.toolkit.cli.session import connections
 from awa.toolkit.cli.values import wrong
 
@@ -102,10 +104,15 @@ SearchWords = Annotated[
 ]
 
 
-def read_search(words: list[str] | None) -> JobFilter:
+def read_search(context: typer.Context, words: list[str] | None) -> JobFilter:
     """Return the filter of a search, which is one argument or one for each term."""
     words = words or []
     if len(words) > 1 and any(" " in word.strip() for word in words):
         hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
         raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
-    return search.parse(" ".join(words), now=datetime.now(UTC)).filter
+    found = search.parse(" ".join(words), now=datetime.now(UTC))
+    warnings = found.warnings(zone=None)
+    context.call_on_close(partial(about_input.reset, about_input.set(warnings)))
+    for warning in () if options_of(context).as_json else warnings:
+        typer.secho(warning, err=True, fg="yellow")  # an export may be writing to stdout
+    return found.filter

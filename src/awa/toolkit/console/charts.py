@@ -116,7 +116,7 @@ def _marks(instants: Sequence[datetime], events: Sequence[Row]) -> Markup:
     by_column: dict[int, list[str]] = {}
     for event in sorted(events, key=lambda event: event["at"]):
         if (column := bisect_right(instants, event["at"]) - 1) >= 0:
-            words = f"{event['at'].astimezone(UTC):%H:%M} {event['actor']}: {event['description']}"
+            words = f"{_clock(event['at'])} {event['actor']}: {event['description']}"
             by_column.setdefault(column, []).append(words)
     return Markup("").join(
         Markup(
@@ -136,14 +136,18 @@ def _tooltip(at: datetime, index: int, series: Sequence[Series], format_value: F
         else format_value(line.values[index])
         for line in series
     ]
-    return "\n".join([f"{at.astimezone(UTC):%H:%M} UTC", *figures])
+    return "\n".join([_clock(at), *figures])
 
 
 def _times(instants: Sequence[datetime]) -> list[str]:
     if not instants:
         return []
     picked = [instants[0], instants[len(instants) // 2], instants[-1]]
-    return [f"{at.astimezone(UTC):%H:%M}" for at in picked]
+    return [_clock(at) for at in picked]
+
+
+def _clock(at: datetime) -> str:
+    return f"{at.astimezone(UTC):%H:%M} UTC"
 
 
 def _shape(values: Values, top: float, height: float, inset: float = 0) -> Markup:

@@ -124,7 +124,7 @@ def ago(at: datetime | None, now: datetime, *, style: str = "relative") -> Marku
     if style == "relative":
         shown, kind = relative(at, now), ' data-relative=""'
     else:
-        shown, kind = (exact[11:19] if style == "clock" else f"{exact[:16]} UTC"), ""
+        shown, kind = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC", ""
     return Markup('<time datetime="{}" title="{}"{}>{}</time>').format(
         at.astimezone(UTC).isoformat(), exact, Markup(kind), shown
     )
@@ -136,8 +136,8 @@ def time_of_day(in_s: float) -> Markup | str:
         return "more than a year from now"
     now = datetime.now(UTC)
     at = (now + timedelta(seconds=in_s + 59)).replace(second=0, microsecond=0)
-    day = "" if at.date() == now.date() else f" on {at:%Y-%m-%d}"
-    return Markup('<time datetime="{}">{:%H:%M} UTC{}</time>').format(at.isoformat(), at, day)
+    shown = formatting.with_zone(at, "%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
+    return Markup('<time datetime="{}">{}</time>').format(at.isoformat(), shown)
 
 
 def relative(at: datetime, now: datetime) -> str:
@@ -181,6 +181,7 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "plural": formatting.plural,
     "quantity": formatting.quantity,
     "attempts": formatting.attempts,
+    "with_zone": formatting.with_zone,
     "with_login": formatting.with_login,
     "counted": formatting.counted,
     "bounded": formatting.bounded,

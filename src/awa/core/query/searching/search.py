@@ -14,7 +14,7 @@ an operation always selects the same jobs.
 
 import re
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final
 
 from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
@@ -26,6 +26,7 @@ from awa.core.query.searching.search_text import phrases, write
 from awa.core.query.searching.search_words import FIELD_OF, NO_IDS
 from awa.core.query.ties import TIES
 from awa.core.states import WAITING_STATES, JobState
+from awa.core.units.formatting import offset_of
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time, time_of_day
 
 SEARCH_MAX_CHARS: Final = 32_000
@@ -37,6 +38,7 @@ _LIST_ADVICE: Final = (
     "a list of numbers needs a field; write id:1,2,3 or in:order_id=1,2,3, "
     "or paste it under “Select by a list” in a new operation"
 )
+_BARE_TIME: Final = re.compile(r'[^:]+:[<>=]+"?\d\d?:[\d:.,]+"?')
 _WHOLE: Final = re.compile(r"-?\d{1,19}", re.ASCII)
 
 
@@ -51,6 +53,8 @@ class Chip:
     sentence: str
     frozen: str
     """The term with a time instead of an age; otherwise the same as `text`."""
+    bare_time: datetime | None = None
+    """The time that the term means, if it has a time of day without a zone, which is in UTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +74,21 @@ class Search:
     def frozen(self) -> str:
         """The search with times instead of ages."""
         return " ".join(chip.frozen for chip in self.chips)
+
+    def warnings(self, zone: tzinfo | None) -> list[str]:
+        """Name both readings of each time without a zone, unless the reader's `zone` agrees with
+        UTC. None is the zone of this machine. `times.js` does the same in the browser.
+        """
+        warnings = []
+        for chip in self.chips:
+            if chip.bare_time and (local := chip.bare_time.astimezone(zone)).utcoffset():
+                clock, term = f"{chip.bare_time:%H:%M}", chip.text.replace('"', "")
+                meant = chip.bare_time.replace(tzinfo=zone).astimezone(zone)
+                warnings.append(
+                    f"{chip.text} means {clock} UTC, which is {local:%H:%M} here. "
+                    f"For {clock} local time, write {term}{offset_of(meant)}"
+                )
+        return warnings
 
     def without(self, index: int) -> str:
         """Return the search without the term at `index`."""
@@ -178,7 +197,10 @@ class _Meaning:
             side = "more" if term.operator.startswith(">") else "less"
             ago = "" if term.word.name == "running" else " ago"
             text = f"{side} than {_only(term)}{ago} ({text})"
-        return Chip(term.start, term.end, term.text, name, text, frozen)
+        bare_time = None
+        if term.word.takes == "moment" and _BARE_TIME.fullmatch(term.text):
+            bare_time = time_of_day(_only(term), self.now, past=term.word.name != "run")
+        return Chip(term.start, term.end, term.text, name, text, frozen, bare_time)
 
     def _add_problem(self, term: SearchTerm, message: str, instead: str | None = None) -> None:
         self.problems.append(Problem(term.start, term.end, term.text, message, instead))

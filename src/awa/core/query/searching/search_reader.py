@@ -39,6 +39,10 @@ _FIELD_INSIDE: Final = re.compile(
 # A shell removes the quotes of error:"timed out".
 _WITH_SPACES: Final = frozenset({"error", "anywhere", "-tag"})
 _AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
+# The forms in which commands and pages show a time, so that it can be pasted without quotes.
+_SHOWN_TIME: Final = re.compile(
+    r"(?:\d{4}-\d\d-\d\d[\sT])?\d?\d:\d\d[\d:.]*(?:\s(?i:UTC)|Z|[+-]\d\d:\d\d)?(?!\S)"
+)
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 
 
@@ -138,6 +142,8 @@ def _word(text: str, start: int) -> SearchTerm:
     if word.takes == "values" and (argument := _BEFORE_QUOTES.match(text, at)):
         (first, *others), end = _values(word, text, argument.end())
         values = (replace(first, text=argument[0] + first.text), *others)
+    elif word.takes == "moment" and (shown := _SHOWN_TIME.match(text, at)):
+        values, end = (Value(shown[0]),), shown.end()
     else:
         values, end = _values(word, text, at)
     if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):

@@ -1,6 +1,6 @@
-// Update relative times. The title contains the exact time.
+// Update relative times, and warn about a time that a search doesn't read in the browser's zone.
 
-import { $$ } from "./dom.js";
+import { $, $$ } from "./dom.js";
 
 const SPACE = "\u00a0";
 const UNITS = [[86400, "d"], [3600, "h"], [60, "min"], [1, "s"]];
@@ -37,6 +37,26 @@ const tick = () => {
   }
 };
 
+const clock = (minutes) =>
+  [minutes / 60, minutes % 60].map((part) => String(Math.floor(part)).padStart(2, "0")).join(":");
+
+// The same warning as `Search.warnings` in awa/core/query/searching/search.py.
+class BareTime extends HTMLElement {
+  connectedCallback() {
+    const at = new Date(this.dataset.at);
+    if (!at.getTimezoneOffset()) return;
+    const east = -new Date(this.dataset.at.slice(0, 19)).getTimezoneOffset();
+    const typed = clock(at.getUTCHours() * 60 + at.getUTCMinutes());
+    const local = clock(at.getHours() * 60 + at.getMinutes());
+    const term = this.dataset.term;
+    const meant = `${term.replaceAll('"', "")}${east > 0 ? "+" : "-"}${clock(Math.abs(east))}`;
+    $("[data-readings]", this).textContent =
+      `${term} means ${typed} UTC, which is ${local} here. For ${typed} local time, write ${meant}`;
+    this.hidden = false;
+  }
+}
+
 export const startTimes = () => {
+  customElements.define("awa-bare-time", BareTime);
   setInterval(() => document.hidden || tick(), 1000);
 };
