@@ -24,7 +24,7 @@ MOVE = {
     "total_matched": 8,
     "totals": {"skipped": {"claimed": 2}},
 }
-PRIORITY = {"processed": 1, "skipped": 0, "errored": 0, "total_matched": 1, "totals": {}}
+UNDO = {"processed": 5, "skipped": 0, "errored": 0, "total_matched": 5, "totals": {}}
 
 
 @pytest.fixture
@@ -36,8 +36,7 @@ def final() -> DemoTotals:
         "failed": 1,
         "elsewhere": 0,
         "attempts": 13,
-        "stamped_queue": 6,
-        "stamped_priority": 1,
+        "in_slow_queue": 1,
         "rescued": 2,
     }
     return DemoTotals(
@@ -47,7 +46,7 @@ def final() -> DemoTotals:
         totals=totals,
         endings={"completed": 9, "failed": 1, "retried": 3},
         move=MOVE,
-        priority=PRIORITY,
+        undo=UNDO,
         ledger=Account(handled=9, refused=1),
     )
 
@@ -61,13 +60,14 @@ def test_correct_totals_pass_every_check(final: DemoTotals) -> None:
 @pytest.mark.parametrize(
     ("change", "broken"),
     [
-        ({"enqueued": 11}, "every job"),
+        ({"enqueued": 11}, "none lost"),
         ({"held_when_killed": 3}, "rescued"),
-        ({"forged": 2}, "handlers' records"),
-        ({"move": {**MOVE, "processed": 5}}, "the move is"),
-        ({"move": {**MOVE, "totals": {}}}, "the move is"),
-        ({"endings": {"completed": 9, "failed": 1, "retried": 4}}, "every attempt"),
-        ({"ledger": Account(handled=8, refused=1)}, "handlers' records"),
+        ({"forged": 2}, "handlers' own"),
+        ({"move": {**MOVE, "processed": 5}}, "moved jobs"),
+        ({"move": {**MOVE, "totals": {}}}, "moved jobs"),
+        ({"undo": {**UNDO, "processed": 4, "total_matched": 4}}, "moved jobs"),
+        ({"endings": {"completed": 9, "failed": 1, "retried": 4}}, "attempts"),
+        ({"ledger": Account(handled=8, refused=1)}, "handlers' own"),
     ],
 )
 def test_wrong_total_fails_its_check(
@@ -79,14 +79,13 @@ def test_wrong_total_fails_its_check(
 
 def test_job_that_ran_twice_is_counted_once(tmp_path: Path) -> None:
     first, second = _ledger(tmp_path, "1"), _ledger(tmp_path, "2")
-    first.write(1, HANDLED, "a/b", 100)
-    second.write(1, HANDLED, "a/b", 100)
-    second.write(2, HANDLED, "a/b", 50)
-    first.write(3, REFUSED, "c/d", 10)
-    second.write(3, REFUSED, "c/d", 10)
+    first.write(1, HANDLED)
+    second.write(1, HANDLED)
+    second.write(2, HANDLED)
+    first.write(3, REFUSED)
+    second.write(3, REFUSED)
     account = fold(tmp_path)
     assert (account.handled, account.handled_again, account.refused) == (2, 1, 1)
-    assert account.biggest(5) == [{"name": "a/b", "deliveries": 2, "bytes": 150}]
 
 
 def _ledger(folder: Path, name: str) -> Ledger:

@@ -5,14 +5,13 @@ from collections import Counter
 import orjson
 
 from awa.apps.demo.load import (
-    BUSY_REPOSITORY,
+    FLOOD,
     SIGNATURE_KEY,
     Plan,
     Trouble,
     canonical,
     deliveries,
     jobs,
-    repository_of,
     sign,
     trouble,
 )
@@ -22,8 +21,8 @@ SECRET = b"agreed"
 
 def test_demo_data_has_the_documented_numbers() -> None:
     assert len(deliveries()) == 255
-    plan = Plan()
-    assert (plan.total, plan.matching(BUSY_REPOSITORY)) == (51_000, 36_600)
+    plan = Plan(rounds=200)
+    assert (plan.total, plan.flood, plan.urgent) == (51_000, 36_600, 600)
     assert plan.forged == 51
 
 
@@ -48,6 +47,9 @@ def test_body_is_serialized_deterministically() -> None:
     assert canonical({"b": 1, "a": [2]}) == b'{"a":[2],"b":1}'
 
 
-def test_deliveries_are_tagged_with_their_repository() -> None:
-    assert repository_of(["source:github", "repo:a/b"]) == "a/b"
-    assert "/" not in repository_of(["source:github"])
+def test_urgent_jobs_wait_right_behind_the_flood() -> None:
+    plan = Plan(rounds=2)
+    assert sorted(plan.numbers()) == list(range(plan.total))
+    options = [job.options for job in jobs(SECRET, "webhooks", plan.numbers())]
+    assert all(FLOOD in one["tags"] for one in options[: plan.flood])
+    assert all("advisory" in one["kind"] for one in options[plan.flood :][: plan.urgent])

@@ -58,12 +58,12 @@ def test_demo_runs_and_its_totals_agree() -> None:
     assert counts["enqueued"] == 1_020
     assert counts["completed"] + counts["failed"] == 1_020
     assert counts["failed"] == 1
-    assert counts["moved"] > 0
+    assert counts["moved"] >= counts["restored"] > 0
     assert counts["rescued"] > 0
     assert [check["check"] for check in end["checks"] if not check["ok"]] == []
     assert [line["operation"]["op_kind"] for line in events if "operation" in line] == [
         "move_queue",
-        "set_priority",
+        "undo",
     ]
 
 
@@ -95,7 +95,7 @@ def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
     settings = {"AWA_DATA_DIR": str(place / "dev")}
     with program("--json", "dev", "--no-api", **settings) as process:
         running = next(lines(process))
-        assert running["seeded"] > 3_000
+        assert running["seeded"] == 600
         _wait_for_completed(running["url"])
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=TIMEOUT_S)
@@ -104,7 +104,7 @@ def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
     assert not _is_alive(running["worker_pid"])
     with program("--json", "--embedded", "queue", "list", **settings) as process:
         (listed,) = lines(process)
-    assert {row["queue"] for row in listed["items"]} == {"webhooks", "backlog"}
+    assert {row["queue"] for row in listed["items"]} == {"webhooks", "newsleter", "newsletter"}
 
 
 @pytest.mark.long
@@ -116,7 +116,7 @@ def test_dev_console_shows_example_data(place: Path, reserved_port: int) -> None
         page = httpx.get(f"{running['login_url']}&next=/queues", follow_redirects=True, timeout=60)
         assert page.status_code == 200
         assert "/queues/webhooks" in page.text
-        assert "/queues/backlog" in page.text
+        assert "/queues/newsleter" in page.text
         _try_a_schedule(running["api"], running["token"])
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=TIMEOUT_S)

@@ -13,8 +13,8 @@ from rich.padding import Padding
 from rich.text import Text
 
 from awa.apps.demo.demo import Demo
-from awa.apps.demo.dev import Running, run_dev, run_night
-from awa.apps.demo.load import QUEUE, WAITING_QUEUE, Plan
+from awa.apps.demo.dev import MAIL_QUEUE, MISSPELLED_QUEUE, Running, run_dev, run_night
+from awa.apps.demo.load import Plan
 from awa.apps.demo.stage import Stage
 from awa.core.db.run import Row
 from awa.core.errors import AwaError
@@ -37,12 +37,10 @@ def demo(
     context: typer.Context,
     rounds: Annotated[
         int,
-        typer.Option(
-            metavar="N", help="How many times to enqueue the 255 deliveries.", min=1, max=4000
-        ),
-    ] = 200,
+        typer.Option(metavar="N", help="How often to enqueue the 255 webhooks.", min=1, max=4000),
+    ] = 20,
 ) -> None:
-    """Run a demo: enqueue 51,000 jobs, move most of them while workers run, kill a worker, and
+    """Run a demo: move a flood of jobs while a worker runs, kill the worker, undo the move, and
     check that no job is lost.
     """
     stage = Stage(_begin(context, "the demo"))
@@ -54,32 +52,18 @@ def demo(
         ) from None
     if not comes_out:
         raise AccountingMismatch("some totals don't match; see the lines marked FAIL")
+    stage.out.say("\nTo solve an incident yourself in the web console, run: make dev", style="bold")
 
 
 def _play(stage: Stage, rounds: int) -> bool:
     from awa.embedded.temporary import temporary_server
 
-    stage.step(
-        "Start a PostgreSQL server",
-        "Nothing needs to be installed: the server comes with a Python package. It uses a "
-        "temporary folder, listens only on a Unix socket, and is deleted when the demo ends.",
-    )
     with temporary_server() as server, TemporaryDirectory(prefix="awa-demo-") as folder:
-        stage.say(
-            f"PostgreSQL {server.binaries.version} runs in {server.data_dir} as process "
-            f"{server.pid}."
-        )
+        stage.say(f"A temporary PostgreSQL {server.binaries.version} runs as process {server.pid}.")
         return asyncio.run(Demo(server.url(), Path(folder), stage, Plan(rounds=rounds)).play())
 
 
 NOTICE_STYLES: Final = {"note": "blue", "warning": "yellow", "problem": "red", "ended": "green"}
-SUGGESTED_STEPS: Final = (
-    "awa --embedded queue list",
-    "awa --embedded job list --limit 5",
-    f"awa --embedded bulk move 'queue:{WAITING_QUEUE} tag:repo:Codertocat/Hello-World' \\",
-    "    --to hello-world --watch",
-    "awa --embedded doctor",
-)
 
 
 def dev(
@@ -170,13 +154,15 @@ def _announce(out: Output, running: Running) -> None:
     if running.console:
         out.literally(f"Console   {running.login_url or running.console}", style="bold")
     out.literally(f"Database  {running.url}")
-    out.literally(f"Worker    process {running.worker_pid}, on the queue {QUEUE}")
-    out.literally(f"Workflow  job {running.workflow_id}, a release that will ask for your approval")
     if running.seeded:
-        out.say(f"Seeded with {quantity(running.seeded, 'job')}; {WAITING_QUEUE} waits for you.")
-    out.say("\nTry in another terminal:", style="bold")
-    for command in (*SUGGESTED_STEPS, f"awa --embedded workflow show {running.workflow_id}"):
-        out.literally(f"  {command}", style="cyan")
+        out.say(
+            f"\n{quantity(running.seeded)} are stuck in the misspelled queue {MISSPELLED_QUEUE}. "
+            "Move them in the console, and then undo the move. Or use another terminal:"
+        )
+        move = f"awa --embedded bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
+        out.literally(f"  {move}", style="cyan")
+    out.say("\nA workflow prepares a release, and will ask for your approval:")
+    out.literally(f"  awa --embedded workflow show {running.workflow_id}", style="cyan")
     out.say("\nTo see Awa contain a crash, an outage and two floods, run: awa dev --night")
     out.say("Ctrl-C stops everything and keeps the data.")
 

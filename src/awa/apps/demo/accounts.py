@@ -3,7 +3,7 @@
 import os
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -20,41 +20,25 @@ class Ledger:
         path = folder / f"worker-{os.getpid()}.tsv"
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
-    def write(self, job_id: int, ending: str, repository: str, size: int) -> None:
+    def write(self, job_id: int, ending: str) -> None:
         """Record a job after its work, before the database is informed."""
-        os.write(self._file, f"{job_id}\t{ending}\t{repository}\t{size}\n".encode())
+        os.write(self._file, f"{job_id}\t{ending}\n".encode())
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Account:
-    """The records of the workers, with each job counted once. The counters are by repository."""
+    """The records of the workers, with each job counted once."""
 
     handled: int = 0
     handled_again: int = 0
     refused: int = 0
-    deliveries: Counter[str] = field(default_factory=Counter)
-    bytes: Counter[str] = field(default_factory=Counter)
-
-    def biggest(self, count: int) -> list[dict[str, Any]]:
-        """Return the repositories with the most deliveries."""
-        ranked = sorted(self.deliveries.items(), key=lambda pair: (-pair[1], pair[0]))[:count]
-        return [{"name": name, "deliveries": n, "bytes": self.bytes[name]} for name, n in ranked]
 
 
 def fold(folder: Path) -> Account:
     """Add up the files of all workers."""
-    account = Account()
-    lines = (line for path in folder.glob("worker-*.tsv") for line in path.read_text().splitlines())
-    for line, times in Counter(lines).items():
-        _job_id, ending, repository, size = line.split("\t")
-        if ending == REFUSED:
-            account.refused += 1
-        else:
-            account.handled += 1
-            account.handled_again += times - 1
-            account.deliveries[repository] += 1
-            account.bytes[repository] += int(size)
-    return account
+    lines = Counter(line for path in folder.glob("*.tsv") for line in path.read_text().splitlines())
+    handled = [times for line, times in lines.items() if line.endswith(HANDLED)]
+    return Account(len(handled), sum(handled) - len(handled), len(lines) - len(handled))
 
 
 Row: TypeAlias = Mapping[str, Any]
@@ -72,7 +56,7 @@ class DemoTotals:
     endings: Mapping[str, int]
     """Ended attempts by outcome, from the closures."""
     move: Row
-    priority: Row
+    undo: Row
     ledger: Account
 
     @property
@@ -86,23 +70,16 @@ class DemoTotals:
 
 
 def figures(final: DemoTotals) -> list[tuple[str, int, str]]:
-    """Return the rows of the final table."""
-    totals, move = final.totals, final.move
-    skipped = [
-        ("skipped by the move", count, f"reason: {reason}")
-        for reason, count in sorted(_skipped(move).items())
-    ]
-    reasons = ", ".join(f"{why} {n:,}" for why, n in sorted(_skipped(final.priority).items()))
+    """Return the name, number and meaning of each figure, for --json."""
     return [
         ("enqueued", final.enqueued, "real webhook deliveries"),
-        ("completed", totals["completed"], "verified and counted by repository"),
+        ("completed", final.totals["completed"], "with a valid signature"),
         ("retried", final.retried, "attempts that failed on purpose and were retried"),
-        ("failed", totals["failed"], "forged signatures, failed permanently"),
-        ("moved", move["processed"], "to another queue, while workers ran"),
-        *(skipped or [("skipped by the move", 0, "no job was claimed meanwhile")]),
-        ("errored in the move", move["errored"], ""),
-        ("reprioritised", final.priority["processed"], "from priority 2 to 1"),
-        ("skipped by that operation", final.priority["skipped"], reasons),
+        ("failed", final.totals["failed"], "forged signatures, failed permanently"),
+        ("moved", final.move["processed"], "to another queue, while workers ran"),
+        ("skipped by the move", final.move["skipped"], "claimed first"),
+        ("errored in the move", final.move["errored"], ""),
+        ("restored", final.undo["processed"], "by the undo"),
         ("rescued", final.rescued, "attempts of the killed worker"),
         ("ran twice", final.ledger.handled_again, "killed before the result was stored"),
     ]
@@ -113,53 +90,33 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
     totals, endings, ledger = final.totals, final.endings, final.ledger
     done, failed = totals["completed"], totals["failed"]
     ended = endings.get("completed", 0) + endings.get("recorded", 0)
-    jobs_words = (
-        f"every job is accounted for: {done:,} completed + {failed:,} failed = {final.enqueued:,} "
-        "enqueued"
-    )
-    attempts_words = (
-        f"every attempt ended once: {ended:,} completed + {failed:,} failed + {final.retried:,} "
-        f"retried + {final.rescued:,} rescued = {totals['attempts']:,} started"
-    )
-    stamps = (totals["stamped_queue"], totals["stamped_priority"])
-    held = final.held_when_killed
+    moved, restored = final.move["processed"], final.undo["processed"]
+    attempts, twice = totals["attempts"], ledger.handled_again
+    stayed, held = totals["in_slow_queue"], final.held_when_killed
     return [
         (
-            jobs_words,
+            f"{final.enqueued:,} jobs: {done:,} completed, {failed:,} failed as forged, none lost",
             done + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
         ),
         (
-            attempts_words,
-            ended + failed + final.retried + final.rescued == totals["attempts"] and ended == done,
-        ),
-        _adds_up("move", final.move),
-        _adds_up("priority change", final.priority),
-        (
-            f"moved jobs record their original queue: {stamps[0]:,}",
-            stamps[0] == final.move["processed"],
+            f"{attempts:,} attempts: {final.retried:,} retried, each ended exactly once",
+            ended + failed + final.retried + final.rescued == attempts and ended == done,
         ),
         (
-            f"reprioritised jobs record their original priority: {stamps[1]:,}",
-            stamps[1] == final.priority["processed"],
+            f"{moved:,} moved jobs: {restored:,} moved back, {stayed:,} ran in the slow queue",
+            moved == restored + stayed and _adds_up(final.move) and _adds_up(final.undo),
         ),
         # More if the machine was so slow that a running worker was declared dead.
-        (f"all {held:,} jobs of the killed worker were rescued", final.rescued >= held),
+        (f"{held:,} jobs of the killed worker were rescued", final.rescued >= held),
         (
-            f"the handlers' records match: {ledger.handled:,} handled, {ledger.refused:,} refused",
+            f"the handlers' own records agree: {ledger.handled:,} handled, {twice:,} of them twice",
             ledger.handled == done and ledger.refused == failed == final.forged,
         ),
     ]
 
 
-def _adds_up(name: str, row: Row) -> tuple[str, bool]:
-    parts = (row["processed"], row["skipped"], row["errored"])
-    by_reason = sum(_skipped(row).values())
-    words = (
-        f"the {name} is accounted for: {parts[0]:,} done + {parts[1]:,} skipped + {parts[2]:,} "
-        f"errored = {row['total_matched']:,} matched"
-    )
-    return words, sum(parts) == row["total_matched"] and by_reason == row["skipped"]
-
-
-def _skipped(row: Row) -> dict[str, int]:
-    return dict((row["totals"] or {}).get("skipped") or {})
+def _adds_up(row: Row) -> bool:
+    """Return whether an operation accounts for each job, with a reason for each skipped one."""
+    by_reason = sum(((row["totals"] or {}).get("skipped") or {}).values())
+    accounted = row["processed"] + row["skipped"] + row["errored"]
+    return bool(accounted == row["total_matched"] and by_reason == row["skipped"])

@@ -22,12 +22,11 @@ _ledger: Final = Ledger(Path(os.environ[load.LEDGER_VARIABLE]))
 
 
 async def handle(job: Job[dict[str, Any]]) -> RetryAfter | None:
-    """Check the signature of a delivery, and add it to the statistics of its repository."""
+    """Check the signature of a delivery."""
     body = load.canonical(job.args)
-    repository = load.repository_of(job.tags)
     signature = str(job.metadata[load.SIGNATURE_KEY])
     if not hmac.compare_digest(signature, load.sign(body, _secret)):
-        _ledger.write(job.id, REFUSED, repository, len(body))
+        _ledger.write(job.id, REFUSED)
         raise TerminalError("the signature doesn't match the body")
     match load.trouble(job.metadata[load.DELIVERY_KEY]) if job.attempt == 1 else Trouble.NONE:
         case Trouble.FAILS_ONCE:
@@ -35,7 +34,7 @@ async def handle(job: Job[dict[str, Any]]) -> RetryAfter | None:
         case Trouble.BUSY:
             return RetryAfter(BUSY_DELAY_S)
     await asyncio.sleep(_pace_s)  # a real handler would wait for a service here
-    _ledger.write(job.id, HANDLED, repository, len(body))
+    _ledger.write(job.id, HANDLED)
     return None
 
 

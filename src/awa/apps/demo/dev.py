@@ -16,7 +16,7 @@ from typing import Any, Final
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.demo.load import PACE_VARIABLE, QUEUE, due, jobs, seed
+from awa.apps.demo.load import PACE_VARIABLE, QUEUE, Trouble, due, jobs, trouble
 from awa.apps.demo.night import Night
 from awa.apps.demo.processes import Children
 from awa.core.db import run
@@ -25,7 +25,12 @@ from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.errors import AwaError
 from awa.core.tasks.prepare import WORKFLOW_KEY
 
-WIDTH: Final = 4
+WIDTH: Final = 10
+MAIL_QUEUE: Final = "newsletter"
+# The incident: a producer has misspelled the queue, so no worker runs these jobs.
+MISSPELLED_QUEUE: Final = "newsleter"
+MAILS: Final = 600
+MAILS_PER_MINUTE: Final = 120
 PACE_S: Final = 0.05
 POLL_INTERVAL_S: Final = 0.5
 START_MAX_S: Final = 60.0
@@ -54,22 +59,34 @@ async def run_dev(
     """Run until cancelled. If a process ends by itself, raises AwaError with the end of its log."""
     async with AsyncClient(url) as client:
         await client.migrate()
-        async with client.connection() as conn:
-            seeded = await seed(conn, SECRET)
+        seeded = await _seed(client)
         options: Any = {"queue": QUEUE, "priority": 1, "metadata": {WORKFLOW_KEY: True}}
         workflow = await client.insert({"version": "2.4.0"}, kind="release", **options)
         with closing(Children(url, SECRET, folder, **{PACE_VARIABLE: str(PACE_S)})) as children:
-            work = ("worker", "run", "awa.apps.demo.dev_worker:client", f"--queue={QUEUE}={WIDTH}")
-            pid = children.start("worker", *work)
+            queues = (f"--queue={queue}={WIDTH}" for queue in (QUEUE, MAIL_QUEUE))
+            pid = children.start(
+                "worker", "worker", "run", "awa.apps.demo.dev_worker:client", *queues
+            )
             server = {} if port is None else await _serve(port, children)
             address, token, link = map(server.get, ("url", "token", "login_url"))
             announce(Running(url, address, address, token, link, seeded, pid, workflow.id))
-            endless = jobs(SECRET.encode(), QUEUE, count())
+            genuine = (number for number in count() if trouble(number) is not Trouble.FORGED)
+            endless = jobs(SECRET.encode(), QUEUE, genuine)
             while True:
                 children.check()
                 async with client.connection() as conn:
                     await enqueue_many(conn, list(islice(endless, due(time()))))
                 await asyncio.sleep(POLL_INTERVAL_S)
+
+
+async def _seed(client: AsyncClient) -> int:
+    """Stage the incident in an empty database. Returns the number of its jobs."""
+    async with client.connection() as conn:
+        if await run.value(conn, "demo/any_job"):
+            return 0
+    await client.set_queue_limits(MAIL_QUEUE, rate_limit=MAILS_PER_MINUTE, rate_period_seconds=60)
+    mails = [{"to": f"reader{number}@example.org"} for number in range(MAILS)]
+    return len(await client.insert_many(mails, kind="send_newsletter", queue=MISSPELLED_QUEUE))
 
 
 async def run_night(

@@ -1,4 +1,4 @@
-"""The worker of `awa dev`: the handlers of the demo, two schedules and a workflow."""
+"""The worker of `awa dev`: the handlers of the demo, a newsletter, two schedules and a workflow."""
 
 import asyncio
 from datetime import timedelta
@@ -17,6 +17,12 @@ TEST_FILES: Final = 60
 WORK_S: Final = 0.5
 
 log = Log("awa.dev")
+
+
+@client.task
+async def send_newsletter(to: str) -> None:
+    """Take as long as a mail server."""
+    await asyncio.sleep(WORK_S)
 
 
 @client.task(dict, kind=KIND)

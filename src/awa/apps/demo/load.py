@@ -8,9 +8,8 @@ import gzip
 import hashlib
 import hmac
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import cache
 from importlib.resources import files
@@ -18,17 +17,11 @@ from typing import Any, Final
 
 import orjson
 
-from awa.core.db import run
-from awa.core.db.run import Connection
-from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.tasks.prepare import NewJob
-from awa.dead_letters import service as dead_letters
 
 DATA_FILE: Final = "github-webhooks.ndjson.gz"
 SIGNATURE_KEY: Final = "signature"
 DELIVERY_KEY: Final = "delivery"
-REPOSITORY_TAG: Final = "repo:"
-NO_REPOSITORY: Final = "(no repository)"
 
 _WRONG_SECRET: Final = b"not the secret that was agreed on"
 
@@ -100,12 +93,6 @@ def jobs(secret: bytes, queue: str, numbers: Iterable[int]) -> Iterator[NewJob]:
         yield NewJob(delivery.args_json, options)
 
 
-def repository_of(tags: Sequence[str]) -> str:
-    """Return the repository of a delivery, from its tag."""
-    found = (tag for tag in tags if tag.startswith(REPOSITORY_TAG))
-    return next(found, NO_REPOSITORY).removeprefix(REPOSITORY_TAG)
-
-
 def _delivery(line: bytes) -> Delivery:
     document = orjson.loads(line)
     body = document["args"]
@@ -117,7 +104,8 @@ LEDGER_VARIABLE: Final = "AWA_DEMO_LEDGER"
 PACE_VARIABLE: Final = "AWA_DEMO_PACE_S"
 
 QUEUE: Final = "webhooks"
-BUSY_REPOSITORY: Final = "repo:Codertocat/Hello-World"
+FLOOD: Final = "repo:Codertocat/Hello-World"
+URGENT_KINDS: Final = "security_advisory."
 
 # The time that the first worker would need for everything. Most jobs still wait when they are
 # moved, whatever the size of the demo and the speed of the machine.
@@ -128,7 +116,7 @@ FIRST_WORKER_S: Final = 50.0
 class Plan:
     """The size of the demo: 200 rounds of 255 deliveries are 51,000 jobs."""
 
-    rounds: int = 200
+    rounds: int
 
     @property
     def total(self) -> int:
@@ -148,39 +136,18 @@ class Plan:
         """Return for how long each handler of the first worker waits."""
         return self.width * FIRST_WORKER_S / self.total
 
-    def matching(self, tag: str) -> int:
-        """Return how many jobs have a tag."""
-        return self.rounds * sum(tag in delivery.tags for delivery in deliveries())
+    @property
+    def flood(self) -> int:
+        return self.rounds * sum(FLOOD in one.tags for one in deliveries())
 
+    @property
+    def urgent(self) -> int:
+        return self.rounds * sum(one.kind.startswith(URGENT_KINDS) for one in deliveries())
 
-WAITING_QUEUE: Final = "backlog"
-WORKED_JOBS: Final = 1_000
-WAITING_JOBS: Final = 2_000
-SCHEDULED_JOBS: Final = 50
-
-
-async def seed(conn: Connection, secret: str) -> int:
-    """Add jobs to an empty database. Returns how many.
-
-    A worker serves `webhooks`. Nobody serves `backlog`, so its jobs can be moved, reprioritised or
-    cancelled.
-    """
-    if await run.value(conn, "demo/any_job"):
-        return 0
-    now = datetime.now(UTC)
-    worked = list(jobs(secret.encode(), QUEUE, range(WORKED_JOBS)))
-    others = range(WORKED_JOBS, WORKED_JOBS + WAITING_JOBS + SCHEDULED_JOBS)
-    waiting = list(jobs(secret.encode(), WAITING_QUEUE, others))
-    for number, job in enumerate(waiting):
-        if number < WAITING_JOBS:
-            job.options["priority"] = 1 + number % 4
-        else:
-            job.options["run_at"] = now + timedelta(minutes=5 * (number - WAITING_JOBS + 1))
-    async with conn.transaction():
-        await dead_letters.enable(conn, QUEUE, enabled=True)
-        await enqueue_many(conn, worked)
-        await enqueue_many(conn, waiting)
-    return len(worked) + len(waiting)
+    def numbers(self) -> list[int]:
+        """Return the numbers of all deliveries: the flood, the urgent ones, and the others."""
+        ranks = [(FLOOD not in d.tags, not d.kind.startswith(URGENT_KINDS)) for d in deliveries()]
+        return sorted(range(self.total), key=lambda number: ranks[number % len(ranks)])
 
 
 MEAN_JOBS: Final = 8

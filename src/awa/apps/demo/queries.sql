@@ -24,17 +24,24 @@ SELECT outcome::text AS outcome, sum(jobs)::bigint AS attempts
 -- Returns the number of jobs by state and queue, from the jobs themselves.
 -- index: that of awa.jobs
 -- bound: all jobs stored
+-- params: slow (the queue to which the flood was moved)
 SELECT count(*) AS jobs,
        count(*) FILTER (WHERE j.state = 'completed') AS completed,
        count(*) FILTER (WHERE j.state = 'failed') AS failed,
        count(*) FILTER (WHERE j.state NOT IN ('completed', 'failed')) AS elsewhere,
        coalesce(sum(j.attempt), 0)::bigint AS attempts,
-       count(*) FILTER (WHERE j.metadata ? '_awa_original_queue') AS stamped_queue,
-       count(*) FILTER (WHERE j.metadata ? '_awa_original_priority') AS stamped_priority,
+       count(*) FILTER (WHERE j.queue = %(slow)s) AS in_slow_queue,
        coalesce(sum(e.rescued), 0)::bigint AS rescued
   FROM awa.jobs j
   LEFT JOIN LATERAL (SELECT count(*) FILTER (WHERE x ->> 'kind' = 'RuntimeLost') AS rescued
                        FROM jsonb_array_elements(j.errors) x) e ON j.errors <> '[]'
+
+
+-- name: demo_urgent
+-- Counts the urgent jobs that have started.
+-- bound: all jobs stored
+-- params: prefix (of their kinds)
+SELECT count(*) AS jobs FROM awa.jobs j WHERE starts_with(j.kind, %(prefix)s) AND j.attempt > 0
 
 
 -- name: open_jobs
