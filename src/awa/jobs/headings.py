@@ -53,8 +53,8 @@ def matches(matching: Count | None) -> str:
 def applying(
     listed: Collection[str], counts: Mapping[str, Count], matching: Count | None
 ) -> dict[str, str]:
-    """Return the common kinds that can change some matches, likeliest first, each with words for
-    the matches that it would change: "30 of 538 matches".
+    """Return the common kinds that can change some matches, each with words for the matches that it
+    would change: "30 of 538 matches".
     """
     states = {*listed, *(state for state, count in counts.items() if count.jobs)}
     words = {}

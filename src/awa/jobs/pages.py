@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
+from urllib.parse import parse_qs
 
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import JSONResponse
@@ -124,6 +125,9 @@ async def suggestions(request: Request, field: str = "") -> Response:
     if field in search_values.STORED_FIELDS:
         stored = await search_values.stored_values(target_of(request, Use.SEARCH), field)
         values = [search_words.quoted(value) for value in stored]
+    elif field in ("arg", "in"):
+        paths = await search_values.argument_paths(target_of(request, Use.SEARCH))
+        values = [f"{path}=" for path in paths if search_words.quoted(path) == path]
     return JSONResponse([(value, "") for value in values])
 
 
@@ -241,7 +245,7 @@ def _action(path: str) -> Callable[[Change], None]:
                 return await _job_page(
                     request, number, status=status, refusal=refusal, payload=typed.strip()
                 )
-            return go_to(request, job_url(request, number), notice=notice)
+            return go_to(request, job_url(request, number, q=_search_of(request)), notice=notice)
 
     return add
 
@@ -347,6 +351,7 @@ async def _job_page(
         workflow=workflow,
         parent=workflows.parent_of(job),
         steps_cursor=steps,
+        found_by=_search_of(request),
         typed_payload=payload,
         marks=MARKS,
         operation_result=batch.result,
@@ -358,6 +363,13 @@ async def _job_page(
         refusal=console.sentence(refusal.message) if refusal else None,
         refusal_hint=console.sentence(refusal.hint) if refusal and refusal.hint else "",
     )
+
+
+def _search_of(request: Request) -> str:
+    """Return the search that found a job. A form's search is that of the page that sent it."""
+    if request.method == "GET":
+        return request.query_params.get("q", "")
+    return parse_qs(request.headers.get("referer", "").partition("?")[2]).get("q", [""])[0]
 
 
 def _payload(form: Form) -> Any:

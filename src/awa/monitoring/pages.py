@@ -2,12 +2,14 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from difflib import get_close_matches
 from typing import Any
 
 from fastapi import APIRouter, Request, Response
 from markupsafe import Markup
 
 from awa import batch, rules, timeline
+from awa.core.db import run
 from awa.core.engine.working import runtimes
 from awa.core.units import formatting
 from awa.monitoring.api import overview
@@ -92,6 +94,8 @@ async def overview_page(request: Request) -> Response:
     async with reading(request) as conn:
         breaker_fits = await rules.breaker_fits(conn)
         crashes = await crash_findings.count(conn)
+        stale = {"stale_s": served(request).settings.stale_after_s}
+        (workers,) = await run.rows(conn, "monitoring/runtime_counts", stale)
     return render(
         request,
         "monitoring/overview.html",
@@ -99,6 +103,7 @@ async def overview_page(request: Request) -> Response:
         in_numbers=in_numbers,
         breaker_fits=breaker_fits,
         crashes=crashes,
+        similar_queues=lambda name: get_close_matches(name, workers["served"]),
         severity_of={finding.code: finding.severity for finding in seen["diagnosis"]["findings"]},
         operation_headline=batch.headline,
         waiting=seen["totals"]["available"],

@@ -129,8 +129,8 @@ PAGES: Final = (
     ("rules", "/rules", "Rules"),
     ("timeline", "/timeline", "Timeline"),
     ("dead-letters", "/dead-letters", "Dead letters"),
-    ("cron", "/cron", "Cron"),
-    ("runtimes", "/runtimes", "Runtimes"),
+    ("cron", "/cron", "Schedules"),
+    ("runtimes", "/runtimes", "Workers"),
 )
 
 

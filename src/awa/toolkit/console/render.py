@@ -79,6 +79,7 @@ _STROKES: Final = {
     "stop": '<rect x="4" y="4" width="8" height="8" rx="1"/>',
     "clock": '<circle cx="8" cy="8" r="5.8"/><path d="M8 4.8V8l2.2 1.6"/>',
     "retry": '<path d="M12.8 6.2A5.2 5.2 0 1 0 13.2 9"/><path d="M13.2 3v3.4H9.8"/>',
+    "rerun": '<path d="M2.5 3.5 7.5 8l-5 4.5zm6.5 0L14 8l-5 4.5z"/>',
     "move": '<path d="M2.5 5h8m-3-3 3 3-3 3M13.5 11h-8m3-3-3 3 3 3"/>',
     "priority": '<path d="M3 13V9m5 4V6m5 7V3"/>',
     "plus": '<path d="M8 3v10M3 8h10"/>',

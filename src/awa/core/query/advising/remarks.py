@@ -293,10 +293,14 @@ async def _unknown_argument(conn: Connection, path: str) -> _Unknown:
         return _Unknown()
     if exists[0]:
         return _Unknown([path], has_other_type=True)
+    return _Unknown([path], sorted(await known_arguments(conn) - {path}))
+
+
+async def known_arguments(conn: Connection) -> set[str]:
+    """Return the paths of the arguments of some jobs, except those inside hidden values."""
     texts = await _if_quick(conn, "advising/some_arguments", {}, NAMES_MAX_MS) or []
     mask = hidden_from_filters.get()
-    known = {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
-    return _Unknown([path], sorted(known - {path}))
+    return {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
 
 
 def _paths(args: object, depth: int = 3) -> Iterator[str]:

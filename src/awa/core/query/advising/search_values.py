@@ -6,7 +6,7 @@ from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, as_databases, gather
-from awa.core.query.advising.remarks import KNOWN_MAX_ROWS
+from awa.core.query.advising.remarks import KNOWN_MAX_ROWS, known_arguments
 from awa.core.query.searching.search_words import ALIASES, WORDS
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
@@ -35,3 +35,9 @@ async def stored_values(target: Connection | Databases, field: str) -> list[str]
     statement, params = f"advising/known_{field}s", {"max_rows": KNOWN_MAX_ROWS, "name": None}
     parts = await gather(as_databases(target), lambda _, conn: run.rows(conn, statement, params))
     return sorted({row["name"] for rows in parts.results.values() for row in rows})
+
+
+async def argument_paths(target: Connection | Databases) -> list[str]:
+    """Return the paths that can follow `arg:`."""
+    parts = await gather(as_databases(target), lambda _, conn: known_arguments(conn))
+    return sorted({path for paths in parts.results.values() for path in paths})

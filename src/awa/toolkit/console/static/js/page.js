@@ -59,6 +59,12 @@ const startTables = () => {
   onSwap(watch);
 };
 
+// On a phone, the current page and tab may be outside of their scrolling rows.
+for (const link of $$(".nav [aria-current], .tabs [aria-current]")) {
+  const [own, row] = [link, link.parentElement].map((one) => one.getBoundingClientRect());
+  link.parentElement.scrollLeft += own.left - row.left - (row.width - own.width) / 2;
+}
+
 startTables();
 startTheme();
 startTimes();
