@@ -44,6 +44,7 @@ from awa.rules.defining.actions import Expiry
 from awa.rules.reading.read import StoredRule
 from awa.rules.service import RuleJob, RulePreview
 from awa.toolkit.portal import Portal
+from awa.workflows.definition import NewCalls
 from awa.workflows.read import WorkflowDetail
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]: ...
@@ -519,6 +520,7 @@ class Client:
         max_steps: int = ...,
         max_bytes: int = ...,
         removed: Sequence[str] = ...,
+        new_calls: NewCalls = ...,
         **options: Unpack[TaskOptions[Any]],
     ) -> WorkflowDecorator: ...
     @property

@@ -13,6 +13,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine.concurrency_keys import admit_waiting
+from awa.core.engine.inserting.task_keys import follow_workers
 from awa.core.engine.maintaining import statistics_duty, stranded
 from awa.core.engine.maintaining.clock import DatabaseClock
 from awa.core.engine.maintaining.leases import ONCE, Duty
@@ -58,6 +59,7 @@ def duties(settings: Settings) -> list[Duty]:
         Duty("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
         Duty("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
         Duty("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
+        Duty("task-options", 10.0, ONCE, follow_workers),
         Duty("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
         statistics_duty.DUTY,
         Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
