@@ -31,7 +31,7 @@ class Rerun(Kind):
     summary = "Run the completed jobs of a search again."
     help_rank = 3
     verb = ("Rerun", "Rerunning", "copied")
-    icon = "retry"
+    icon = "rerun"
     effect = Effect.RERUNS
     after = values(
         state="'available'",
