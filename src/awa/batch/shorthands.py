@@ -27,7 +27,7 @@ class Shorthands(Generic[R]):
 
     def __getattr__(self, op_kind: str) -> Callable[..., R]:
         try:
-            fields = kinds.get(op_kind).model_fields
+            fields = kinds.get(op_kind).spec_fields()
         except ValidationError as problem:
             raise AttributeError(str(problem)) from None
 

@@ -37,6 +37,8 @@ class Case:
     """A text about the job. The case doesn't apply if it is null."""
     counts_others: bool = False
     """True if `detail` is a number of other jobs, and `{jobs}` their sum. It is never sampled."""
+    lists_details: bool = False
+    """True if `{detail}` is made from all different details, one on each line."""
     detail_in_words: Callable[[str], str] = str
     noun: str = "job"
     hint: str | None = None
@@ -47,6 +49,10 @@ class Case:
     """The search term that leaves out those jobs."""
     if_sets: tuple[str, ...] = ()
     """The case applies only if the change can set one of these columns."""
+    with_field: str | None = None
+    """The case applies only if the spec has this field. Its SQL can read the kind's parameters."""
+    without_field: str | None = None
+    """The case doesn't apply if the spec has this field."""
     has_search: bool = True
     """False if the jobs needn't have the tie before the change, so no term leaves them out."""
     needs_consent: bool = False

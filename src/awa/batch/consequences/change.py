@@ -87,6 +87,8 @@ class Change:
             if applied.case.in_rules in (None, self.is_rule)
             and applied.case.if_named in (None, self._names(applied.tie))
             and (not applied.case.if_sets or any(map(self._sets, applied.case.if_sets)))
+            and (applied.case.with_field is None or self._has(applied.case.with_field))
+            and not self._has(applied.case.without_field)
         ]
 
     @cached_property
@@ -131,6 +133,9 @@ class Change:
     def _sets(self, column: str) -> bool:
         """Return whether the spec has a new value for a column. An undo can restore any."""
         return self.filter is None or getattr(self.spec, column, None) is not None
+
+    def _has(self, field: str | None) -> bool:
+        return field is not None and getattr(self.spec, field, None) is not None
 
     def _names(self, tie: str) -> bool:
         """Return whether the jobs with this tie were selected explicitly."""

@@ -1,6 +1,7 @@
 """The rows of the table for jobs that are part of a larger piece of work."""
 
 from dataclasses import replace
+from shlex import quote
 from typing import Final
 
 from awa.batch.consequences.cases import (
@@ -13,6 +14,7 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.core.query.searching import search_text
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
 
@@ -49,6 +51,37 @@ _COMPENSATED: Final = Case(
     is_checked_by_kind=True,
     noun="workflow",
 )
+
+
+def _search_of_failed(kinds: str) -> str:
+    failed = {"kinds": sorted(set(kinds.splitlines())), "state": "failed"}
+    return quote(search_text.write(failed))
+
+
+_WORKFLOW_STAYS_FAILED: Final = Case(
+    "This includes {jobs} whose workflow has failed, and stays failed unless it is retried too. "
+    "Retrying a workflow also retries its children: awa bulk retry {detail}",
+    "$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) IS NULL",
+    detail="awa.failed_workflow_kind(j.id)",
+    lists_details=True,
+    detail_in_words=_search_of_failed,
+    hint=TIES["child"].sql,
+)
+
+
+def _not_cut(reason: str, text: str, noun: str = "workflow") -> Case:
+    return Case(
+        text,
+        f"(SELECT c.refusal FROM awa.cut_journal(j.id, %(from_step)s::text) c) = '{reason}'",
+        skips=reason,
+        is_checked_by_kind=True,
+        noun=noun,
+        hint="true",
+        with_field="from_step",
+        has_search=False,
+    )
+
+
 _CALLBACK_ENDS: Final = Case(
     "For {jobs}, an outside system has been asked to do work and to call back. That work isn't "
     "stopped, and its response will be lost.",
@@ -141,7 +174,17 @@ FLOWS: Final[dict[str, Row]] = {
                 " AND awa.closed_step_of(j.id) = 'workflow_cancelled'",
                 hint=TIES["child"].sql,
             ),
-            Case(_CHILDREN + "Their copies belong to no workflow.", COMPLETED),
+            _WORKFLOW_STAYS_FAILED,
+            Case(
+                _CHILDREN + "Their copies belong to no workflow.",
+                COMPLETED,
+                without_field="from_step",
+            ),
+            _not_cut(
+                "workflow_child",
+                "This skips {jobs} that a workflow has started. Rerun that workflow instead.",
+                noun="job",
+            ),
         ),
         RESTORES: _CHILD_REFUSED,
         EDITS: (
@@ -163,10 +206,27 @@ FLOWS: Final[dict[str, Row]] = {
                 _JOURNALS + "Each copy has a new journal, and runs all steps again.",
                 COMPLETED,
                 noun="workflow",
+                without_field="from_step",
+            ),
+            _not_cut("step_not_found", "This skips {jobs} without that step.", noun="job"),
+            _not_cut("children_open", "This skips {jobs} whose children haven't all ended."),
+            _not_cut(
+                "step_overlaps",
+                "This skips {jobs} whose journal doesn't say whether a timeout or another branch "
+                "had ended before that step.",
             ),
         ),
         RESTORES: (_COMPENSATED,),
         EDITS: (
+            Case(
+                "This skips {jobs} not known as a workflow. A workflow that was enqueued without "
+                "its Python task is known after its first attempt.",
+                instead_of_tie="(j.metadata ? '_awa_workflow') IS NOT TRUE",
+                skips="not_a_workflow",
+                with_field="signal",
+                has_search=False,
+                in_rules=False,
+            ),
             Case(
                 "This skips {jobs} with a journal.",
                 "$tie AND n.has_new_args",

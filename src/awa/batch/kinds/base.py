@@ -11,6 +11,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeVar
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
 from pydantic import ValidationError as PydanticError
+from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 
 from awa.batch.kinds.changes import Changes
@@ -234,7 +235,7 @@ class Kind(BaseModel):
 
     def to_json(self) -> dict[str, Any]:
         """Return the spec as it is stored, without the fields that were left out."""
-        return self.model_dump(mode="json", exclude_none=True)
+        return self.model_dump(mode="json", exclude_none=True, by_alias=True)
 
     def command(self, jobs: int | None) -> str:
         """Return the operation as a command: "Move 47,000 jobs to escalations"."""
@@ -249,9 +250,14 @@ class Kind(BaseModel):
         return f"{self.verbs[2]} {self.target()}".rstrip()
 
     @classmethod
+    def spec_fields(cls) -> dict[str, FieldInfo]:
+        """Return the fields by their name in a spec, which differs if a kind's attribute has it."""
+        return {field.alias or name: field for name, field in cls.model_fields.items()}
+
+    @classmethod
     def example(cls) -> dict[str, Any]:
         """Return a spec that shows every field that has an example."""
-        fields = cls.model_fields.items()
+        fields = cls.spec_fields().items()
         return {name: field.examples[0] for name, field in fields if field.examples}
 
     @classmethod
@@ -274,7 +280,7 @@ class Kind(BaseModel):
             return validate(given)
         except PydanticError as error:
             shown = not cls.changes_args  # arguments may be secrets
-            problems = field_problems(error.errors(), cls.model_fields, show_values=shown)
+            problems = field_problems(error.errors(), cls.spec_fields(), show_values=shown)
             raise invalid_fields("spec", problems) from None
 
     @classmethod

@@ -20,7 +20,7 @@ class Effect(Flag):
     RESTORES = auto()
     """Stopped jobs wait again, as they did before."""
     EDITS = auto()
-    """Jobs get other values."""
+    """Jobs get other values, or a signal."""
     MOVES = auto()
     """Jobs get another queue or priority."""
     TIMES = auto()

@@ -11,6 +11,42 @@ SELECT r.*
                                    %(spread_s)s::float8, p.done, p.total, p.started_at) r
 
 
+-- name: rerun_from_step
+-- As rerun, for workflows whose copies keep the journal before a step.
+-- moves: nothing -> available | scheduled
+-- params: from_step, and those of rerun
+SELECT r.*
+  FROM (SELECT ARRAY(SELECT i.id FROM picked k, unnest(k.items) i(id)
+                      WHERE i.id NOT IN (SELECT id FROM drifted)) AS items) s
+ CROSS JOIN progress p
+ CROSS JOIN LATERAL awa.rerun_workflows(
+       s.items, %(from_step)s::text, %(to_queue)s::text, %(to_priority)s::int,
+       %(spread_s)s::float8, p.done, p.total, p.started_at) r
+
+
+-- name: steps_at_cut
+-- Returns the names of the steps of the first matching workflows in their order, with what a rerun
+-- from a step does with them: kept, again, or signal if it waits again. Null if it skips them.
+-- index: that of {jobs}; those of awa.cut_journal
+-- bound: the journals of max_jobs jobs
+-- params: from_step, max_jobs, and those of the filter
+WITH cuts AS MATERIALIZED (
+    SELECT k.id, c.refusal, c.kept
+      FROM (SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
+             LIMIT %(max_jobs)s) k,
+           awa.cut_journal(k.id, %(from_step)s::text) c
+)
+SELECT awa.step_name(s.key) AS name, count(DISTINCT c.id) AS workflows,
+       CASE WHEN c.refusal IS NOT NULL THEN NULL WHEN s.id = ANY (c.kept) THEN 'kept'
+            WHEN s.type = 'signal' THEN 'signal' ELSE 'again' END AS fate,
+       (SELECT count(*) FROM cuts WHERE refusal IS NULL) AS copies,
+       (SELECT count(*) FROM cuts) AS examined
+  FROM cuts c CROSS JOIN LATERAL (
+       SELECT x.id, x.key, x.type, row_number() OVER (ORDER BY x.id) AS no FROM awa.workflow_steps x
+        WHERE x.workflow_id = c.id AND awa.is_step(x.type, x.function)) s
+ GROUP BY 1, 3 ORDER BY min(s.no), 1
+
+
 -- name: undo_rerun
 -- Cancels the selected copies that haven't started.
 -- moves: available | scheduled -> cancelled

@@ -122,7 +122,7 @@ async def _read(
         kept=sql.SQL(_kept() if jobs.before_comparison else ""),
         details=sql.SQL(details),
         counts=sql.SQL(", ".join(map(_total, numbers, cases))),
-        examples=sql.SQL(", ".join(f"min(case_{number})" for number in numbers)),
+        examples=sql.SQL(", ".join(map(_example, numbers, cases))),
     )
     (row,) = await run.rows_of(conn, statement, {**jobs.params, "step": step})
     return list(map(Counted, cases, row["jobs"], row["details"]))
@@ -132,6 +132,12 @@ def _total(number: int, applied: Applied) -> str:
     if applied.case.counts_others:
         return f"coalesce(sum(case_{number}::int), 0)"
     return f"count(case_{number})"
+
+
+def _example(number: int, applied: Applied) -> str:
+    if applied.case.lists_details:
+        return f"string_agg(DISTINCT case_{number}, chr(10))"
+    return f"min(case_{number})"
 
 
 def _kept() -> str:

@@ -28,10 +28,11 @@ def _added_up(counted: Iterable[Counted]) -> list[Counted]:
     totals: dict[Applied, Counted] = {}
     for part in counted:
         total = totals.get(part.applied, Counted(part.applied, 0))
+        details = [detail for detail in (total.detail, part.detail) if detail]
         totals[part.applied] = replace(
             total,
             jobs=total.jobs + part.jobs,
-            detail=total.detail or part.detail,
+            detail="\n".join(details if part.applied.case.lists_details else details[:1]),
             is_estimate=total.is_estimate or part.is_estimate,
         )
     return list(totals.values())

@@ -15,7 +15,8 @@ LANGUAGE sql IMMUTABLE AS $$
                    (SELECT jsonb_object_agg(k, '(erased)'::text) FROM jsonb_object_keys(
                         CASE jsonb_typeof(f.value) WHEN 'object' THEN f.value END) k),
                    '["(erased)"]')
-               WHEN f.key IN ('reason', 'tags') OR f.key = ANY (awa.filter_fields('personal'))
+               WHEN f.key IN ('reason', 'tags', 'payload')
+                    OR f.key = ANY (awa.filter_fields('personal'))
                    THEN CASE jsonb_typeof(f.value) WHEN 'array' THEN '["(erased)"]'::jsonb
                                                    ELSE '"(erased)"' END
                ELSE f.value END), '{}')

@@ -255,6 +255,16 @@ FIELDS: Final[dict[str, FilterField]] = {
         rule_type="boolean",
         topic="workflow",
     ),
+    # A workflow that was cancelled during its wait still has it in its metadata.
+    "awaits": FilterField(
+        "(j.metadata -> '_awa_awaits' -> 'signals' ? $value::text"
+        " AND j.state NOT IN ('completed', 'failed', 'cancelled')) IS TRUE",
+        "that wait for the signal {}",
+        Word("awaits", "text", "awaits:approved", "that are workflows waiting for this signal"),
+        Trait.PERSONAL | Trait.IN_URL,
+        refusal=_WHEN_DUE,
+        topic="an awaited signal",
+    ),
     "ties": _ties(f"{_TIES} @> $value::text[]"),
     "ties_none": _ties(f"cardinality({_TIES}) = 0"),
     "parent_id": FilterField(

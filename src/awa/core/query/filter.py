@@ -207,6 +207,7 @@ class JobFilter(BaseModel):
     dlq_at_lt: Moment | None = None
     workflow_id: JobId | None = None
     is_workflow: bool | None = None
+    awaits: Kind | None = None
     anywhere: Needle | None = None
     release: Release | None = None
     parent_id: JobId | None = None

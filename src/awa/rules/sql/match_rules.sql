@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION awa.filter_fields(p_set text) RETURNS text[]
 LANGUAGE sql IMMUTABLE RETURN CASE p_set
     -- generated: field_sets
     WHEN 'all' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'attempt_gte',
-        'attempt_lt', 'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys',
+        'attempt_lt', 'awaits', 'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys',
         'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'error_contains', 'error_fingerprint', 'exclude', 'failed_at_gte', 'failed_at_lt',
         'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in', 'is_workflow', 'kind',
@@ -14,7 +14,7 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'queues', 'release', 'run_at_gte', 'run_at_lt', 'running_since_gte', 'running_since_lt',
         'state', 'states', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties',
         'ties_none', 'workflow_id']
-    WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match',
+    WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'awaits',
         'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys', 'error_contains', 'tag',
         'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
     WHEN 'excludes' THEN ARRAY['exclude', 'tags_none']
@@ -22,11 +22,11 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'states', 'ties', 'ties_none']
     WHEN 'not_waiting' THEN ARRAY['dlq_at_gte', 'dlq_at_lt', 'dlq_reason', 'finalized_at_gte',
         'finalized_at_lt', 'running_since_gte', 'running_since_lt']
-    WHEN 'not_in_rules' THEN ARRAY['anywhere', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
+    WHEN 'not_in_rules' THEN ARRAY['anywhere', 'awaits', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'failed_at_gte', 'failed_at_lt', 'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in',
         'near_matches', 'parent_id', 'release', 'running_since_gte', 'running_since_lt', 'state',
         'states']
-    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'near_matches', 'parent_id', 'release']
+    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'awaits', 'near_matches', 'parent_id', 'release']
     WHEN 'not_in_exclusions' THEN ARRAY['exclude', 'is_workflow', 'large_args', 'near_matches',
         'tag', 'tags_all', 'tags_any', 'tags_none', 'ties', 'ties_none']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'checkpointed', 'child',

@@ -152,3 +152,19 @@ BEGIN
      WHERE EXISTS (SELECT FROM awa.finished_jobs f
                     WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);
 END $$;
+
+-- Returns the kind of the workflow to retry instead of a failed or cancelled child: the highest
+-- above it that has failed without handling the failure below. Null if there is none.
+-- index: both of workflow_steps; finished_jobs primary key
+-- bound: the failed workflows above the job
+CREATE OR REPLACE FUNCTION awa.failed_workflow_kind(p_id bigint) RETURNS text
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (SELECT coalesce(awa.failed_workflow_kind(w.job_id), w.kind)
+              FROM awa.finished_jobs c
+              JOIN awa.workflow_steps s ON s.id = c.parent_step
+              JOIN awa.finished_jobs w ON w.job_id = s.workflow_id
+             WHERE c.job_id = p_id AND nullif(w.state, 'failed') IS NULL
+               AND NOT EXISTS (SELECT FROM awa.workflow_steps h
+                                WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!'));
+END $$;

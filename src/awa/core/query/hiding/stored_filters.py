@@ -46,10 +46,13 @@ def masked_filter(given: Any, mask: Mask) -> Any:
 
 
 def masked_spec(spec: Any, mask: Mask | None = None) -> Any:
-    """Return a spec with hidden secrets in the arguments that it sets."""
+    """Return a spec with hidden secrets in the arguments that it sets, or in its signal."""
     mask = mask or hidden_in_output.get()
     if not isinstance(spec, dict):  # submitted with SQL, and too deep to parse
         return mask.value(spec)[0]
+    if "payload" in spec:  # the name of a signal counts as that of a field
+        is_hidden = mask.hides(str(spec.get("name")))
+        spec = spec | {"payload": MASKED if is_hidden else mask.value(spec["payload"])[0]}
     return spec | {"set": mask.value(spec["set"])[0]} if "set" in spec else spec
 
 

@@ -5,8 +5,8 @@ import { lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
 const SEARCH_PASTE_MAX_CHARS = 200;
-// The new values of arguments may be secrets, and must stay out of URLs.
-const COUNTED_FIELDS = /^(q$|op_kind$|(?!edit_args\.set$)\w+\.)/;
+// The new values of arguments and payloads may be secrets, and must stay out of URLs.
+const COUNTED_FIELDS = /^(q$|op_kind$|(?!edit_args\.set$|signal\.payload$)\w+\.)/;
 
 const form = $("#operation");
 const search = $("#q");

@@ -1,0 +1,24 @@
+"""Count the workflows that `awaits:` leaves out, because they may not have reached their wait."""
+
+from awa.batch.kinds.base import Kind
+from awa.batch.selecting.candidates import count_of, matching
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.units.formatting import quantity
+
+
+async def warnings(conn: Connection, spec: Kind, given: JobFilter, max_ms: int) -> list[str]:
+    """Return the sentence about the workflows that match all other terms, if there are any."""
+    if given.awaits is None:
+        return []
+    exclude = [*(given.exclude or ()), {"awaits": given.awaits}]
+    others = given.model_copy(update={"awaits": None, "is_workflow": True, "exclude": exclude})
+    jobs = matching(spec, others)
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        count = count_of(await jobs.read(conn, jobs.counts))[0].jobs
+    text = (
+        f"The term awaits: leaves out {quantity(count, 'open workflow')} not waiting for "
+        f"{given.awaits} now. Some may not have reached that wait yet. To include them, remove "
+        "the term."
+    )
+    return [text] if count else []
