@@ -52,6 +52,7 @@ class Finding:
     job_id: int | None = None
     rule_id: str | None = None
     offer: Offer | None = None
+    workflow_kind: str | None = None  # of the workflows to retry instead of their failed children
     since: str | None = None  # when a rule came into force for the value, in ISO 8601
 
     @property

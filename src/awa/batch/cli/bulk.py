@@ -83,6 +83,8 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         out = Output(as_json=options_of(context).as_json)
         choice = given.pop("dead_letters", None)
         chosen = letters.chosen_kind(kind, choice, given)
+        if kind.name == "signal" and given["spec_name"] is None and as_json.spec is None:
+            words, given["spec_name"] = _split_signal(words or [])
         spec = _spec(out, chosen, given, as_json.spec, flags.reason)
         selected = with_list(context, _filter(context, words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
@@ -101,6 +103,14 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
     return with_flags(with_parameters(change, [context, words, *own, *shared]))
 
 
+def _split_signal(words: list[str]) -> tuple[list[str], list[str]]:
+    """Return the search, and the last word as the name of a signal."""
+    if not words or re.search(r"[:\s]", words[-1]):
+        hint = "put it after the search; if it has a colon or a space, pass it with --name"
+        raise wrong("--name", "the name of the signal is missing", hint)
+    return words[:-1], words[-1:]
+
+
 def _filter(context: typer.Context, words: list[str] | None, text: str | None) -> JobFilter:
     if text is None:
         return read_search(context, words)
@@ -116,7 +126,7 @@ def _spec(
     if text is not None:
         if any(given.values()):
             raise wrong("--spec", "--spec can't be combined with the options of the change")
-        return checked_object(text, "--spec", kind.model_fields, kind.parse).to_json()
+        return checked_object(text, "--spec", kind.spec_fields(), kind.parse).to_json()
     spec = read_spec(kind, given, reason)
     for option in options_of_kind(kind):
         if option.form == "time" and option.field in spec:
@@ -137,6 +147,8 @@ def _help(kind: type[Kind]) -> str:
 
 def _example(kind: type[Kind]) -> str:
     """Return a command with the first option of the change, if that has an example."""
+    if kind.name == "signal":
+        return "$ awa bulk signal 'kind:order awaits:approved' approved"
     words = ["awa", "bulk", command_name(kind.name), "kind:send_newsletter"]
     values = kind.example() | {"run_at": "tomorrow 09:00"}
     for option in options_of_kind(kind)[:1]:

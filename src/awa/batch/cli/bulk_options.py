@@ -19,7 +19,7 @@ from awa.core.errors import invalid_field
 from awa.core.json import loads_strictly
 from awa.core.logs import Log
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.values import future_time, seconds, wrong
+from awa.toolkit.cli.values import future_time, json_value, seconds, wrong
 
 _FRACTION: Final = re.compile(r"-?(0|[1-9][0-9]*)(?=[.eE])(\.[0-9]+)?([eE][-+]?[0-9]{1,3})?")
 _MORE_PAIRS: Final = re.compile(r"[,\n]\s*[^\s=,]+\s*=")
@@ -34,6 +34,7 @@ _FORMS: Final[dict[str, tuple[Any, str | None, str]]] = {
     "string": (list[str] | None, "NAME", ""),
     "limit": (list[str] | None, "N|none", ""),
     "per": (list[str] | None, "VALUE", "Such as arg:product or tag:order."),
+    "payload": (list[str] | None, "JSON", "Any JSON value, or @file."),
     "choice": (list[str] | None, "CHOICE", ""),
     "duration": (list[str] | None, "DURATION", "Such as 10m or 1h30m."),
     "time": (list[str] | None, "TIME", "Such as 'tomorrow 09:00', 18:00 or 2h, in local time."),
@@ -98,6 +99,8 @@ class SpecOption:
                 return seconds(given, name)
             case "limit":
                 return self.kind.parse_form({self.field: given}).to_json()[self.field]
+            case "payload":
+                return json_value(given, name)
             case "time":
                 return future_time(given, name, now).isoformat()
             case "object" if any(_MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(given)):
@@ -114,6 +117,8 @@ class SpecOption:
     def write(self, value: Any) -> Any:
         """Return what the option must receive for a value of the field, as input for `read`."""
         match value:
+            case _ if self.form == "payload":
+                return [json.dumps(value, ensure_ascii=False)]
             case None:
                 return ["none"]
             case bool() | list():

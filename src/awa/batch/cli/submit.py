@@ -370,5 +370,5 @@ def _parse(
     kind = kinds.get(op_kind)
     filter_ = checked_object(filter_text, "--filter", JobFilter.model_fields, JobFilter.parse)
     filter_ = with_list(context, filter_, listed)
-    spec = checked_object(spec_text, "--spec", kind.model_fields, kind.parse)
+    spec = checked_object(spec_text, "--spec", kind.spec_fields(), kind.parse)
     return ParsedOperation.parse(op_kind, filter_, spec.to_json())

@@ -27,8 +27,8 @@ RATE_FIELD: Final = "max_rows_per_second"
 PRIORITY_FIELD: Final = "priority"
 TRIAL_FIELDS: Final = ("trial", "min_success")
 OTHER_JOBS_FIELD: Final = "other_jobs"
-PRIVATE_FIELD: Final = "edit_args.set"
-"""May contain secrets, so it is never part of a URL."""
+PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
+"""These may contain secrets, so they are never part of a URL."""
 _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
 
 
@@ -116,7 +116,7 @@ class OperationForm:
     @property
     def url_texts(self) -> dict[str, str]:
         """Those of `spec_texts` that may be part of a URL."""
-        return {name: text for name, text in self.spec_texts.items() if name != PRIVATE_FIELD}
+        return {name: text for name, text in self.spec_texts.items() if name not in PRIVATE_FIELDS}
 
     @property
     def groups(self) -> list[str]:

@@ -20,7 +20,7 @@ from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Command, submit_commands, undo_commands
-from awa.batch.pages.form import PRIVATE_FIELD, read_pace
+from awa.batch.pages.form import PRIVATE_FIELDS, read_pace
 from awa.batch.records import remaining
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
@@ -217,8 +217,10 @@ def _follow_up(operation: Operation) -> tuple[str, dict[str, str]] | None:
     (title, selection, spec), op_kind = offer, operation["op_kind"]
     if selection is None:  # too many ids for a link
         return title, {}
+    if "payload" in spec:  # without it, the link would send another signal
+        return title, {}
     query = {f"{op_kind}.{name}": _form_text(value) for name, value in spec.items()}
-    query.pop(PRIVATE_FIELD, None)
+    query = {name: text for name, text in query.items() if name not in PRIVATE_FIELDS}
     return title, {"q": search_text.write(selection), "op_kind": op_kind, "check": "1", **query}
 
 

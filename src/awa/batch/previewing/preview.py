@@ -18,7 +18,16 @@ from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing import consequence_counts as cases
 from awa.batch.previewing import consequence_words as words
-from awa.batch.previewing import groups, indirect_stops, lists, moves, relatives, sample, times
+from awa.batch.previewing import (
+    groups,
+    indirect_stops,
+    lists,
+    moves,
+    not_waiting,
+    relatives,
+    sample,
+    times,
+)
 from awa.batch.records.parts import refuse_old_ids, total
 from awa.batch.rows import Estimate, FilterCost, Preview
 from awa.batch.selecting import plan, unchecked
@@ -180,6 +189,7 @@ async def _preview_part(
     family = await relatives.warnings(conn, operation.spec.relatives, count)
     findings = [text for text in part.findings if text not in warnings]
     findings += [] if rule else await _between_states(conn, operation.spec, given)
+    findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
     part = replace(part, findings=findings + family)
     if is_member(database) and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
