@@ -159,7 +159,9 @@ async def jobs_for_reader(
             jobs,
             [*warnings, *settled.remarks],
             await workflows.waits(conn, [job.id for job in jobs]),
-            history.advice(wanted) if is_empty else [],
+            [*await history.other_states(conn, wanted), *history.advice(wanted)]
+            if is_empty
+            else [],
             await history.reach(conn, wanted) if is_empty else [],
         )
 

@@ -41,3 +41,10 @@ def test_reader_without_hidden_values_cannot_spell_out_a_key():
                 compile_filter(JobFilter.parse(guess))
     finally:
         hidden_from_filters.reset(token)
+
+
+def test_search_that_finds_only_other_states_says_so(awa, rows):
+    rows("SELECT awa.enqueue('apply', '{}', concurrency_key => 'a-1', concurrency_limit => 1)")
+    listed = awa("job", "list", "key:a-1 state:failed").out
+    assert "only jobs in other states: 1 available. To list them: awa job list key:a-1" in listed
+    assert "other states" not in awa("job", "list", "key:a-2 state:failed").out

@@ -140,7 +140,7 @@ class Rule:
             found.append(f"The time is fixed: no job that is due after {with_zone(due)} matches.")
         if self.filter.reads_args:
             fate = "held" if isinstance(self.spec, Hold) else "left alone"
-            large = "" if self.filter.large_args else "are above 1 MiB or "
+            large = "" if self.filter.large_args else "are very large or "
             found.append(
                 f"Jobs whose arguments {large}can't be compared with the filter, such as text "
                 f"instead of a number, are {fate}. The rule lists them."

@@ -20,6 +20,7 @@ from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
 from awa.core.errors import AwaError
 from awa.core.logs import Log
+from awa.core.outcome import TerminalError
 from awa.core.query.hiding.masking import MASKED
 from awa.core.units.formatting import attempts, format_span, plural
 from awa.workflows.errors import WaitFailed
@@ -184,6 +185,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     if failure.state == "failed":
         is_dead_letter = step is not None and step.is_dead_letter
         result = "and is now a dead letter" if is_dead_letter else "for good"
+        result += _why_no_retry(failure)
         if not (isinstance(problem, WaitFailed) and problem.is_final):
             command = f"awa job retry {fields['job_id']}"
     elif failure.state == _UNRECORDED:
@@ -209,6 +211,18 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         exc_info=raised if _has_traceback(failure) else None,
         extra=fields,
     )
+
+
+def _why_no_retry(failure: Failure) -> str:
+    """Explain why a job has failed for good before its last attempt."""
+    used, _, limit = attempts(failure.attempt.row).partition(" of ")
+    if used == limit or failure.ending.outcome != "failed":
+        return ""
+    if isinstance(failure.ending.exception, TerminalError):
+        return ", because a TerminalError is never retried"
+    if "celery" in (failure.attempt.row.metadata or ()):
+        return ", because the task didn't ask for a retry"
+    return ", because a retry wouldn't help"
 
 
 def _has_traceback(failure: Failure) -> bool:

@@ -1,20 +1,26 @@
 """Explain an empty search: how far back it could look, and what to search for instead."""
 
+import shlex
+from collections import Counter
 from collections.abc import Collection
 from datetime import UTC
 from typing import Final
 
 from awa.core.db import run
+from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
+from awa.core.errors import TooSlow
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import may_search_anywhere
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
+from awa.core.query.sql import compile_filter
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import format_span
 
+STATES_MAX_MS: Final = 500
 _RETENTION: Final = (
     "Completed jobs are deleted after AWA_COMPLETED_RETENTION_HOURS (24 hours by default), "
     "unless their task has the option keep."
@@ -25,7 +31,35 @@ async def hints(
     target: Connection | Databases, given: JobFilter, *, without: Collection[str] = ()
 ) -> list[str]:
     """Return sentences for a search that has found nothing. `without` is as in `remarks.about`."""
-    return [*advice(given), *await reach(target, given, without=without)]
+    others = await other_states(target, given, without=without)
+    return [*others, *advice(given), *await reach(target, given, without=without)]
+
+
+async def other_states(
+    target: Connection | Databases, given: JobFilter, *, without: Collection[str] = ()
+) -> list[str]:
+    """Return a sentence if a search would find jobs without its state."""
+    wider = given.model_copy(update={"state": None, "states": None})
+    if wider == given or wider.is_empty() or wider.has_list:
+        return []
+    predicate = compile_filter(wider)
+    statement = run.statement("advising/states").format(filter=predicate.sql)
+
+    async def count(_: str, conn: Connection) -> list[Row]:
+        async with bounded(conn, "counting other states", "try again", max_ms=STATES_MAX_MS):
+            return await run.rows_of(conn, statement, predicate.params)
+
+    asked = {name: one for name, one in as_databases(target).items() if name not in without}
+    try:
+        parts = (await gather(asked, count)).results.values()
+    except TooSlow:  # it is only a hint
+        return []
+    jobs = sum((Counter({row["state"]: row["jobs"] for row in rows}) for rows in parts), Counter())
+    if not jobs:
+        return []
+    counts = ", ".join(f"{count:,} {state}" for state, count in sorted(jobs.items()))
+    command = shlex.join(["awa", "job", "list", write(wider)])
+    return [f"The search matches only jobs in other states: {counts}. To list them: {command}"]
 
 
 def field(sentences: list[str]) -> dict[str, list[str]]:

@@ -19,6 +19,12 @@ SELECT least(awa.lanes_completed_since(),
        clock_timestamp() AS now
 
 
+-- name: states
+-- Counts the matching jobs by state.
+-- bound: the whole store; the caller sets a time limit
+SELECT j.state::text, count(*) AS jobs FROM awa.jobs j WHERE {filter} GROUP BY j.state
+
+
 -- name: has_kept_jobs
 -- Returns whether a completed job has `keep`. The statistics forget it with its ring slot.
 -- index: finished_jobs_completed
