@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from os import PathLike
 from types import TracebackType
 from typing import IO, Any, Self, Unpack, overload
@@ -30,6 +30,7 @@ from awa.core.tasks.task import Event, H, Handler, L, TaskOptions, UnknownArgs
 from awa.cron.backfill import Backfill
 from awa.cron.client import _LEFT_OUT
 from awa.cron.history import CronHistory
+from awa.cron.many import CronChange
 from awa.cron.schedule import Missed
 from awa.cron.service import CronJob
 from awa.dead_letters.service import DeadLetter, Depth, DlqSetting
@@ -126,6 +127,16 @@ class Client:
         priority: int | None = None,
         reason: str | None = None,
     ) -> Operation: ...
+    def change_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        to_kind: str | None = None,
+        to_queue: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange: ...
     def change_rule(
         self,
         rule_id: UUID | str,
@@ -162,6 +173,7 @@ class Client:
         limit: int = 50,
         cursor: str | None = None,
         search: str | None = None,
+        kind: str | None = None,
     ) -> tuple[list[CronJob], str | None]: ...
     def declare_rule(
         self,
@@ -257,6 +269,7 @@ class Client:
         limit: int = 50,
         cursor: str | None = None,
         search: str | None = None,
+        kind: str | None = None,
     ) -> list[CronJob]: ...
     def list_dlq(
         self,
@@ -315,6 +328,14 @@ class Client:
     def pause_cron_job(
         self, name: str, paused_by: str | None = None, *, reason: str | None = None
     ) -> CronJob: ...
+    def pause_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange: ...
     def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> QueueSettings: ...
@@ -333,8 +354,10 @@ class Client:
         args_type: Any,
         args: Any = _LEFT_OUT,
         *,
-        timezone: str = "UTC",
+        timezone: str | tzinfo = "UTC",
         missed: Missed | str = Missed.COALESCE,
+        start: datetime | str | None = None,
+        end: datetime | str | None = None,
         **options: Unpack[JobOptions],
     ) -> None: ...
     def preview_batch_operation(
@@ -376,12 +399,28 @@ class Client:
     def remove_cron_job(
         self, name: str, *, reason: str | None = None, connection: object = None
     ) -> CronJob: ...
+    def remove_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange: ...
     def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]: ...
     def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any: ...
     def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation: ...
     def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob: ...
+    def resume_cron_jobs(
+        self,
+        *,
+        kind: str | None = None,
+        search: str | None = None,
+        reason: str | None = None,
+        preview: bool = False,
+    ) -> CronChange: ...
     def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
     ) -> CallbackResult: ...
@@ -436,8 +475,10 @@ class Client:
         cron_expr: str | timedelta,
         args: Any,
         *,
-        timezone: str = "UTC",
+        timezone: str | tzinfo = "UTC",
         missed: Missed | str = Missed.COALESCE,
+        start: datetime | str | None = None,
+        end: datetime | str | None = None,
         jitter: float | timedelta = 0,
         connection: object = None,
         key: Key | None = None,

@@ -119,7 +119,7 @@ def _for_views(
 
 
 class DjangoClient(AsyncClient):
-    """A client whose methods for single jobs use Django's connection and its open transaction."""
+    """A client whose methods for single jobs and for schedules use Django's open transaction."""
 
     get_job, get_job_sync = _for_views(AsyncClient.get_job, "read")
     list_jobs, list_jobs_sync = _for_views(AsyncClient.list_jobs, "read")
@@ -131,6 +131,20 @@ class DjangoClient(AsyncClient):
     move_job, move_job_sync = _for_views(AsyncClient.move_job)
     set_cron_job, set_cron_job_sync = _for_views(AsyncClient.set_cron_job)
     remove_cron_job, remove_cron_job_sync = _for_views(AsyncClient.remove_cron_job)
+    get_cron_job, get_cron_job_sync = _for_views(AsyncClient.get_cron_job)
+    list_cron_jobs, list_cron_jobs_sync = _for_views(AsyncClient.list_cron_jobs)
+    cron_jobs_page, cron_jobs_page_sync = _for_views(AsyncClient.cron_jobs_page)
+    pause_cron_job, pause_cron_job_sync = _for_views(AsyncClient.pause_cron_job)
+    resume_cron_job, resume_cron_job_sync = _for_views(AsyncClient.resume_cron_job)
+    trigger_cron_job, trigger_cron_job_sync = _for_views(AsyncClient.trigger_cron_job)
+    preview_cron_backfill, preview_cron_backfill_sync = _for_views(
+        AsyncClient.preview_cron_backfill
+    )
+    backfill_cron_job, backfill_cron_job_sync = _for_views(AsyncClient.backfill_cron_job)
+    pause_cron_jobs, pause_cron_jobs_sync = _for_views(AsyncClient.pause_cron_jobs)
+    resume_cron_jobs, resume_cron_jobs_sync = _for_views(AsyncClient.resume_cron_jobs)
+    remove_cron_jobs, remove_cron_jobs_sync = _for_views(AsyncClient.remove_cron_jobs)
+    change_cron_jobs, change_cron_jobs_sync = _for_views(AsyncClient.change_cron_jobs)
     _signal_in_view, signal_sync = _for_views(AsyncClient.signal)
 
     async def signal(
