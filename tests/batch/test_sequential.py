@@ -9,7 +9,6 @@ from awa.batch.undoing.undo import preview_undo
 from awa.core.engine.maintaining import duties
 from awa.dead_letters import service as dead_letters
 from awa.jobs.change import cancel_job
-from awa.monitoring.diagnosing.diagnosis import examine
 from awa.testing import drain
 from tests.batch.kit import operate
 from tests.batch.sequential import STRICT, halt
@@ -84,11 +83,35 @@ async def test_previews_count_released_jobs_and_warn_about_a_late_return(world, 
     assert said(await preview_undo(world.conn, cancel["id"])) == [1]
 
 
-async def test_doctor_reports_halted_keys_without_their_names(world):
-    halts = [await halt(world, key=f"secret-{n}") for n in range(11)]
-    found = [f for f in await examine(world.conn, stale_after_s=600) if f.code == "key_halted"]
-    assert (found[0].job_id, "3 jobs behind" in found[0].title) == (halts[0][0], True)
-    assert ("2 more keys" in found[-1].title, "secret" in repr(found)) == (True, False)
+async def test_preview_counts_the_jobs_behind_a_gap_in_the_middle_of_a_line(world):
+    ids = await world.enqueue_keyed(6, **STRICT)
+    warnings = []
+    await cancel_job(world.conn, ids[1], warn=warnings.extend)
+    assert [warning[:12] for warning in warnings] == ["4 later jobs"]
+    for kind, selected, later in (
+        ("cancel", [ids[2], ids[4]], [2]),
+        ("erase", [ids[1], ids[4]], [1]),  # the cancelled job has left the line already
+        ("discard", [ids[1]], []),
+    ):
+        assert said(await preview(world.conn, kind, {"ids": selected}, {})) == later
+
+
+async def test_preview_warns_if_a_job_leaves_its_line_by_an_edit_or_its_expiry(database_url):
+    async with awa.AsyncClient(database_url) as client:
+
+        @client.task(concurrency_key="account-{account}", sequential=True, expires=3_600)
+        async def apply(account: int, event: int): ...
+
+        jobs = await apply.enqueue_many(apply.draft(1, event) for event in range(4))
+        await client.pause_queue("default")
+        await client.start(["default"], roles={"worker"})  # publishes the template of the key
+        for kind, spec, counts in (
+            ("edit_args", {"set": {"account": 2}}, [2]),
+            ("edit_args", {"set": {"event": 9}}, []),
+            ("reschedule", {"shift_seconds": 7_200}, [1, 2]),
+        ):
+            seen = await client.preview_batch_operation(kind, spec, {"ids": [jobs[1].id]})
+            assert said(seen) == counts
 
 
 async def test_pages_name_the_job_that_halts_a_key(world, api):

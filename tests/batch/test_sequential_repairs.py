@@ -79,3 +79,37 @@ async def test_single_jobs_explain_the_halt_and_its_end(world):
     await cancel_job(world.conn, first, warn=warnings.extend)
     assert warnings == ["This releases 3 jobs waiting behind it, to run without it."]
     assert await shown(world, last) is None
+
+
+@pytest.mark.parametrize("how", ["job", "retry", "retry_from_dlq"])
+async def test_halting_job_is_retried_although_its_duplicate_waits_behind_it(
+    world, runner, database_url, how
+):
+    options = {"kind": "k", "concurrency_key": "k", "sequential": True, "unique_opts": {}}
+    async with awa.AsyncClient(database_url) as client:
+        first = await client.insert({}, **options)
+        await world.finish(await world.claim(), "failed")
+        duplicate = await client.insert({}, **options)
+        if how == "retry_from_dlq":
+            await operate(world.conn, runner, "move_to_dlq", {}, {"ids": [first.id]})
+        if how == "job":
+            await client.retry(first.id)
+        else:
+            seen = await client.preview_batch_operation(how, {}, {"ties": ["halting"]})
+            assert seen["consequences"] == []
+            await operate(world.conn, runner, how, {}, {"ties": ["halting"]})
+        with pytest.raises(awa.UniqueConflict):
+            await client.insert({}, **options)
+    for job in (first, duplicate):
+        assert await world.finish(await world.claim()) == {job.id: "completed"}
+    await world.audit()
+
+
+async def test_halting_job_is_not_retried_beside_a_duplicate_with_another_key(world, database_url):
+    options = {"kind": "k", "sequential": True, "unique_opts": {}}
+    async with awa.AsyncClient(database_url) as client:
+        first = await client.insert({}, concurrency_key="a", **options)
+        await world.finish(await world.claim(), "failed")
+        await client.insert({}, concurrency_key="b", **options)
+        with pytest.raises(awa.UniqueConflict):
+            await client.retry(first.id)

@@ -1,4 +1,4 @@
-"""The handlers of a sequential key run in order, despite errors, kills and operations."""
+"""The handlers of a sequential key run in order, despite errors, deadlines, kills and operations."""
 
 import pytest
 

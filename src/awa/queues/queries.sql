@@ -43,10 +43,10 @@ SELECT q.queue, count(*) AS jobs, min(d.ready_at) AS oldest
 -- name: behind_failures
 -- Counts by queue the parked jobs whose key waits because of a failure, and returns the time of the
 -- oldest other one. No rows if no key waits.
--- index: those of awa.blocking_jobs; deferred_jobs (queue, job_id) of parked jobs
+-- index: those of awa.key_blockers; deferred_jobs (queue, job_id) of parked jobs
 -- bound: looked_max keys, and as many jobs of each queue
 -- params: queues, looked_max
-WITH blocked AS MATERIALIZED (SELECT b.key FROM awa.blocking_jobs b LIMIT %(looked_max)s)
+WITH blocked AS MATERIALIZED (SELECT b.key FROM awa.key_blockers b LIMIT %(looked_max)s)
 SELECT q.queue, count(*) AS looked, count(*) FILTER (WHERE d.is_blocked) AS jobs,
        min(d.ready_at) FILTER (WHERE d.is_blocked IS NOT TRUE) AS oldest
   FROM unnest(%(queues)b::text[]) q(queue)

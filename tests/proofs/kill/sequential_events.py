@@ -1,4 +1,4 @@
-"""Run sequential jobs through errors, kills and operations, and check their order."""
+"""Run sequential jobs through errors, deadlines, kills and operations, and check their order."""
 
 import random
 import signal
@@ -13,6 +13,7 @@ from tests.fixtures.waiting import eventually
 from tests.proofs.kill import sequential
 
 ACCOUNTS, EVENTS = 6, 8
+PLAIN_ACCOUNTS = (4, 5)  # their handlers run in threads, in a queue with a deadline
 TROUBLE = ("error", "fail", "snooze", "callback")
 OPEN = """SELECT id, state FROM awa.jobs WHERE state NOT IN ('completed', 'cancelled')
              AND (state <> 'failed' OR metadata -> '_awa_sequential' = 'true') ORDER BY id"""
@@ -28,12 +29,16 @@ def events(chance):
             script = chance.choices(TROUBLE, k=chance.randrange(3))
             if (account, event) in ((1, 2), (1, 5)):
                 script = ["kill"]
+            is_plain = account in PLAIN_ACCOUNTS
+            if is_plain and event % 3 == account % 3:
+                script = ["late"]
             yield awa.Draft(
                 {"account": account, "event": event, "script": script},
                 concurrency_key=f"account-{account}",
                 sequential=True if account else "continue",
                 priority=chance.randint(1, 4),
-                queue=chance.choice(sequential.QUEUES),
+                kind="apply_plain" if is_plain else "apply",
+                queue="timed" if is_plain else chance.choice(sequential.QUEUES),
             )
 
 
@@ -45,12 +50,14 @@ async def operate(client, chance, ids):
             ("reschedule", {"shift_seconds": 1}),
         ]
     )
-    await client.submit_batch_operation(kind, spec, {"ids": chance.choices(ids, k=8)})
+    keeps_deadline = {"kind": "apply"} if kind == "move_queue" else {}
+    selected = {"ids": chance.choices(ids, k=8), **keeps_deadline}
+    await client.submit_batch_operation(kind, spec, selected)
 
 
 async def check_order_of_events(database_url, world, seed):
     chance, conn, exits = random.Random(seed), world.conn, []
-    await conn.execute("CREATE TABLE runs (account int, event int, n serial)")
+    await conn.execute("CREATE TABLE runs (account int, event int, is_late boolean, n serial)")
     start = partial(subprocess.Popen, [sys.executable, sequential.__file__, database_url])
     worker = start()
 
@@ -74,7 +81,7 @@ async def check_order_of_events(database_url, world, seed):
 
     try:
         async with awa.AsyncClient(database_url) as client:
-            ids = [job.id for job in await client.insert_many(list(events(chance)), kind="apply")]
+            ids = [job.id for job in await client.insert_many(list(events(chance)))]
             for done in range(0, len(ids), 4):
                 await operate(client, chance, ids[done:])
                 await eventually(lambda done=done: at_most_open(len(ids) - done - 4))
@@ -84,6 +91,7 @@ async def check_order_of_events(database_url, world, seed):
     for account in range(ACCOUNTS):
         runs = await rows(conn, "SELECT event FROM runs WHERE account = %s ORDER BY n", account)
         assert [event for (event,), _ in groupby(runs)] == list(range(EVENTS))
+    assert await value(conn, "SELECT count(is_late) FROM runs") > 0
     assert exits == [-signal.SIGKILL] * 2
     assert await value(conn, "SELECT sum(processed) FROM awa.batch_operations") > 0
     await world.audit()

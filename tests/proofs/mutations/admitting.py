@@ -15,6 +15,21 @@ MUTATIONS = (
         order.test_admission_notices_a_job_that_has_had_the_place_meanwhile,
     ),
     Mutation(
+        "a line waits for a handler that outlives its attempt",
+        (Rewrite("claiming/sequential", "awa.awaited_handler(p_key) IS NOT NULL", "false"),),
+        order.test_key_waits_until_the_worker_has_seen_the_handler_stop,
+    ),
+    Mutation(
+        "an admission checks for such a handler again after taking the place",
+        (Rewrite("claiming/sequential", " AND awa.awaited_handler(p_key) IS NULL", ""),),
+        order.test_admission_notices_a_handler_that_has_had_the_place_meanwhile,
+    ),
+    Mutation(
+        "a line waits only for workers that release it",
+        (Rewrite("claiming/sequential", " AND r.releases_turns", ""),),
+        order.test_key_does_not_wait_for_a_worker_that_would_never_release_it,
+    ),
+    Mutation(
         "a sequential job that has started stays first",
         (Rewrite(FILE, "PERFORM awa.keep_turns(p_ids);", ""),),
         order.test_late_commit_does_not_interrupt_a_job_that_has_started,

@@ -1,11 +1,11 @@
 -- name: blocked_keys
 -- Returns the sequential keys that stand still, grouped by the reason and the cause of their first
 -- job, with the oldest such job and the number of jobs behind them. Large groups come first.
--- index: those of awa.blocking_jobs; deferred_jobs_sequential
+-- index: those of awa.key_blockers; deferred_jobs_sequential
 -- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
 -- params: max_rows, keys_max, count_max; failures_min and wait_s, after which a retried job counts
 WITH blocking AS MATERIALIZED (
-    SELECT DISTINCT ON (b.key) b.* FROM awa.blocking_jobs b
+    SELECT DISTINCT ON (b.key) b.* FROM awa.key_blockers b
      WHERE b.reason = 'halted'
         OR (b.reason = 'handler' OR b.since < now() - make_interval(secs => %(wait_s)s)
             OR b.failures >= %(failures_min)s AND NOT awa.is_pacing('retried', b.errors -> -1))

@@ -27,7 +27,7 @@ SELECT r.job_id AS id, r.kind, l.queue, 'running' AS state, l.priority,
 -- or handler if the attempt has ended a minute ago and its handler hasn't. A job that has failed
 -- three times also counts while it runs, so that its key doesn't seem to recover at each attempt.
 -- index: finished_jobs_halting, deferred_jobs_with_turn; those of awa.running_jobs
-CREATE OR REPLACE VIEW awa.blocking_jobs AS
+CREATE OR REPLACE VIEW awa.key_blockers AS
 SELECT 'halted' AS reason, f.concurrency_key AS key, f.job_id, f.kind, f.queue,
        f.attempt::int AS failures, f.finalized_at AS since, f.errors
   FROM awa.finished_jobs f WHERE awa.halts_key(f.concurrency_key, f.state, f.metadata)
