@@ -29,7 +29,6 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 -- name: failed_kinds
 -- Returns the kinds of the jobs that have just failed for good, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
--- So do jobs that halt their key.
 -- index: finished_jobs_failed_at, finished_jobs primary key
 -- bound: max_rows jobs, and the errors of 20 for each kind
 -- params: window_s, max_rows
@@ -40,13 +39,13 @@ SELECT k.kind, k.jobs, k.queues, k.looked, j.*
           FROM (SELECT e.job_id, e.kind, e.queue, e.finalized_at FROM awa.finished_jobs e
                  WHERE e.state = 'failed'
                    AND e.finalized_at > now() - make_interval(secs => %(window_s)s)
-                   AND awa.halts_key(e.concurrency_key, e.state, e.metadata) IS NOT TRUE
                  ORDER BY e.finalized_at DESC LIMIT %(max_rows)s) f
          GROUP BY f.kind) k
  CROSS JOIN LATERAL (
        SELECT e.* FROM unnest(k.latest) i(job_id) CROSS JOIN LATERAL (
               SELECT x.job_id, x.queue, x.errors -> -1 ->> 'kind' AS error,
-                     x.attempt >= x.max_attempts AS used_all_attempts
+                     x.attempt >= x.max_attempts AS used_all_attempts,
+                     awa.halts_key(x.concurrency_key, x.state, x.metadata) AS halts_key
                 FROM awa.finished_jobs x WHERE x.job_id = i.job_id OFFSET 0) e
         WHERE e.error IS DISTINCT FROM 'WorkerKilled' LIMIT 1) j
  ORDER BY k.jobs DESC, k.kind

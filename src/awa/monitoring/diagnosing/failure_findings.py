@@ -60,13 +60,14 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         at_least = "at least " if row["looked"] == FAILED_MAX_ROWS else ""
         # The message of an error may contain personal data, which must not reach a notice.
         error = f" with {row['error']}" if row["error"] else ""
+        halt = " Later jobs of its key wait until you retry or cancel it."
         fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,
             f"Jobs of the kind {row['kind']} fail for good",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
-            f"{row['job_id']}{error}.",
+            f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}",
             next_step,
             f"awa job list --state failed --kind={quote(row['kind'])}",
             queues=tuple(row["queues"][:NAMES_MAX]),
