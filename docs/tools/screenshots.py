@@ -1,11 +1,13 @@
 """`make screenshots`: take the pictures of the console that the guides show. It needs Chromium.
 
 The jobs are those of the guides, from `tests/docs/situations.py`. The overview's charts need
-real traffic, so the command takes about 16 minutes.
+real traffic, so the command takes about five minutes. To renew only some pictures, name them:
+`python -m docs.tools.screenshots preview rule`.
 """
 
 import asyncio
 import math
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -20,7 +22,7 @@ from tests.fixtures.watched import launch, opened, visit
 
 WIDTH_PX: Final = 1100
 HEIGHT_PX: Final = 2000
-TRAFFIC_S: Final = 900
+TRAFFIC_S: Final = 250
 
 Prepare = Callable[[awa.AsyncClient], Awaitable[str]]
 
@@ -34,20 +36,20 @@ async def console(client: awa.AsyncClient) -> str:
 
     @client.task(queue="mail")
     async def send_newsletter(to: str) -> None:
-        await asyncio.sleep(0.5)
+        await asyncio.sleep(2)
 
     @client.task(queue="mail")
     async def reset_password(user: int) -> None: ...
 
-    await client.start([("billing", 10), ("mail", 2), ("slow", 1)])
+    await client.start([("billing", 10), ("mail", 1), ("slow", 1)])
     for second in range(TRAFFIC_S):
-        if second == TRAFFIC_S - 100:
+        if second == TRAFFIC_S - 25:
             await situations.newsletter(client)
-        if second == TRAFFIC_S - 60:
+        if second == TRAFFIC_S - 20:
             await client.bulk.move_queue(
-                {"kind": "send_newsletter"}, queue="slow", max_rows_per_second=20
+                {"kind": "send_newsletter"}, queue="slow", max_rows_per_second=40
             )
-        orders = range(round(30 + 12 * math.sin(second / 45)))
+        orders = range(round(40 + 12 * math.sin(second / 45)))
         await send_invoice.enqueue_many(send_invoice.draft(order) for order in orders)
         await asyncio.sleep(1)
     return ""
@@ -55,8 +57,14 @@ async def console(client: awa.AsyncClient) -> str:
 
 async def preview(client: awa.AsyncClient) -> str:
     """The preview of a move."""
-    await situations.leader(client)
+
+    @client.task(queue="mail")
+    async def send_newsletter(to: str) -> None: ...
+
     await situations.newsletter(client)
+    await situations.mail_settings(client)
+    await client.set_queue_limits("slow", rate_limit=60, rate_period_seconds=60)
+    await situations.worker(client, "slow")
     return "operations/new?q=kind:send_newsletter&check=1&op_kind=move_queue&move_queue.queue=slow"
 
 
@@ -118,5 +126,7 @@ async def main(database_url: str, prepare: Prepare) -> None:
 
 if __name__ == "__main__":
     for picture in PICTURES:
+        if sys.argv[1:] and picture.__name__ not in sys.argv[1:]:
+            continue
         with temporary_server(base=memory_base()) as server:
             asyncio.run(main(server.url(), picture))

@@ -19,7 +19,7 @@ async def test_findings_link_to_their_queues(console: Visitor, world: World) -> 
     await world.enqueue(queue="email")
     items = (await console.get("/")).one(class_="diagnosis").all("li")
     (finding,) = (item for item in items if item.attributes["id"].startswith("unserved_queue"))
-    assert finding.one("a").attributes["href"] == "/queues/email"
+    assert next(finding.all("a")).attributes["href"] == "/queues/email"
     assert finding.one("code").text.endswith("--queue=email")
 
 

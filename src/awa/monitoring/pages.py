@@ -79,7 +79,7 @@ async def kind_page(request: Request, name: str) -> Response:
 async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
     seen = await overview(served(request))
-    series = charts.since_known(seen["series"], "started_per_s")
+    series = charts.since_known(seen["series"], "started_per_s", least=5)
     marks = await timeline.marks(target_of(request))
     if served(request).members:
         return render(

@@ -148,12 +148,13 @@ async def test_counts_of_a_sample_are_scaled_to_all_jobs(
     assert 94 <= sum(found["run"]) <= 106
 
 
-async def test_first_run_counts_earlier_jobs_in_totals_but_not_in_rates(world: World) -> None:
+async def test_first_run_counts_the_jobs_that_ran_before_the_first_leader(world: World) -> None:
     await world.enqueue(5, "a")
     await world.finish(await world.claim(5, "a"))
     assert await statistics_duty.run_once(world.conn, await world.now(later_s=60)) == 5
     assert await totals(world, "queue") == {("a", "completed"): 5}
-    assert await sums(world, "all") == {}
+    noted = (await sums(world, "all"))[""]
+    assert (noted["arrived"], noted["started"], noted["completed"]) == (0, 5, 5)
 
 
 async def test_run_after_an_hour_without_a_leader_updates_only_the_totals(

@@ -22,8 +22,10 @@ from awa.apps.demo.processes import Children
 from awa.core.db import run
 from awa.core.db.run import Row
 from awa.core.engine.inserting.enqueue import enqueue_many
+from awa.core.engine.working import runtimes
 from awa.core.errors import AwaError
 from awa.core.tasks.prepare import WORKFLOW_KEY
+from awa.queues.service import queue_limits, set_limits
 
 WIDTH: Final = 10
 MAIL_QUEUE: Final = "newsletter"
@@ -60,18 +62,22 @@ async def run_dev(
     async with AsyncClient(url) as client:
         await client.migrate()
         seeded = await _seed(client)
-        options: Any = {"queue": QUEUE, "priority": 1, "metadata": {WORKFLOW_KEY: True}}
-        workflow = await client.insert({"version": "2.4.0"}, kind="release", **options)
         with closing(Children(url, SECRET, folder, **{PACE_VARIABLE: str(PACE_S)})) as children:
             queues = (f"--queue={queue}={WIDTH}" for queue in (QUEUE, MAIL_QUEUE))
             pid = children.start(
                 "worker", "worker", "run", "awa.apps.demo.dev_worker:client", *queues
             )
             server = {} if port is None else await _serve(port, children)
+            async with client.connection() as conn:
+                while not await runtimes.leader(conn):  # the console would report that as a problem
+                    children.check()
+                    await asyncio.sleep(POLL_INTERVAL_S)
+            options: Any = {"queue": QUEUE, "priority": 1, "metadata": {WORKFLOW_KEY: True}}
+            workflow = await client.insert({"version": "2.4.0"}, kind="release", **options)
             address, token, link = map(server.get, ("url", "token", "login_url"))
             announce(Running(url, address, address, token, link, seeded, pid, workflow.id))
-            genuine = (number for number in count() if trouble(number) is not Trouble.FORGED)
-            endless = jobs(SECRET.encode(), QUEUE, genuine)
+            faultless = (number for number in count() if trouble(number) is Trouble.NONE)
+            endless = jobs(SECRET.encode(), QUEUE, faultless)
             while True:
                 children.check()
                 async with client.connection() as conn:
@@ -84,7 +90,7 @@ async def _seed(client: AsyncClient) -> int:
     async with client.connection() as conn:
         if await run.value(conn, "demo/any_job"):
             return 0
-    await client.set_queue_limits(MAIL_QUEUE, rate_limit=MAILS_PER_MINUTE, rate_period_seconds=60)
+        await set_limits(conn, MAIL_QUEUE, queue_limits(None, MAILS_PER_MINUTE, 60))
     mails = [{"to": f"reader{number}@example.org"} for number in range(MAILS)]
     return len(await client.insert_many(mails, kind="send_newsletter", queue=MISSPELLED_QUEUE))
 

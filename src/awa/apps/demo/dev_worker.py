@@ -14,7 +14,7 @@ from awa.workflows.calls.waiting import receive, sleep
 
 KIND: Final = "measure_backlog"
 TEST_FILES: Final = 60
-WORK_S: Final = 0.5
+WORK_S: Final = 0.2
 
 log = Log("awa.dev")
 

@@ -120,3 +120,5 @@ async def test_pages_fit_a_phone(site: Site, open_page: OpenPage, path: str) -> 
     assert wider <= 0
     current = page.locator(".nav [aria-current]")
     await expect(current).to_be_in_viewport()
+    tops = await page.locator(".nav a").evaluate_all("links => links.map(link => link.offsetTop)")
+    assert len(set(tops)) == 1

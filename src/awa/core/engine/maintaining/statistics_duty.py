@@ -74,6 +74,8 @@ async def run_once(conn: Connection, now: datetime | None = None) -> int:
     notes.answered(answered)
     if totals.rows:
         await run.rows(conn, "observing/activity_totals", {"totals": Jsonb(totals.json())})
+    if since is None:  # Jobs may have run before the first leader. Their arrivals are unknown.
+        state |= {"since": (since := state["began"]), "last_position": state["position"]}
     seconds = 0.0 if since is None else (until - since).total_seconds()
     if 0 < seconds <= GAP_MAX_S:
         await _note(conn, notes, state, seconds)

@@ -63,8 +63,9 @@ HAVING sum(k.jobs) > 0
 
 
 -- name: activity_begin
--- Locks the statistics, and returns the start and end of the interval to record.
--- bound: one row, and the length of one table per slot
+-- Locks the statistics, and returns the start and end of the interval to record. Before the first
+-- interval, `began` is the start of the first runtime.
+-- bound: one row, the length of one table per slot, and the first time all runtimes
 -- params: lag_s (attempts that ended less than this ago may not be committed yet), now (null: the
 --         database's clock)
 SELECT s.until AS since, s.last_position, s.blocks, s.seen::text AS last_seen,
@@ -73,7 +74,8 @@ SELECT s.until AS since, s.last_position, s.blocks, s.seen::text AS last_seen,
            AS until,
        (SELECT CASE WHEN p.is_called THEN p.last_value ELSE 0 END
           FROM awa.job_positions p) AS position,
-       awa.closure_lengths() AS lengths
+       awa.closure_lengths() AS lengths,
+       CASE WHEN s.until IS NULL THEN (SELECT min(r.started_at) FROM awa.runtimes r) END AS began
   FROM awa.activity_state s WHERE s.one FOR UPDATE
 
 
