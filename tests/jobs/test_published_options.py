@@ -2,11 +2,13 @@
 
 import asyncio
 import json
+from uuid import uuid4
 
 import pytest
 
 from awa import AsyncClient, Debounce
-from awa.core.engine.inserting.task_keys import publish_keys
+from awa.core.engine.inserting.task_keys import declare_tasks, follow_workers, publish_keys
+from awa.core.engine.working import runtimes
 
 
 async def charge(order: int, tenant: str = "acme") -> None: ...
@@ -28,6 +30,7 @@ def enqueue(request, awa, api, conn, tmp_path):
         if request.param == "command":
             flags = fields | {"args": json.dumps(fields["args"])}
         words = [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()]
+        words = [word.replace("task-options=False", "no-task-options") for word in words]
         return (await asyncio.to_thread(awa, "--json", "enqueue", *words)).document
 
     return send
@@ -59,3 +62,98 @@ async def test_keys_of_the_task_apply_unless_they_are_functions(enqueue, awa):
     lines = (await asyncio.to_thread(awa, "job", "export", "kind:charge")).out.splitlines()
     keys = sorted(json.loads(line).get("concurrency_key") or "" for line in lines)
     assert keys == ["", "acme", "debounce:charge:7"]
+
+
+async def test_caller_can_do_without_the_options_of_the_task(enqueue, rows):
+    for task in {"debounce": Debounce(key="{order}", seconds=600)}, {"unique_opts": {}}:
+        for _ in range(2):
+            await enqueue(task | {"queue": "billing"}, task_options=False, priority=1)
+    assert (
+        rows("SELECT queue, state::text, priority FROM awa.jobs")
+        == [("default", "available", 1)] * 4
+    )
+
+
+async def test_request_or_command_decides_for_jobs_that_do_not(api, awa, conn, rows, tmp_path):
+    await publish_keys(conn, tasks_in("billing"))
+    jobs = [{"kind": "charge"}, {"kind": "charge", "task_options": True}]
+    await api.post("/api/jobs", json={"jobs": jobs, "task_options": False})
+    (tmp_path / "jobs").write_text(json.dumps(jobs))
+    await asyncio.to_thread(awa, "enqueue", f"--file={tmp_path / 'jobs'}", "--no-task-options")
+    assert rows("SELECT queue FROM awa.jobs ORDER BY id") == [("default",), ("billing",)] * 2
+
+
+@pytest.mark.parametrize(
+    ("task", "job", "warns"),
+    [
+        ({"expires": 60}, {}, True),
+        ({}, {"expires": "2089-01-01T00:00:00Z"}, True),
+        ({"expires": 60}, {"expires": "2091-01-01T00:00:00Z"}, False),
+    ],
+)
+async def test_job_that_would_expire_before_it_is_due_gets_a_warning(enqueue, task, job, warns):
+    response = await enqueue(task, run_at="2090-01-01T00:00:00Z", **job)
+    assert ("expire before it is due" in str(response.get("warnings"))) is warns
+
+
+def tasks_in(queue):
+    client = AsyncClient()
+    client.task(charge, queue=queue, concurrency_key=f"{queue}-{{tenant}}")
+    return client.tasks
+
+
+async def start(conn, queue, *, is_older_release=False):
+    await runtimes.register(conn, runtime := uuid4(), ["worker"], {queue: 1}, kinds=["charge"])
+    if is_older_release:
+        await publish_keys(conn, tasks_in(queue))
+    else:
+        await declare_tasks(conn, runtime, tasks_in(queue))
+    return runtime
+
+
+async def in_force(conn, *ended):
+    """Return the queue for new jobs after these runtimes have ended, one by one."""
+    for runtime in ended:
+        await runtimes.stop(conn, runtime)
+        await follow_workers(conn)
+    keys = await conn.execute("SELECT options, concurrency_key FROM awa.task_keys")
+    ((options, template),) = await keys.fetchall()
+    assert template == f"{json.loads(options)['queue']}-{{tenant}}"
+    return json.loads(options)["queue"]
+
+
+@pytest.mark.parametrize("is_older_release", [False, True])
+async def test_options_of_a_withdrawn_deploy_yield_to_the_live_workers(conn, is_older_release):
+    current = await start(conn, "current", is_older_release=is_older_release)
+    canary = await start(conn, "canary")
+    assert await in_force(conn) == "canary"
+    assert await in_force(conn, canary) == "current"
+    assert await in_force(conn, current) == "current"  # scaled to zero
+
+
+async def test_restart_of_an_old_worker_does_not_take_back_a_deploy(conn):
+    old = await start(conn, "old")
+    await start(conn, "new")
+    await start(conn, "old")
+    assert await in_force(conn) == await in_force(conn, old) == "new"
+
+
+async def test_declaration_is_deleted_a_day_after_its_last_runtime(conn, rows):
+    old = await start(conn, "old")
+    await start(conn, "new")
+    await conn.execute("UPDATE awa.task_declarations SET last_declared_at = '2020-01-01Z'")
+    await conn.execute("DELETE FROM awa.runtimes WHERE id = %s", [old])
+    await follow_workers(conn)
+    assert rows("SELECT keys ->> 'concurrency_key' FROM awa.task_declarations") == [
+        ("new-{tenant}",)
+    ]
+
+
+async def test_stopping_worker_withdraws_its_options(database_url, conn):
+    await start(conn, "current")
+    async with AsyncClient(database_url) as canary:
+        canary.task(charge, queue="canary", concurrency_key="canary-{tenant}")
+        await canary.start(["canary"], roles=["worker"])
+        assert await in_force(conn) == "canary"
+        await canary.shutdown()
+    assert await in_force(conn) == "current"

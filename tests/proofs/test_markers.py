@@ -99,7 +99,8 @@ async def test_every_way_to_publish_has_stored_its_secret(conn):
     stored = await value(
         conn,
         "SELECT concat((SELECT string_agg(concat(j, awa.result_of(j.id)), ' ') FROM awa.jobs j),"
-        " (SELECT string_agg(c::text, ' ') FROM awa.cron_jobs c))",
+        " (SELECT string_agg(c::text, ' ') FROM awa.cron_jobs c),"
+        " (SELECT string_agg(s::text, ' ') FROM awa.workflow_steps s))",
     )
     ways = {marker.removeprefix(f"{SECRET}-") for marker in re.findall(LEAK, stored)}
     assert publishing.WAYS - ways == set()
@@ -112,7 +113,7 @@ async def test_no_route_shows_a_secret_to_a_viewer(database_url, planted, monkey
     assert leaks(texts) == {}
     assert len(leaks(texts, CUSTOMER)) > len(planted.jobs)
     # These need a fleet, an upload, a selection of jobs or the name of a file.
-    assert [p for p in unread if not re.search("missing|new/unmatched|jobs/change|static", p)] == []
+    assert [p for p in unread if not re.search("missing|jobs/change|static", p)] == []
 
 
 def test_no_command_shows_a_secret_to_a_viewer_or_controls_the_terminal(

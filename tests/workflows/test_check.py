@@ -2,6 +2,7 @@
 
 import asyncio
 import importlib
+import re
 import sys
 from uuid import uuid4
 
@@ -30,7 +31,6 @@ async def fulfil(order: int) -> None:
     await charge.run(order)
     await awa.receive("approved")
 """
-NOTES = ("undecided", "changed")
 STORED = """SELECT (SELECT count(*) FROM awa.workflow_steps), (SELECT count(*) FROM awa.jobs),
                    (SELECT sum(attempt) FROM awa.jobs)"""
 
@@ -89,18 +89,22 @@ def test_each_kind_of_change_is_found_and_nothing_runs(
         assert {one["workflows"] for one in findings} <= {2}
         assert (ran.document["checked"], sys.modules[name].ran) == (2, [])
         strict = awa("workflow", "check", f"{module(APP.replace(old, new))}:client", "--strict")
-        assert strict.code == (4 if expected and expected[0][0] not in NOTES else 0)
+        assert strict.code == (4 if expected and expected[0][0] != "changed" else 0)
     assert rows(STORED) == before
 
 
-def test_certain_refuses_what_is_undecided(awa, module, database_url, monkeypatch):
+@pytest.mark.parametrize("flag", ["--strict", "--certain"])
+def test_certain_refuses_what_is_undecided(awa, module, database_url, monkeypatch, flag):
     start_two(module, database_url, monkeypatch)
     other = "(awa.step(abs, 1) if order else charge.run(order)); ran.append('paid')"
     name = module(APP.replace("charge.run(order)", other))
-    ran = awa("workflow", "check", f"{name}:client", "--certain")
+    ran = awa("workflow", "check", f"{name}:client", flag)
     assert (ran.code, "can't tell for 2 of 2" in ran.err, sys.modules[name].ran) == (4, True, [])
     assert ran.out.count("→") == 2
-    assert awa("workflow", "check", f"{module(APP)}:client", "--certain").code == 0
+    line = re.search(r"`(if await awa.patched.+?)`", " ".join(ran.err.split()))[1]
+    settled = f"{line} await awa.step(abs, 1)\n    else: await charge.run(order)"
+    for source in APP, APP.replace("await charge.run(order)", settled):
+        assert awa("workflow", "check", f"{module(source)}:client", flag).code == 0
 
 
 def test_all_databases_of_a_fleet_are_checked(two, bare, module, monkeypatch):

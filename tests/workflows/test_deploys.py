@@ -31,7 +31,7 @@ async def checkout(): return await awa.step(charge)
 @client.task
 async def mail(to: object = 1, subject: str = "") -> str: return effect("mail")
 
-@client.workflow(removed=removed)
+@client.workflow(removed=removed, new_calls=new_calls)
 async def flow(job: awa.Job):
 {}
     await awa.receive("go")
@@ -48,12 +48,13 @@ class Shop:
     def __init__(self, client, monkeypatch):
         self.client, self.monkeypatch, self.effects = client, monkeypatch, []
         self.more = ""  # of the module
-        self.removed = []
+        self.removed, self.new_calls = [], "run"
 
     def deploy(self, before, after=""):
         self.client.tasks = type(self.client.tasks)()
         self.monkeypatch.setitem(sys.modules, "deployed", module := ModuleType("deployed"))
         vars(module).update(client=self.client, effects=self.effects, removed=self.removed)
+        module.new_calls = self.new_calls
         exec(SOURCE.format(indent(before, "    "), indent(after, "    ")) + self.more, vars(module))
         return module.flow
 
@@ -97,6 +98,7 @@ def shop(client, monkeypatch):
         "await awa.step(globals()['CHARGE'.lower()])",
         "from deployed import checkout as imported\nawait imported()",
         "if await awa.patched('new'): await awa.step(charge)",
+        "if await awa.patched(f'v{1 + 1}'): await awa.step(charge)",
     ],
 )
 async def test_added_guard_only_sees_its_real_result(shop, old):
@@ -139,6 +141,55 @@ async def test_replaced_call_stops_before_any_effect(shop, old, new):
     await shop.start(old)
     assert await shop.finish(new, "label = await awa.step(ship)" * ("paid" in new))
     assert shop.effects == []
+
+
+PAY = "paid = await awa.step(pay, 2)"
+PATCH = f"if ON and await awa.patched('new'): {PAY}\nelse: {CHARGE}"
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (CHARGE, f"if job: {PAY}\nelse: {CHARGE}"),
+        (CHARGE, f"if job: paid = await mail.run()\nelse: {CHARGE}"),
+        ("await mail.run()", f"if job: {PAY}\nelse: await mail.run()"),
+        (PATCH.replace("ON", "job"), PATCH.replace("ON", "not job")),
+        (CHARGE, GUARD + CHARGE),
+        (CHARGE, f"await awa.sleep(60)\n{CHARGE}"),
+        ("await awa.gather([checkout()])", f"{PAY}\nawait awa.gather([checkout()])"),
+    ],
+)
+async def test_stop_starts_no_new_call_before_recorded_ones(shop, old, new):
+    shop.new_calls = "stop"
+    await shop.start(old)
+    error = await shop.finish(new)
+    assert ("awa.patched" in error.hint, shop.effects) == (True, [])
+    assert await shop.findings() == {("mismatch", error.step.removesuffix("#1"))}
+    assert len(await shop.client.list_jobs(kind="mail")) == old.count("mail")
+    assert (await shop.finish(old), shop.effects) == (None, [])
+
+
+async def test_stop_allows_calls_behind_a_patch_and_after_the_recorded_ones(shop):
+    shop.new_calls = "stop"
+    await shop.start(CHARGE)
+    line = re.search("`(if .+?)`", (await shop.finish(GUARD + CHARGE)).hint)[1]
+    after = "if await awa.patched('late'): await awa.step(ship)"
+    assert await shop.finish(f"{line} {PAY}\nelse: {CHARGE}", after) is None
+    assert shop.effects == ["ship"]
+
+
+async def test_stop_accepts_a_removed_call(shop):
+    shop.new_calls = "stop"
+    await shop.start("await awa.sleep(0)")
+    assert "removed=['sleep']" in (await shop.finish("", CHARGE)).hint
+    shop.removed = ["sleep"]
+    assert (await shop.finish("", CHARGE), shop.effects) == (None, ["charge"])
+
+
+def test_unknown_policy_for_new_calls_is_refused(shop):
+    shop.new_calls = "halt"
+    with pytest.raises(awa.ValidationError, match="new_calls"):
+        shop.deploy("")
 
 
 async def test_no_line_runs_past_a_new_step_after_a_removed_one(shop):

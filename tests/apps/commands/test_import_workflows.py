@@ -3,7 +3,6 @@
 import json
 
 import pytest
-from rich.console import Console
 
 from awa.toolkit.cli.output import Output
 
@@ -18,22 +17,20 @@ def exported(folder, fields):
 
 
 @pytest.mark.parametrize(
-    ("fields", "answer", "flags", "jobs"),
+    ("fields", "flags", "warns"),
     [
-        (WAITING, "n", [], 0),
-        ({"state": "running", "attempt": 1}, "n", [], 0),
-        ({"state": "available", "attempt": 0}, "n", [], 1),
-        (WAITING, "y", [], 1),
-        (WAITING, "n", ["--yes"], 1),
+        (WAITING, [], True),
+        ({"state": "running", "attempt": 1}, [], True),
+        ({"state": "available", "attempt": 0}, [], False),
+        (WAITING, ["--yes"], True),
     ],
 )
-def test_terminal_asks_about_workflows_that_have_started(
-    awa, rows, tmp_path, monkeypatch, *, fields, answer, flags, jobs
+def test_terminal_is_warned_of_started_workflows_and_not_asked(
+    awa, rows, tmp_path, monkeypatch, *, fields, flags, warns
 ):
     monkeypatch.setattr(Output, "can_ask", property(lambda _: True, lambda *_: None), raising=False)
-    monkeypatch.setattr(Console, "input", lambda *_: answer)
-    awa(*exported(tmp_path, fields), *flags)
-    assert len(rows("SELECT id FROM awa.jobs")) == jobs
+    assert (WARNING in awa(*exported(tmp_path, fields), *flags).out) is warns
+    assert len(rows("SELECT id FROM awa.jobs")) == 1
 
 
 def test_script_gets_the_warning_first_and_is_not_asked(awa, tmp_path):

@@ -33,6 +33,7 @@ class Planted:
     operations: list = field(default_factory=list)
     rules: list = field(default_factory=list)
     callbacks: list = field(default_factory=list)
+    searches: list = field(default_factory=list)
     names: tuple = ("default", "nightly", "old", "upload", "known", "unknown")
 
 
@@ -182,6 +183,12 @@ async def _operate(client, planted):
     await done(client.bulk.set_kind({"kind": "old"}, kind="new"))
     await done(client.bulk.set_concurrency({"kind": "new"}, limit=None))
     await done(client.bulk.dedupe({"kind": "new"}, per="arg:pin"))
+    for fillers in 0, 2_000:  # a long list is stored under a name, which anybody can use
+        urls = [f"https://ada:{secret('listed-url')}@shop/?token={secret('listed')}", "known"]
+        await client.insert({"url": "known"}, kind="fetch", queue="idle")
+        listed = {"args_in": {"path": "url", "values": [*urls, *map(str, range(fillers))]}}
+        tagged = await done(client.bulk.add_tags(listed, tags=[f"of-{fillers}"]))
+    planted.searches.append(f"list:url={tagged['filter']['args_in']['list']}")
     listed = {"args_in": {"path": "login.password", "values": [secret("old-args"), secret("list")]}}
     await done(client.submit_batch_operation("set_priority", {"priority": 1}, listed))
 

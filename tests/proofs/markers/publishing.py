@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import suppress
 
 import psycopg
 from celery import chain, chord, group
@@ -54,6 +55,7 @@ NATIVE = (
     *("insert", "insert-many", "bridge", "sql", "http", "rerun", "cron", "variadic"),
     *("django", "django-variadic", "follow-up", "on-completed", "on-failed"),
     *("child-result", "named-child", "url", "url-parameter"),
+    *("step-in-error", "field-in-error", "signal-in-error", "child-in-error", "copies"),
 )
 WAYS = {*(f"celery-{way}" for way in CELERY), *NATIVE, "beat", "beat-unknown"}
 
@@ -86,6 +88,33 @@ def declare(client):
         tokens = [await fetch_token.run(), await ask.options(step="otp").run()]
         return [*tokens, await awa.step(str, tokens[0])]
 
+    @client.workflow(kind="expire", max_attempts=1)
+    async def expire() -> None:
+        values = [
+            await awa.step.options(name="token")(secret, "step-in-error"),
+            (await awa.step(lambda: {"otp": secret("field-in-error")}))["otp"],
+            await awa.receive("pin"),
+            await new_key.options(step="other").run(),
+        ]
+        with suppress(awa.TerminalError):
+            await awa.step(_reject, values[0], values[2])
+        raise ValueError(f"{values} have expired")
+
+    @client.task(kind="new_api_key")
+    async def new_key() -> str:
+        return secret("child-in-error")
+
+    @client.task(kind="copy")
+    async def copy(job: awa.Job, password: str, other: str) -> str:
+        job.update_metadata({"note": password})
+        job.set_progress(50, f"trying {password}")
+        await job.flush_progress()
+        raise awa.TerminalError(f"{other} was refused")
+
+
+def _reject(*values):
+    raise awa.TerminalError(f"{values} were rejected")
+
 
 async def publish(client, url):
     await asyncio.gather(asyncio.to_thread(_through_celery), _through_awa(client, url))
@@ -117,7 +146,10 @@ async def _through_awa(client, url):
         await client.insert({"url": address}, kind="connect", tags=[f"to:{address}"]),
         await client.insert({"password": secret("rerun")}, kind="lead"),
         await client.insert({}, kind="sync"),
+        await client.insert(dict.fromkeys(["password", "other"], secret("copies")), kind="copy"),
+        await client.insert({}, kind="expire"),
     ]
+    await client.signal(jobs[-1], "pin", secret("signal-in-error"))
     for job in jobs:
         await client.wait_job(job, timeout=WAIT_S)
     rerun = await client.submit_batch_operation("rerun", IDLE, {"kind": "lead"})

@@ -1,7 +1,8 @@
 """Read every route and run every command. Both are derived, so a new one joins by itself."""
 
+import html
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict, deque
 from contextlib import asynccontextmanager
 
 import httpx
@@ -14,6 +15,8 @@ from tests.fixtures.api import TOKENS
 ORIGIN = "http://localhost:8080"
 SWITCHES = {"retired", "ended", "include_ended", "with_jobs"}
 COUNTED_BY = ("cause", "tags", "arg:url", "arg:args.0", "arg:it.0", "arg:it.0.0")
+# Of the links that differ only in their values, this many are followed.
+LINKS_MAX_ALIKE = 3
 PREVIEWS = {
     "/api/batch-ops/preview": {
         "op_kind": "edit_args",
@@ -46,7 +49,7 @@ def _routes(router):
 
 async def read_routes(url, planted):
     """Return the texts of all responses to a viewer, and the routes that showed nothing."""
-    texts, statuses = {}, defaultdict(set)
+    texts, statuses, pages = {}, defaultdict(set), deque()
     async with caller(url, "viewer") as (http, routes):
         for route in routes:
             for method, path, options in _requests(route, planted):
@@ -54,7 +57,26 @@ async def read_routes(url, planted):
                 texts[f"{method} {response.url}"] = response.text + str(response.headers)
                 assert response.status_code != 500, response.url
                 statuses[route.path].add(response.status_code)
+                pages.append(response)
+        alike = Counter()
+        while pages:
+            for link in _links(pages.popleft()):
+                shape = re.sub(r"\b[0-9a-f-]*\d[0-9a-f-]*\b", "", link.path), *sorted(link.params)
+                if f"GET {link}" not in texts and alike[shape] < LINKS_MAX_ALIKE:
+                    alike[shape] += 1
+                    pages.append(response := await http.get(link))
+                    texts[f"GET {link}"] = response.text + str(response.headers)
+                    assert response.status_code != 500, link
     return texts, {path for path, seen in statuses.items() if min(seen) >= 400 and 403 not in seen}
+
+
+def _links(response):
+    """Return the addresses that a page links to, or that of a document's next page."""
+    if response.headers.get("content-type") == "application/json":
+        cursor = re.search(r'"next_cursor":"(.+?)"', response.text)
+        return [response.url.copy_set_param("cursor", cursor[1])] if cursor else []
+    paths = re.findall(r'href="([/?](?!/|static/)[^"#]*)', response.text)
+    return [response.url.join(html.unescape(path)) for path in paths]
 
 
 def _requests(route, planted):
@@ -62,6 +84,10 @@ def _requests(route, planted):
         return
     names = {one.alias for one in route.dependant.query_params}
     options = {"params": dict.fromkeys(names & SWITCHES, "true")}
+    if "q" in names or (route.path.startswith(("/operations/new", "/jobs")) and not names):
+        for search in planted.searches if "GET" in route.methods and "{" not in route.path else ():
+            yield "GET", route.path, {"params": {"q": search, "op_kind": "cancel", "check": "1"}}
+            yield "GET", route.path, {"params": {"q": search}}
     if route.path in PREVIEWS:
         yield "POST", re.sub("{.*}", "nightly", route.path), {"json": PREVIEWS[route.path]}
     elif route.path == "/operations/new":
@@ -69,6 +95,8 @@ def _requests(route, planted):
     elif "{" in route.path:
         for value in _subjects(route.path, planted):
             yield min(route.methods), re.sub(r"{.*}", str(value), route.path), options
+            if "limit" in names:  # a row must not rely on another for being hidden
+                yield "GET", re.sub(r"{.*}", str(value), route.path), {"params": {"limit": 1}}
     elif "by" in names:
         for by in COUNTED_BY:
             yield "GET", route.path, {"params": {"by": by}}
@@ -96,7 +124,11 @@ def run_commands(awa, planted):
         needed = [one for one in command.params if one.required]
         subjects = [[str(one)] for one in _subjects(name, planted)] if needed else [[]]
         if name.startswith("bulk"):
-            subjects = [["age:<1d"]]
+            subjects = [["age:<1d"], *([search, "--preview"] for search in planted.searches)]
+            if any(one.name == "operation_id" for one in needed):
+                subjects = [[one] for one in planted.operations[: 1 if "watch" in name else None]]
+        elif name.startswith("job") and not needed:
+            subjects += [[search] for search in planted.searches]
         elif name == "batch-ops watch":
             subjects = subjects[:1]  # one that has ended
         for words in ([*name.split(), *subject] for subject in subjects):

@@ -14,10 +14,9 @@ from awa.core.db.run import Connection, Params, Row
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import gather
 from awa.core.formats.tables import CSV
-from awa.core.query.access import refuse_hidden_fields
+from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import hidden_in_output, may_search_anywhere
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
@@ -99,7 +98,7 @@ async def look_up(
     others = [value for value in await listed_jobs.values_of(conn, given) if value not in matched]
     ids = [job_id for row in rows for job_id in row["ids"]]
     narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
-    return narrowed, cast("Unmatched", await _explained(conn, given, others))
+    return narrowed, _shown(await _explained(conn, given, others))
 
 
 async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> Row:
@@ -181,9 +180,14 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
         )
     if row["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
-        if not may_search_anywhere.get():
-            row = hidden_in_output.get().urls(row)
-    return remarks.added(cast("Unmatched", row | {"unchecked": []}), [ERASED] if is_erased else [])
+    return remarks.added(_shown(row | {"unchecked": []}), [ERASED] if is_erased else [])
+
+
+def _shown(report: Row) -> Unmatched:
+    shown: Row = {reason: list(map(shown_value, report[reason])) for reason in REASONS}
+    if "similar" in report:
+        shown["similar"] = {shown_value(value): keys for value, keys in report["similar"].items()}
+    return cast("Unmatched", report | shown)
 
 
 def as_csv(report: Unmatched) -> bytes:

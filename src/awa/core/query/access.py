@@ -5,6 +5,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import (
     Mask,
     hidden_from_filters,
+    hidden_in_output,
     may_search_anywhere,
 )
 from awa.core.query.hiding.stored_filters import names_hidden_key
@@ -46,6 +47,11 @@ def refuse_hidden_fields(given: JobFilter) -> None:
         fields=[FieldProblem(field, "names a field whose value is hidden")],
         details={"reason": "role"},
     )
+
+
+def shown_value(value: str) -> str:
+    """Return a value of a list as the caller may read it. Somebody else may have stored it."""
+    return value if may_search_anywhere.get() else hidden_in_output.get().text(value)
 
 
 def _is_hidden_path(mask: Mask, args_in: object) -> bool:

@@ -35,7 +35,8 @@ async def test_records_of_async_and_plain_handlers_have_the_id(client, caplog):
     ("layout", "log_format", "expected"),
     [
         (None, None, "shop  sent [job ID]"),
-        ("%(name)s: %(message)s", None, "shop: sent"),
+        ("%(name)s: %(message)s", None, "shop: sent [job ID]"),
+        ("%(message)s", None, "sent"),
         ("%(job_id)s: %(message)s", None, "ID: sent"),
         ('{"text": "%(message)s"}', None, '{"text": "sent"}'),
         ("%(message)s", LogFormat.JSON, '"job_id":ID}'),
@@ -57,3 +58,13 @@ async def test_lines_show_the_id_unless_that_would_break_their_format(
     await drain(client)
     (line,) = [one for one in capsys.readouterr().err.splitlines() if "sent" in one]
     assert line.endswith(expected.replace("ID", str(job.id)))
+
+
+@pytest.mark.parametrize(
+    ("message", "suffix"), [('{"event": 1}', ""), ("[1, 2]", ""), ("[mail] sent", " [job 7]")]
+)
+def test_message_in_json_stays_as_it_is(capsys, message, suffix):
+    logging.basicConfig(stream=sys.stderr, force=True)
+    configure_logging()
+    log.warning(message, extra={"job_id": 7})
+    assert capsys.readouterr().err == f"WARNING:shop:{message}{suffix}\n"

@@ -14,7 +14,7 @@ from typing import Any, Final
 from awa.core.db.run import Connection
 from awa.core.errors import FieldProblem, TooSlow, ValidationError, shortened
 from awa.core.fleet.gather import Databases, gather
-from awa.core.query.access import refuse_hidden_fields
+from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs
 from awa.core.query.advising.listed_jobs import Comparison, letters_and_digits
 from awa.core.query.filter import JobFilter
@@ -84,7 +84,8 @@ async def for_export(target: Connection | Databases, given: JobFilter) -> Settle
     if given.near_matches is None:
         refuse(given, compared.similar)
     about = [*_misses(given, compared), *remarks(given, compared.similar)]
-    return Settled(settled.filter, settled.remarks + about, compared.missing)
+    missing = list(map(shown_value, compared.missing))
+    return Settled(settled.filter, settled.remarks + about, missing)
 
 
 async def for_listing(
