@@ -8,7 +8,7 @@ from awa.toolkit.cli.output import Output
 @pytest.mark.parametrize("flags", [[], ["--yes"]])
 @pytest.mark.parametrize(
     ("words", "warning"),
-    [(["retry"], "due"), (["reschedule", "1h"], "earlier"), (["move", "urgent"], "paused")],
+    [(["retry"], "early"), (["reschedule", "1h"], "forward"), (["move", "urgent"], "paused")],
 )
 def test_change_of_a_job_warns_and_asks_nothing(awa, monkeypatch, words, warning, flags):
     job = awa("--json", "enqueue", "--kind=k", "--queue=mail", "--run-at=1d").document["id"]

@@ -115,7 +115,10 @@ async def test_timeout_inside_a_context_manager_is_recorded(offline):
     assert ((await run_job(offline, flow)).returned, began) == (0, [1])
 
 
-async def test_terminal_error_in_a_branch_runs_once_until_the_workflow_is_retried(client):
+@pytest.mark.parametrize("new_calls", ["run", "stop"])
+async def test_terminal_error_in_a_branch_runs_once_until_the_workflow_is_retried(
+    client, new_calls
+):
     tries = []
 
     async def charge() -> None:
@@ -130,7 +133,7 @@ async def test_terminal_error_in_a_branch_runs_once_until_the_workflow_is_retrie
         await pack.run()
         await pack.run()
 
-    @client.workflow
+    @client.workflow(new_calls=new_calls)
     async def flow():
         await awa.gather(awa.step(charge), pack_twice())
 

@@ -57,9 +57,12 @@ def refusal_of_new_calls(replay: Replay) -> WorkflowChanged | None:
     """
     if replay.workflow.new_calls == "run" or not replay.unreached.entries:
         return None
-    in_line = tuple(one.path for one in replay.branches.open if waits_in_line(one))
-    ahead = [key for key in replay.unreached.remaining() if not key.startswith(in_line)]
-    if not ahead or not (new := new_calls(replay)):
+    new = new_calls(replay)
+    # A branch without a new call waits for its turn, such as behind a retried step.
+    paths = {branch.path for branch in replay.branches.open}
+    waiting = tuple(path for path in paths if not any(key.startswith(path) for key in new))
+    ahead = [key for key in replay.unreached.remaining() if not key.startswith(waiting)]
+    if not (new and ahead):
         return None
     return evident_error(replay) or WorkflowChanged.at(
         new[0],
