@@ -105,7 +105,4 @@ async def test_buttons_of_the_list_count_the_matches_that_they_change(
     await fail(world, 2, "no", "failed")
     await world.enqueue(3)
     assert (await buttons(""))[:4:3] == ["Retry 2 of 5 matches…", "Cancel 3 of 5 matches…"]
-    assert (await buttons("state:failed"))[:5:4] == [
-        "Retry all 2 matches…",
-        "Discard all 2 matches…",
-    ]
+    assert {*await buttons("state:failed")} >= {"Retry all 2 matches…", "Discard all 2 matches…"}

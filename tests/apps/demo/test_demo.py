@@ -69,6 +69,17 @@ def test_demo_runs_and_its_totals_agree() -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
+def test_demo_is_short_and_ends_with_the_next_step() -> None:
+    with program("demo", "--rounds", "4") as process:
+        out, err = process.communicate(timeout=TIMEOUT_S)
+    assert (process.returncode, err) == (0, "")
+    story = [line for line in out.splitlines() if " of " not in line or "/s" not in line]
+    assert len(story) <= 60  # without progress; a terminal of 80 columns wraps some more
+    assert story[-1].endswith("make dev")
+
+
+@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_interrupted_demo_stops_the_server_and_its_processes(number: signal.Signals) -> None:
     with program("--json", "demo", "--rounds", "4") as process:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.fixtures.engine import World
-from tests.fixtures.pages import Visitor
+from tests.fixtures.pages import TOKENS, Visit, Visitor
 from tests.fixtures.reading import Page
 
 NEW = "/operations/new"
@@ -56,9 +56,11 @@ async def test_cancellation_has_one_reason_for_its_jobs_and_its_operation(
 
 
 @pytest.mark.parametrize("field", ["arg", "in"])
-async def test_arguments_are_suggested_without_their_values(
-    console: Visitor, world: World, field: str
+async def test_arguments_are_suggested_but_nothing_inside_a_hidden_value(
+    visit: Visit, world: World, field: str
 ):
+    console = visit(tokens=TOKENS)
+    await console.log_in("viewer")
     args = '{"tenant": "acme", "order": {"id": 1}, "password": {"inner": 1}}'
     await world.conn.execute("SELECT awa.enqueue('mail', %s::json, 'email')", [args])
     response = await console.client.get("/jobs/suggestions", params={"field": field})
