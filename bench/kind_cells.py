@@ -86,7 +86,7 @@ CELLS = (
         Cell(name, DEAD_LETTER if kind.source.letters else state.value)
         for name, kind in KINDS.items()
         for state in JobState
-        if state in kind.eligible
+        if state in kind.eligible and name != "signal"  # it has the row `workflow-repairs`
     ),
     Cell("retry", "available"),
     *(Cell(name, DEAD_LETTER) for name, kind in KINDS.items() if kind.source.letters is None),

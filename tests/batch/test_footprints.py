@@ -105,7 +105,7 @@ def test_earlier_operation_feeds_only_those_that_select_its_results(earlier, lat
 @pytest.mark.parametrize("kind", KINDS)
 def test_only_changes_that_can_start_jobs_outrun_others(kind):
     starting = {"move_queue", "set_priority", "set_kind", "set_concurrency", "reschedule"}
-    starting |= {"retry", "retry_from_dlq"}
+    starting |= {"retry", "retry_from_dlq", "signal"}
     releasing = starting | {"edit_args", "add_tags", "remove_tags"}
     later, earlier = footprint(kind, X), footprint("erase", X)
     assert later.can_outrun(earlier) is (kind in starting)

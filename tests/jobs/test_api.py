@@ -62,7 +62,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "args_in": '{"path": "a", "values": [1]}',
         "ids_in": f'"1-{24 * "0"}"',
         **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), '"a"'),
-        **dict.fromkeys(("anywhere", "release"), '"a"'),
+        **dict.fromkeys(("anywhere", "release", "awaits"), '"a"'),
         **dict.fromkeys(("concurrency_key", "concurrency_key_prefix"), '"a-"'),
         "concurrency_keys": '["a"]',
     }

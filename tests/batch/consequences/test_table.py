@@ -68,7 +68,7 @@ def test_skips_that_chunks_enforce_are_cheap_and_read_only_the_job():
             assert (applied.hint, re.search(r"\b[nk]\.", applied.when)) == (None, None)
 
 
-@pytest.mark.parametrize("op_kind", KINDS)
+@pytest.mark.parametrize("op_kind", [name for name in KINDS if name != "signal"])  # it skips them
 async def test_preview_of_jobs_without_ties_counts_no_case(conn, op_kind, monkeypatch):
     await add_jobs(conn, 2, args={"product": 1})
     monkeypatch.setattr(count, "_read", None)

@@ -56,6 +56,7 @@ EVERYTHING: dict[str, Any] = {
     "is_workflow": False,
     "anywhere": "ada@example.org",
     "release": "1.5.0",
+    "awaits": "approved",
     "parent_id": 7,
     "running_since_gte": "2026-06-01T00:00:00Z",
     "running_since_lt": "2026-06-02T00:00:00Z",

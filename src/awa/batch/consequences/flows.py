@@ -183,7 +183,6 @@ FLOWS: Final[dict[str, Row]] = {
             _not_cut(
                 "workflow_child",
                 "This skips {jobs} that a workflow has started. Rerun that workflow instead.",
-                noun="job",
             ),
         ),
         RESTORES: _CHILD_REFUSED,

@@ -4,9 +4,9 @@
 CREATE OR REPLACE FUNCTION awa.kind_is(p_op_kind text, p_trait text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN p_op_kind = ANY (CASE p_trait
-        WHEN 'irreversible' THEN '{discard,erase,purge_dlq}'
+        WHEN 'irreversible' THEN '{discard,erase,purge_dlq,signal}'
         WHEN 'without_runs' THEN '{cancel,dedupe,discard,erase,move_to_dlq,purge_dlq,undo}'
-        WHEN 'without_hold' THEN '{discard,move_to_dlq,purge_dlq,rerun,retry_from_dlq,undo}'
+        WHEN 'without_hold' THEN '{discard,move_to_dlq,purge_dlq,rerun,retry_from_dlq,signal,undo}'
     END::text[]);
 
 -- Returns the kind that a policy means by the name of a kind or a command.

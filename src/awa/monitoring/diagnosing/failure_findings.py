@@ -55,8 +55,14 @@ def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
 def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
     """Report each kind by itself, so that one that often fails can't hide the next."""
     window = format_span(FAILED_WINDOW_S)
-    next_step = "Read the errors, and retry the jobs when the cause is fixed." + _WHY
-    for row in kinds:
+    for row in _workflows_first(kinds):
+        children = [one["kind"] for one in kinds if one["workflow_kind"] == row["kind"]]
+        title, detail, retried = "Jobs", "", "the jobs"
+        if children:
+            title, retried = "Workflows", "the workflows"
+            detail = f" Kinds of their failed children: {some(children)}."
+        elif row["workflow_kind"]:
+            retried = f"their workflows of the kind {row['workflow_kind']}"
         at_least = "at least " if row["looked"] == FAILED_MAX_ROWS else ""
         # The message of an error may contain personal data, which must not reach a notice.
         error = f" with {row['error']}" if row["error"] else ""
@@ -65,16 +71,26 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,
-            f"Jobs of the kind {row['kind']} fail for good",
+            f"{title} of the kind {row['kind']} fail for good",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
-            f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}",
-            next_step,
+            f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
+            f"Read the errors, and retry {retried} when the cause is fixed.{_WHY}",
             f"awa job list --state failed --kind={quote(row['kind'])}",
             queues=tuple(row["queues"][:NAMES_MAX]),
             subject=row["kind"],
             kind=row["kind"],
             offer=offers.breaker(active, row["kind"], row["queue"]) if fits_breaker else None,
+            workflow_kind=row["kind"] if children else row["workflow_kind"],
         )
+
+
+def _workflows_first(kinds: list[Row]) -> list[Row]:
+    """Put each kind of workflow before its children, whose retry would leave it failed."""
+    families: dict[str, list[Row]] = {}
+    for row in kinds:
+        family = families.setdefault(row["workflow_kind"] or row["kind"], [])
+        family.insert(len(family) if row["workflow_kind"] else 0, row)
+    return [row for family in families.values() for row in family]
 
 
 def _pacing(queue: str, share: str, kinds: list[str]) -> Finding:

@@ -84,6 +84,25 @@ BEGIN
     INSERT INTO awa.workflow_inbox (workflow_id) VALUES (p_job_id);
 END $$;
 
+-- As awa.send_signal, for waiting jobs that the caller has locked. They can't start meanwhile, so
+-- they need no gate.
+-- index: workflow_signals primary key
+-- bound: 10,000 signals of each job
+CREATE OR REPLACE FUNCTION awa.signal_waiting(
+    p_ids bigint[], p_name text, p_payload json, p_by text) RETURNS TABLE (id bigint, refused text)
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+    WITH jobs AS MATERIALIZED (
+        SELECT u.id, (SELECT count(*) >= 10000 FROM awa.workflow_signals g
+                       WHERE g.workflow_id = u.id) AS is_full FROM unnest(p_ids) u(id)
+    ), stored AS (
+        INSERT INTO awa.workflow_signals (workflow_id, sent_by, name, payload)
+        SELECT j.id, p_by, p_name, p_payload FROM jobs j WHERE NOT j.is_full
+    ), woken AS (
+        INSERT INTO awa.workflow_inbox (workflow_id) SELECT j.id FROM jobs j WHERE NOT j.is_full
+    )
+    SELECT j.id, CASE WHEN j.is_full THEN 'full' END FROM jobs j;
+$$;
+
 -- Sends a signal to a workflow in the caller's transaction, and returns the signal's id. Fails if
 -- there is no such job, or if it has ended.
 -- index: those of awa.send_signal

@@ -1,0 +1,82 @@
+"""The kind `signal`: send a signal to each of many workflows."""
+
+import json
+from functools import partial
+from typing import Annotated, Any, Final
+
+import orjson
+from psycopg.types.json import Jsonb
+from pydantic import BeforeValidator, Field, ValidationInfo
+
+from awa.batch.kinds.base import Kind, Read, register
+from awa.batch.kinds.changes import DUE, Changes
+from awa.batch.kinds.effects import Effect
+from awa.batch.kinds.sources import UNENDED_OR_RUNNING
+from awa.core.checks import check_kind
+from awa.core.json import loads_strictly
+from awa.core.pydantic_errors import checked_by, refused
+from awa.core.states import WAITING_STATES, JobState
+from awa.core.units.formatting import quantity
+
+PAYLOAD_MAX_BYTES: Final = 65_536
+
+
+def _check_payload(given: object, info: ValidationInfo) -> object:
+    """Return a payload. The text of a form is read as JSON. Errors never repeat the value."""
+    try:
+        payload = given if info.context is None else loads_strictly(str(given))
+        json.dumps(payload, allow_nan=False)
+        text = orjson.dumps(payload)  # as the driver does
+    except (TypeError, ValueError, RecursionError):
+        raise refused('expected JSON, such as true, "a text" or {"by": "ada"}') from None
+    if len(text) > PAYLOAD_MAX_BYTES or b"\\u0000" in text.replace(b"\\\\", b""):
+        raise refused(f"at most {PAYLOAD_MAX_BYTES:,} bytes, without NUL characters")
+    return payload
+
+
+@register
+class Signal(Kind):
+    """Each workflow gets the signal once, and keeps it until it asks for it."""
+
+    name = sql = "signal"
+    changes = Changes(to=DUE)  # a signal wakes its workflow
+    title = "Send a signal"
+    summary = "Send a signal to the workflows of a search. Its name follows the search."
+    verb = ("Signal", "Signalling", "signalled")
+    icon = "check"
+    effect = Effect.EDITS
+    eligible = WAITING_STATES | {JobState.WAITING_EXTERNAL, JobState.RUNNING}
+    source = UNENDED_OR_RUNNING
+    undoable = has_noops = can_hold = False
+
+    signal: Annotated[str, checked_by(partial(check_kind, field="name"))] = Field(
+        alias="name",
+        title="Name of the signal",
+        description="The name that awa.receive waits for.",
+        examples=["approved"],
+    )
+    payload: Annotated[Any, BeforeValidator(_check_payload)] = Field(
+        default=None,
+        title="Payload",
+        description='Any JSON value, such as {"by": "ada"}.',
+        examples=[{"by": "ada"}],
+    )
+
+    def params(self) -> dict[str, Any]:
+        return {"signal": self.signal, "payload": Jsonb(self.payload)}
+
+    def target(self) -> str:
+        return f"with {self.signal}"
+
+    async def findings(self, read: Read) -> list[str]:
+        (row,) = await read("kinds/signal_receivers")
+        sentences = {
+            "not_waiting": "This includes {} not waiting for the signal {} now. A workflow keeps "
+            "a signal until it asks for it.",
+            "unreceived": "This includes {} with an unreceived signal {}. Each gets another.",
+        }
+        return [
+            text.format(quantity(row[name], "workflow"), self.signal)
+            for name, text in sentences.items()
+            if row[name]
+        ]
