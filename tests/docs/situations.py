@@ -156,6 +156,31 @@ async def order(client: awa.AsyncClient) -> None:
     await drain(client, "default")
 
 
+async def wrong_invoices(_: awa.AsyncClient) -> None:
+    """Release 1.5.0 has completed five orders. Two more wait for approval, and one hasn't begun."""
+    url, settings = os.environ["AWA_DATABASE_URL"], awa.Settings(release="1.5.0")
+    async with awa.AsyncClient(url, settings=settings) as client:
+
+        async def work(order: int) -> None: ...
+
+        @client.workflow(kind="order", queue="orders")
+        async def order(number: int) -> None:
+            await awa.step.options(name="charge")(work, number)
+            await awa.receive("approved")
+            for name in ("ship", "invoice"):
+                await awa.step.options(name=name)(work, number)
+
+        await order.enqueue_many(order.draft(number) for number in (1, 2))
+        await drain(client, "orders")
+        await order.options(run_at=datetime.now(UTC) + timedelta(days=1)).enqueue(3)
+        jobs = await order.enqueue_many(order.draft(number) for number in range(4, 9))
+        for job in jobs:
+            await client.signal(job, "approved")
+        await client.start(["orders"], roles={"worker"})
+        for job in jobs:
+            await client.wait_job(job, timeout=120)
+
+
 async def night_shift(client: awa.AsyncClient) -> None:
     """Somebody has paused and resumed a queue."""
     await client.pause_queue("email", reason="the provider is down")

@@ -3,7 +3,8 @@
 import pytest
 
 import awa
-from tests.upgrades.releases import BEFORE_REPAIR_KINDS, Version
+from awa.testing import drain_sync
+from tests.upgrades.releases import BEFORE_REPAIR_KINDS, RELEASES, Version
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
@@ -40,3 +41,23 @@ def test_older_leader_fails_the_new_kinds_and_still_edits_and_undoes(checkout, d
             assert (done["processed"], jobs() != before) == (2, True)
             assert ended(client.undo_batch_operation(done["id"]))["processed"] == 2
             assert jobs() == before
+
+
+def test_leader_of_0_7_never_runs_a_rerun_from_a_step_as_a_plain_rerun(checkout, database_url):
+    with awa.Client(database_url) as client:
+
+        @client.workflow(kind="order", **WHERE)
+        async def order() -> None:
+            await awa.step.options(name="invoice")(int)
+
+        order.enqueue_sync()
+        drain_sync(client)
+        with Version(checkout(RELEASES[10]), database_url).working():
+            for kind, spec, unknown in (
+                ("rerun", {"from_step": "invoice"}, "from_step"),
+                ("signal", {"name": "approved"}, "signal"),
+            ):
+                begun = client.submit_batch_operation(kind, spec, WHERE)
+                failed = client.wait_batch_operation(begun["id"], timeout=120)
+                assert (failed["state"], unknown in failed["last_error"]) == ("failed", True)
+        assert len(client.list_jobs(**WHERE)) == 1

@@ -26,7 +26,7 @@ def specs_of(op_kind, scene):
         "dedupe": [{"per": "arg:n", "keep": keep} for keep in ("oldest", "newest")],
         "edit_args": [{"set": {"more": 1}}, {"remove": ["label"]}],
         "move_queue": [{"queue": "elsewhere"}],
-        "rerun": [{}, {"queue": "elsewhere"}, {"from_step": "first"}],
+        "rerun": [{}, {"queue": "elsewhere"}, {"from_step": "record"}],
         "reschedule": [{"run_at": (datetime.now(UTC) + 2 * HOUR).isoformat()}],
         "retry": [{}],
         "retry_from_dlq": [{}, {"queue": "elsewhere"}],
