@@ -128,6 +128,11 @@ def _declare(client, planted):
         for name in ("unread", "confirmed"):
             await client.signal(workflow.id, name, args("signal"))
         await client.result(workflow, timeout=WAIT_S)
+        rerun = await client.bulk.rerun({"ids": [workflow.id]}, from_step="confirmed")
+        (copy,) = await eventually(lambda: client.list_jobs("awaits:confirmed"))
+        sent = await client.bulk.signal({"ids": [copy.id]}, name="confirmed", payload=args("bulk"))
+        await client.result(copy, timeout=WAIT_S)
+        planted.operations += [str(rerun["id"]), str(sent["id"])]
         await eventually(is_waiting)
         await client.complete_external(planted.callbacks[0], args("callback-payload"))
 
