@@ -1,4 +1,4 @@
-"""100,000 schedules that an application has created: none due, all due, and what operators see."""
+"""100,000 schedules that an application has created: none due, all due, paused, and what operators see."""
 
 import asyncio
 import os
@@ -29,6 +29,7 @@ SECTION = "Difficult conditions"
 SETTLE_S = 3
 IDLE_S = 30
 LOOKS = 5
+PAUSES = 3
 WAIT_MAX_S = 120.0
 VIEWS = {"cron": "the console's list", "metrics": "the metrics", "doctor": "awa doctor"}
 LINES = (
@@ -41,6 +42,13 @@ LINES = (
     Line("schedules-due", "schedules", "100,000 schedules are due", (at_least(2_000, "jobs/s"),)),
     Line("schedules-once", "schedules", "ticks lost or repeated by a killed leader", (at_most(0),)),
     Line("schedules-duties", "schedules", "lateness of a delayed job meanwhile"),
+    Line(
+        "schedules-pause",
+        "schedules",
+        "pausing 100,000 schedules",
+        (at_most(3, of="a plain UPDATE"),),
+    ),
+    Line("schedules-pause-ticks", "schedules", "lateness of another schedule's ticks meanwhile"),
     *(
         Line(
             f"schedules-{view}-{what}",
@@ -66,6 +74,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
             reference = asyncio.run(_views(few))
             for key, (value, unit) in asyncio.run(_views(many)).items():
                 figures[f"schedules-{key}"] = Figure(value, unit, reference[key][0])
+            figures |= _pause(arena, many)
             return figures | _all_due(arena, many, count, pids[many])
 
 
@@ -126,6 +135,36 @@ async def _views(url: str) -> dict[str, tuple[float, str]]:
 def _doctor(url: str) -> bytes:
     command, env = [sys.executable, "-m", "awa", "doctor"], {**os.environ, "AWA_DATABASE_URL": url}
     return subprocess.run(command, env=env, capture_output=True, check=False).stdout
+
+
+def _pause(arena: Arena, url: str) -> dict[str, Figure]:
+    """Compare the client's call to an UPDATE without triggers, while another schedule ticks."""
+    took_ms: tuple[list[float], list[float]] = [], []
+    with arena.connect(url) as session, awa.Client(url) as client:
+        client.set_cron_job("clock", "@every 1s", {}, kind="clock", missed="catch_up")
+        session.execute("SET session_replication_role = replica")
+        plain = statement("pause_schedules").encode()
+        ways = (
+            lambda: client.pause_cron_jobs(kind="report"),
+            lambda: session.execute(plain, {"paused": True}),
+        )
+        for _ in range(PAUSES):
+            for pause, times in zip(ways, took_ms, strict=True):
+                began_s = time.perf_counter()
+                pause()
+                times.append((time.perf_counter() - began_s) * 1000)
+                session.execute(plain, {"paused": False})
+                session.execute("VACUUM awa.cron_jobs")
+        _wait(lambda: client.get_cron_job("clock")["fired_count"] > 0)
+        client.remove_cron_job("clock")
+        ((late_s,),) = session.execute(
+            "SELECT extract(epoch FROM max(created_at - (metadata #>> '{_awa_cron,tick}')"
+            "::timestamptz))::float8 FROM awa.jobs WHERE kind = 'clock'"
+        )
+    return {
+        "schedules-pause": Figure(median(took_ms[0]), "ms", median(took_ms[1])),
+        "schedules-pause-ticks": Figure(late_s * 1000, "ms"),
+    }
 
 
 def _all_due(arena: Arena, url: str, count: int, leader_pid: int) -> dict[str, Figure]:

@@ -16,7 +16,7 @@ from typing import Final, Literal, TypeAlias, TypedDict, cast
 from awa.core.checks import check_actor, check_kind, check_queue, check_reason
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import ValidationError, invalid_field, nearest
+from awa.core.errors import ValidationError, invalid_field
 from awa.core.fleet.gather import Gathered
 from awa.core.fleet.growth import some
 from awa.core.query.advising import remarks
@@ -29,6 +29,7 @@ from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
 
 SAMPLE_MAX_ROWS: Final = 10
+WARNINGS_MAX_COUNT: Final = 5
 
 Action: TypeAlias = Literal["pause", "resume", "remove", "change"]
 
@@ -127,15 +128,16 @@ async def apply(
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:
     """Warn about a selection that is merged, and about targets that no worker runs."""
-    warnings = await remarks.about_target(conn, change.to_queue) if change.to_queue else []
+    warnings = []
     for noun, new in ("kind", change.to_kind), ("queue", change.to_queue):
         if new and len(old := sorted({group[noun] for group in groups})) > 1:
             warnings.append(f"Schedules with {len(old):,} {noun}s get the same one: {some(old)}.")
-    known = await run.value(conn, "cron/kinds_of_workers")
-    if change.to_kind and known and change.to_kind not in known:
-        hint = f" Did you mean {close!r}?" if (close := nearest(change.to_kind, known)) else ""
-        warnings.append(f"No running worker knows the kind {change.to_kind}.{hint}")
-    return warnings
+    workers = await run.rows(conn, "cron/workers")
+    targets = {(change.to_kind or g["kind"], change.to_queue or g["queue"]) for g in groups}
+    for kind, queue in sorted(targets) if workers else ():
+        if not any(queue in w["queues"] and kind in (w["kinds"] or [kind]) for w in workers):
+            warnings.append(f"No worker runs the kind {kind} in {queue}, so such jobs will wait.")
+    return warnings[:WARNINGS_MAX_COUNT]
 
 
 async def _next_ticks(conn: Connection, params: Row) -> dict[str, datetime | None]:

@@ -11,11 +11,6 @@ SELECT c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') 
  GROUP BY 1, 2, 3
 
 
--- name: kinds_of_workers
--- Returns the kinds that live workers know.
-SELECT ARRAY(SELECT DISTINCT unnest(r.kinds) FROM awa.runtimes r WHERE r.state = 'alive')
-
-
 -- name: sample_selected
 -- Returns the first schedules that the change affects.
 -- bound: max_rows
@@ -34,3 +29,10 @@ SELECT DISTINCT awa.times_key(c) AS key, c.cron_expr, c.every_s, c.timezone, c.s
   FROM awa.cron_jobs c
  WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s)
        = 'changed'
+
+
+-- name: workers
+-- Returns the kinds (null: unknown) and the queues of live workers.
+-- index: seq scan of runtimes, a small table
+SELECT DISTINCT r.kinds, ARRAY(SELECT jsonb_object_keys(r.queues)) AS queues FROM awa.runtimes r
+ WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)

@@ -29,7 +29,7 @@ def _newest(name: str, folders: tuple[str, ...]) -> ZoneInfo:
     if folder is None or (version := _version_of(folder)) is None:
         return zone
     try:
-        import tzdata
+        import tzdata  # type: ignore[import-untyped]
     except ImportError:  # distributions that package Awa leave it out
         return zone
     packaged = files(tzdata) / "zoneinfo" / name

@@ -3,6 +3,7 @@
 import pytest
 
 import awa
+from awa.core.fleet import leaving
 
 JOB = awa.Draft({}, kind="report")
 
@@ -28,3 +29,18 @@ async def test_schedule_without_a_key_is_not_created_during_an_outage(fleet, lin
     line.cut()
     with pytest.raises(awa.DatabaseError):
         await fleet.set_cron_job("r", "@daily", JOB)
+
+
+async def test_many_schedules_change_in_all_databases(fleet):
+    for name in fleet.databases:
+        await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
+    done = await fleet.pause_cron_jobs(kind="report")
+    assert done["count"] == len(fleet.databases)
+    assert {row["database"] for row in done["sample"]} == set(fleet.databases)
+    assert {row["state"] for row in await fleet.list_cron_jobs(kind="report")} == {"paused"}
+
+
+async def test_draining_warns_that_created_schedules_stay(fleet):
+    await fleet.set_cron_job("r", "@daily", JOB, database="us")
+    (warning,) = await leaving.drain(fleet._databases, "us", preview=True)
+    assert "1 created schedule" in warning

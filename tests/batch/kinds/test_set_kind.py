@@ -176,6 +176,15 @@ async def test_preview_names_mixed_kinds_schedules_and_keys_that_cannot_follow(c
     assert "awa cron show nightly" in schedule
 
 
+async def test_preview_counts_created_schedules_and_gives_their_command(conn, client):
+    await add_jobs(conn, 1)
+    for n in range(7):
+        await client.set_cron_job(f"r-{n}", "@daily", {}, kind="work")
+    (schedules,) = await findings(conn, WORK, NEW)
+    assert schedules.startswith("7 schedules")
+    assert schedules.endswith("awa cron change --kind work --to-kind new")
+
+
 @pytest.mark.parametrize("spec", [{}, {"kind": ""}, {"kind": None}, {"kind": "a\n"}, {"kind": 1}])
 async def test_invalid_kinds_are_refused(conn, spec):
     with pytest.raises(ValidationError) as refused:

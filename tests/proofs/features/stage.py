@@ -37,10 +37,10 @@ class Stage:
     threads: Any
     reset: str
 
-    async def play(self, seed: int, tasks: list[str] | None = None) -> None:
+    async def play(self, seed: int, tasks: list[str] | None = None, kind=Episode) -> None:
         """Play an episode, by default with random tasks. If it fails, the error tells its story."""
         await self.world.conn.execute(self.reset)
-        episode = Episode(self, Random(seed), tasks)
+        episode = kind(self, Random(seed), tasks)
         try:
             await episode.play(STEPS)
         except Exception as error:
