@@ -6,6 +6,7 @@ from time import monotonic
 
 import pytest
 
+from tests.proofs.features.schedules import ScheduledEpisode
 from tests.proofs.features.stage import open_stage
 from tests.proofs.model.comparison import compare
 
@@ -26,3 +27,4 @@ async def test_features_keep_their_promises_during_a_long_random_run(database_ur
     async with open_stage(database_url, conn) as stage:
         while monotonic() < until_s:
             await stage.play(getrandbits(32))
+            await stage.play(getrandbits(32), kind=ScheduledEpisode)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+from awa.core.engine.concurrency_keys import admit_waiting
 from awa.cron import service as cron
 from tests.batch.kit import rows
 from tests.proofs.features import promises
@@ -49,6 +50,11 @@ class ScheduledEpisode(Episode):
         for _ in NAMES:
             await self.set_schedule()
         await super().play(steps)
+
+    async def _lead(self):
+        # An undo that ends the delay of a sequential job leaves its admission to the leader.
+        await admit_waiting(self.conn, after=None, max_keys=100)
+        await super()._lead()
 
     async def set_schedule(self):
         """Create or replace a schedule, which keeps its pause."""
