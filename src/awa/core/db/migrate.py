@@ -251,12 +251,12 @@ async def wait_for_migration(
     is_waiting = False
     while True:
         async with connect() as conn:
-            if not await required(conn):
+            if not (missing := await required(conn)):
                 return
             if monotonic() > until_s or not await run.value(conn, "db/schema_exists"):
                 await check_schema(conn)
         if not is_waiting:
-            log.warning("waiting for `awa migrate`, because the schema is older than this program")
+            log.warning("waiting for `awa migrate`, which has to apply %s first", missing[0])
             is_waiting = True
         await asyncio.sleep(MIGRATION_CHECK_S)
 
