@@ -10,4 +10,5 @@ CREATE TABLE awa.stopping_handlers (
 );
 
 -- True for a worker that deletes its rows of that table. No key waits for another worker.
-ALTER TABLE awa.runtimes ADD COLUMN releases_turns boolean NOT NULL DEFAULT false;
+-- It has no default, which PostgreSQL refuses while a function uses the row type.
+ALTER TABLE awa.runtimes ADD COLUMN releases_turns boolean;
